@@ -9,9 +9,9 @@ from typing import TypeVar
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .blocks import decode
-from .errors import DamagedArchive, FileGone
-from .file_names import Changes
-from .storage.ownership import must_exist
+from .errors import ArchiveFileMissing, CorruptArchive
+from .file_names import ChangeFile
+from .storage.ownership import require_metadata
 from .storage.storage import Storage
 from .timeline import IdleMarker, Timeline
 
@@ -26,13 +26,13 @@ class Archive:
     """
 
     def __init__(self, storage: Storage) -> None:
-        must_exist(storage)
+        require_metadata(storage)
         self.storage = storage
-        idle_marker = read_quiet(storage)  # read first, so that the listing includes the changes that precede it
+        idle_marker = read_idle_marker(storage)  # read first, so that the listing includes the changes that precede it
         self.sizes = storage.sizes()
         self.timeline = Timeline(self.sizes, idle_marker)
 
-    def blocks(self, changes: Changes) -> Iterator[tuple[str, ArchiveBlock]]:
+    def blocks(self, changes: ChangeFile) -> Iterator[tuple[str, ArchiveBlock]]:
         """Yield each block of a change file, together with the file's path for error messages.
 
         Raises CorruptArchive, ArchiveFileMissing or OSError.
@@ -42,14 +42,14 @@ class Archive:
             yield path, block
 
 
-def read_quiet(storage: Storage) -> IdleMarker | None:
+def read_idle_marker(storage: Storage) -> IdleMarker | None:
     """Return the idle marker at the end of the archive.
 
     Without a readable marker, return None, so the archive ends earlier.
     """
     try:
         return IdleMarker(**{name: int(value) for name, value in json.loads(storage.read(LATEST)).items()})
-    except (FileGone, DamagedArchive, ValueError, TypeError, AttributeError):
+    except (ArchiveFileMissing, CorruptArchive, ValueError, TypeError, AttributeError):
         return None
 
 
@@ -62,6 +62,6 @@ def with_archive(storage: Storage, use: Callable[[Archive], T]) -> T:
         archive = Archive(storage)
         try:
             return use(archive)
-        except FileGone:
+        except ArchiveFileMissing:
             if storage.sizes().keys() >= archive.sizes.keys():
                 raise

@@ -14,7 +14,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.pb.kv_pb2 import Event
 
-from .errors import DamagedArchive
+from .errors import CorruptArchive
 
 FILE_HEADER = b"pyetcd backup 1\n"
 FRAME = struct.Struct(">II")
@@ -40,14 +40,14 @@ def join(files: Iterable[bytes]) -> bytes:
 def decode(data: bytes, name: str) -> Iterator[ArchiveBlock]:
     """Yield the blocks of a file. Raises CorruptArchive with the file's name."""
     if not data.startswith(FILE_HEADER):
-        raise DamagedArchive(f"cannot read {name}: it is not a change file, or a later version of pyetcd wrote it")
+        raise CorruptArchive(f"cannot read {name}: it is not a change file, or a later version of pyetcd wrote it")
     offset = len(FILE_HEADER)
     while offset < len(data):
         end = offset + FRAME.size
         size, checksum = FRAME.unpack(data[offset:end]) if end <= len(data) else (0, -1)
         packed = data[end : end + size]
         if zlib.crc32(packed) != checksum:
-            raise DamagedArchive(f"{name} is corrupt at offset {offset}: truncated block or checksum mismatch")
+            raise CorruptArchive(f"{name} is corrupt at offset {offset}: truncated block or checksum mismatch")
         yield _decode_block(packed, name, offset)
         offset = end + size
 
@@ -56,10 +56,10 @@ def _decode_block(packed: bytes, name: str, offset: int) -> ArchiveBlock:
     try:
         return ArchiveBlock.FromString(zlib.decompress(packed))
     except (zlib.error, DecodeError) as problem:
-        raise DamagedArchive(f"{name} is corrupt at offset {offset}: {problem}") from None
+        raise CorruptArchive(f"{name} is corrupt at offset {offset}: {problem}") from None
 
 
-def changes_of(block: ArchiveBlock, name: str) -> Iterator[Change]:
+def iter_changes(block: ArchiveBlock, name: str) -> Iterator[Change]:
     """Yield every revision of a block, from first to last. Raises CorruptArchive."""
     expected, events = block.first, list[Event]()
     for event in rpc.WatchResponse.FromString(block.changes).events:
@@ -68,12 +68,12 @@ def changes_of(block: ArchiveBlock, name: str) -> Iterator[Change]:
             yield expected, events
             expected, events = expected + 1, []
         if revision != expected:
-            raise DamagedArchive(f"{name} is corrupt: expected revision {expected}, found revision {revision}")
+            raise CorruptArchive(f"{name} is corrupt: expected revision {expected}, found revision {revision}")
         events.append(event)
     if events:
         yield expected, events
         expected += 1
     if expected != block.last + 1:
-        raise DamagedArchive(
+        raise CorruptArchive(
             f"{name} is corrupt: a block should end at revision {block.last}, but it ends at revision {expected - 1}"
         )

@@ -9,13 +9,13 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
-from .errors import DamagedArchive
+from .errors import CorruptArchive
 from .storage.temp_snapshots import temporary_copy
 
 CHUNK_BYTES = 1 << 16
 
 
-def unpacked(path: Path) -> AbstractContextManager[Path]:
+def open_snapshot(path: Path) -> AbstractContextManager[Path]:
     """Return a context manager that yields the path of the uncompressed snapshot.
 
     The format is detected from the contents, and ``path`` is never modified. Raises CorruptArchive or OSError.
@@ -32,14 +32,14 @@ def _decompress(path: Path, unpack: Callable[[Path], Iterator[bytes]]) -> Iterat
     try:
         yield from unpack(path)
     except (zipfile.BadZipFile, gzip.BadGzipFile, zlib.error, EOFError, RuntimeError) as problem:
-        raise DamagedArchive(f"cannot decompress {path}: {problem}") from None
+        raise CorruptArchive(f"cannot decompress {path}: {problem}") from None
 
 
 def _read_zip(path: Path) -> Iterator[bytes]:
     with zipfile.ZipFile(path) as packed:
         names = [name for name in packed.namelist() if not name.endswith("/") and not name.startswith("__MACOSX/")]
         if len(names) != 1:
-            raise DamagedArchive(f"expected one snapshot file in {path}, found {len(names)} files")
+            raise CorruptArchive(f"expected one snapshot file in {path}, found {len(names)} files")
         with packed.open(names[0]) as file:
             yield from iter(lambda: file.read(CHUNK_BYTES), b"")
 

@@ -7,11 +7,11 @@ class BackupError(Exception):
     """An error that ends a command. The message is meant for the user."""
 
 
-class DamagedArchive(BackupError):
+class CorruptArchive(BackupError):
     """A file in the archive is corrupt."""
 
 
-class ForeignArchive(BackupError):
+class ArchiveMismatch(BackupError):
     """The location holds unrelated files, the archive of another cluster, or an archive in a later format."""
 
 
@@ -19,11 +19,11 @@ class ArchiveInUse(BackupError):
     """Another process writes to this archive."""
 
 
-class WrongKey(BackupError):
+class EncryptionKeyError(BackupError):
     """The encryption key is missing or unreadable, or it does not match this archive."""
 
 
-class NotArchived(BackupError):
+class NotRestorable(BackupError):
     """The archive cannot restore the requested time or revision. The message names the nearest that it can restore.
 
     ``nearest`` holds the nearest restorable times, as Unix time in milliseconds.
@@ -34,5 +34,5 @@ class NotArchived(BackupError):
         self.nearest = nearest
 
 
-class FileGone(BackupError):
+class ArchiveFileMissing(BackupError):
     """A listed file no longer exists, because files were merged after the listing. List the files again."""

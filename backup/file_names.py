@@ -19,14 +19,14 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from .times import from_stamp, stamp
+from .times import format_file_time, parse_file_time
 
 _STAMP = r"(\d{8}T\d{6}\.\d{3}Z)"
 _BASE = re.compile(rf"base_(\d+)_(\d+)_(\d+)_(\d+)_{_STAMP}\.db")
 _CHANGES = re.compile(rf"(changes|late)_(\d+)_(\d+)_(\d+)_{_STAMP}_{_STAMP}")
 
 
-class Base(NamedTuple):
+class BaseSnapshot(NamedTuple):
     """A base snapshot of the entire cluster, in the format of the Maintenance API.
 
     ``auth`` is twice the auth revision, plus one if authentication was enabled. It is 0 if the source did not report
@@ -41,7 +41,7 @@ class Base(NamedTuple):
 
     @property
     def name(self) -> str:
-        created = stamp(self.moment)
+        created = format_file_time(self.moment)
         return f"base_{self.history:04}_{self.revision:012}_{self.compacted:012}_{self.auth}_{created}.db"
 
     @property
@@ -50,7 +50,7 @@ class Base(NamedTuple):
         return max(self.compacted, 1)
 
 
-class Changes(NamedTuple):
+class ChangeFile(NamedTuple):
     """A change file with all revisions from ``first`` to ``last``. It is empty if ``last`` is less than ``first``.
 
     At time ``since``, the source had not reached ``first``. At time ``until``, it had not passed ``last``. If ``late``
@@ -68,37 +68,39 @@ class Changes(NamedTuple):
     def name(self) -> str:
         revisions = f"{self.first:012}_{self.last:012}"
         kind = "late" if self.late else "changes"
-        return f"{kind}_{self.history:04}_{revisions}_{stamp(self.since)}_{stamp(self.until)}"
+        return f"{kind}_{self.history:04}_{revisions}_{format_file_time(self.since)}_{format_file_time(self.until)}"
 
 
-def parse_name(name: str) -> Base | Changes | None:
+def parse_name(name: str) -> BaseSnapshot | ChangeFile | None:
     """Parse a file name. Return None for a file that is neither a snapshot nor a change file."""
     if found := _BASE.fullmatch(name):
         history, revision, compacted, auth = map(int, found.groups()[:4])
-        return Base(history, revision, compacted, auth, from_stamp(found[5]))
+        return BaseSnapshot(history, revision, compacted, auth, parse_file_time(found[5]))
     if found := _CHANGES.fullmatch(name):
         history, first, last = map(int, found.groups()[1:4])
-        return Changes(history, first, last, from_stamp(found[5]), from_stamp(found[6]), found[1] == "late")
+        return ChangeFile(
+            history, first, last, parse_file_time(found[5]), parse_file_time(found[6]), found[1] == "late"
+        )
     return None
 
 
-def read_names(names: Iterable[str]) -> tuple[list[Base], list[Changes], list[Changes]]:
+def read_names(names: Iterable[str]) -> tuple[list[BaseSnapshot], list[ChangeFile], list[ChangeFile]]:
     """Return three sorted lists: snapshots, change files, and redundant change files that a merged file contains."""
     named = [parse_name(name) for name in names]
-    changes = [each for each in named if isinstance(each, Changes)]
+    changes = [each for each in named if isinstance(each, ChangeFile)]
     needed = _drop_merged(changes)
-    return sorted(each for each in named if isinstance(each, Base)), needed, sorted(set(changes) - set(needed))
+    return sorted(each for each in named if isinstance(each, BaseSnapshot)), needed, sorted(set(changes) - set(needed))
 
 
-def _drop_merged(changes: list[Changes]) -> list[Changes]:
+def _drop_merged(changes: list[ChangeFile]) -> list[ChangeFile]:
     """Sort by revision and then by time, and drop each file that the preceding file contains."""
-    kept: list[Changes] = []
+    kept: list[ChangeFile] = []
     for each in sorted(changes, key=lambda c: (c.history, c.first, c.since, -c.last, -c.until)):
         if not (kept and _contains(kept[-1], each)):
             kept.append(each)
     return kept
 
 
-def _contains(outer: Changes, inner: Changes) -> bool:
+def _contains(outer: ChangeFile, inner: ChangeFile) -> bool:
     same_history = outer.history == inner.history
     return same_history and inner.first >= outer.first and (inner.last, inner.until) <= (outer.last, outer.until)

@@ -10,8 +10,8 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 
 from .archive import Archive
-from .blocks import changes_of
-from .file_names import Base
+from .blocks import iter_changes
+from .file_names import BaseSnapshot
 
 Rows = Callable[[Path], Iterable[tuple[bool, KeyValue]]]
 """A function that reads the changes in a snapshot file, each as a deletion flag and a key-value pair."""
@@ -27,7 +27,7 @@ class KeyChange(NamedTuple):
     kv: KeyValue
 
 
-def history_of(archive: Archive, wanted: Callable[[bytes], bool], rows: Rows) -> Iterator[KeyChange]:
+def read_key_history(archive: Archive, wanted: Callable[[bytes], bool], rows: Rows) -> Iterator[KeyChange]:
     """Yield all changes to the selected keys, oldest first. Raises CorruptArchive, ArchiveFileMissing or OSError."""
     for history in sorted({base.history for base in archive.timeline.bases}):
         found = list(_read_change_files(archive, history, wanted))
@@ -37,7 +37,9 @@ def history_of(archive: Archive, wanted: Callable[[bytes], bool], rows: Rows) ->
         yield from sorted(found, key=lambda each: each.revision)
 
 
-def _read_base(archive: Archive, base: Base, wanted: Callable[[bytes], bool], rows: Rows) -> Iterator[KeyChange]:
+def _read_base(
+    archive: Archive, base: BaseSnapshot, wanted: Callable[[bytes], bool], rows: Rows
+) -> Iterator[KeyChange]:
     with archive.storage.opened(base.name) as path:
         for is_delete, kv in rows(path):
             if wanted(kv.key):
@@ -54,16 +56,16 @@ def _read_change_files(archive: Archive, history: int, wanted: Callable[[bytes],
 
 
 def _read_block(history: int, path: str, block: ArchiveBlock, wanted: Callable[[bytes], bool]) -> Iterator[KeyChange]:
-    for revision, timestamp, events in dated_changes(block, path):
+    for revision, timestamp, events in timestamped_changes(block, path):
         for event in events:
             if wanted(event.kv.key):
                 yield KeyChange(history, revision, timestamp, event.type == Event.DELETE, event.kv)
 
 
-def dated_changes(block: ArchiveBlock, path: str) -> Iterator[tuple[int, int, list[Event]]]:
+def timestamped_changes(block: ArchiveBlock, path: str) -> Iterator[tuple[int, int, list[Event]]]:
     """Yield each revision of a block with its arrival time and its events. Raises CorruptArchive."""
     arrived = 0  # index of the arrival that contains the current revision
-    for revision, events in changes_of(block, path):
+    for revision, events in iter_changes(block, path):
         while block.arrived_revisions[arrived] < revision:
             arrived += 1
         yield revision, block.arrived_at[arrived], events

@@ -14,7 +14,7 @@ from .errors import BackupError
 
 
 @contextmanager
-def metrics_at(address: str) -> Iterator[CollectorRegistry]:
+def serve_metrics(address: str) -> Iterator[CollectorRegistry]:
     """Yield a new registry, and serve it on ``[HOST]:PORT`` unless ``address`` is empty. Raises BackupError."""
     registry = CollectorRegistry()
     with ExitStack() as serving:

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from .value_format import shown_key
+from .value_format import format_key
 
 PARTS = 2
 """The number of slash-separated key components that form a prefix, as in /registry/pods."""
 
 
-def place_of(key: bytes) -> str:
+def prefix_for_key(key: bytes) -> str:
     """Return the prefix under which a key is counted. For Kubernetes, this is the resource type."""
-    text = shown_key(key)
+    text = format_key(key)
     components = text.split("/")
     has_api_group = text.startswith("/registry/") and "." in components[2]
     return "/".join(components[:-1][: PARTS + text.startswith("/") + has_api_group]) or "(no slash)"

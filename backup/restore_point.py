@@ -10,7 +10,7 @@ from pathlib import Path
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .archive import Archive
-from .blocks import Change, changes_of
+from .blocks import Change, iter_changes
 from .timeline import RestorePlan
 
 
@@ -37,7 +37,7 @@ class Leases:
         self.living.difference_update(block.ended_leases)
         self.ended.update(block.ended_leases)
 
-    def living_after(self, base_leases: Set[int]) -> Set[int]:
+    def live_leases(self, base_leases: Set[int]) -> Set[int]:
         """Return the IDs of the leases that were live, given the IDs in the base snapshot."""
         return self.living if self.are_all else self.living | (base_leases - self.ended)
 
@@ -67,14 +67,14 @@ class RestorePoint:
         known = self.way.base.revision
         for path, block in _blocks(self.archive, self.way):
             if block.last > known and block.first <= self.revision:
-                for revision, events in changes_of(block, path):
+                for revision, events in iter_changes(block, path):
                     if known < revision <= self.revision:
                         known = revision
                         yield revision, events
 
 
 @contextmanager
-def past(archive: Archive, plan: RestorePlan) -> Iterator[RestorePoint]:
+def open_restore_point(archive: Archive, plan: RestorePlan) -> Iterator[RestorePoint]:
     """Open the restore point that ``plan`` describes. Raises CorruptArchive, ArchiveFileMissing or OSError."""
     compacted, leases = plan.base.compacted, Leases()
     for _, block in _blocks(archive, plan):

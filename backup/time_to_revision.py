@@ -14,10 +14,10 @@ from typing import NamedTuple
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .archive import Archive
-from .errors import NotArchived
-from .times import next_second, shown
+from .errors import NotRestorable
+from .times import format_time, next_second
 
-SURE_MILLISECONDS = 10_000
+MAX_ARRIVAL_DELAY_MILLISECONDS = 10_000
 """The maximum time between a mark and an arrival for which the arrival time is trusted."""
 
 
@@ -51,7 +51,7 @@ class TimeIndex:
         if revision < 0 or without_next >= timestamp:
             return revision if revision >= 0 else None
         with_next = min((each.moment for each in self._all if each.revision > revision), default=timestamp)
-        is_certain = revision >= self._lost and with_next - without_next <= SURE_MILLISECONDS
+        is_certain = revision >= self._lost and with_next - without_next <= MAX_ARRIVAL_DELAY_MILLISECONDS
         return revision if is_certain else None
 
     def nearest(self, timestamp: int) -> tuple[int, int]:
@@ -70,16 +70,16 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
     """Return the revision that was current at ``timestamp``. Raises NotRestorable with the nearest restorable times."""
     found, files = archive.timeline.around(timestamp)
     blocks = [block for each in files for _, block in archive.blocks(each)]
-    marks = marks_of(blocks)
-    if (idle_marker := archive.timeline.quiet) and idle_marker.history == found.history:
+    marks = read_marks(blocks)
+    if (idle_marker := archive.timeline.idle_marker) and idle_marker.history == found.history:
         marks.append(RevisionTimestamp(idle_marker.until, idle_marker.revision))
-    index = TimeIndex(marks, arrivals_of(blocks), found.first - 1 if archive.timeline.is_behind_gap(found) else 0)
+    index = TimeIndex(marks, read_arrivals(blocks), found.first - 1 if archive.timeline.follows_gap(found) else 0)
     revision = index.revision_at(timestamp)
     if revision is None:
         before, after = index.nearest(timestamp)
-        raise NotArchived(
-            f"cannot restore to {shown(timestamp)}: "
-            f"the archive has a gap from {shown(before)} to {shown(after)}. "
+        raise NotRestorable(
+            f"cannot restore to {format_time(timestamp)}: "
+            f"the archive has a gap from {format_time(before)} to {format_time(after)}. "
             "Use --at with one of those times, or use --revision",
             before,
             after,
@@ -87,7 +87,7 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
     return ResolvedRevision(revision, found.history, timestamp)
 
 
-def marks_of(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
+def read_marks(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
     return [
         RevisionTimestamp(*each)
         for block in blocks
@@ -95,7 +95,7 @@ def marks_of(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
     ]
 
 
-def arrivals_of(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
+def read_arrivals(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
     return [
         RevisionTimestamp(*each)
         for block in blocks
@@ -105,11 +105,11 @@ def arrivals_of(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
 
 def is_late(block: ArchiveBlock) -> bool:
     """Return whether any change arrived long after the last mark that lacks it."""
-    marks, known, newest = marks_of([block]), block.first - 1, 0
-    for timestamp, revision in arrivals_of([block]):
+    marks, known, newest = read_marks([block]), block.first - 1, 0
+    for timestamp, revision in read_arrivals([block]):
         while newest + 1 < len(marks) and marks[newest + 1].revision <= known:
             newest += 1
-        if timestamp - marks[newest].moment > SURE_MILLISECONDS:
+        if timestamp - marks[newest].moment > MAX_ARRIVAL_DELAY_MILLISECONDS:
             return True
         known = revision
     return False

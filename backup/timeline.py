@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import NamedTuple
 
-from .errors import NotArchived
-from .file_names import Base, Changes, read_names
-from .times import next_second, shown
+from .errors import NotRestorable
+from .file_names import BaseSnapshot, ChangeFile, read_names
+from .times import format_time, next_second
 
 
 class IdleMarker(NamedTuple):
@@ -23,8 +23,8 @@ class IdleMarker(NamedTuple):
 class RestorePlan(NamedTuple):
     """The plan for restoring a revision: a base snapshot, and the change files to apply."""
 
-    base: Base
-    changes: list[Changes]
+    base: BaseSnapshot
+    changes: list[ChangeFile]
     revision: int
 
 
@@ -63,8 +63,8 @@ class Timeline:
     """The contents of an archive. ``idle_marker`` extends the timeline if nothing has changed since the last file."""
 
     def __init__(self, names: Iterable[str], idle_marker: IdleMarker | None = None) -> None:
-        self.bases, self.changes, self.spare = read_names(names)
-        self.quiet = idle_marker
+        self.bases, self.changes, self.redundant = read_names(names)
+        self.idle_marker = idle_marker
         self.runs = _runs(self.changes)
 
     @property
@@ -73,18 +73,18 @@ class Timeline:
         return max([each.history for each in self.bases[-1:]] + [each.history for each in self.changes[-1:]], default=0)
 
     @property
-    def last(self) -> Changes | None:
+    def last(self) -> ChangeFile | None:
         """The newest change file."""
         return self.changes[-1] if self.changes else None
 
     @property
     def until(self) -> int:
         """The latest restorable time, or 0 if there is none."""
-        return max(self.changes[-1].until if self.changes else 0, self.quiet.until if self.quiet else 0)
+        return max(self.changes[-1].until if self.changes else 0, self.idle_marker.until if self.idle_marker else 0)
 
     # -- restoring a revision ----------------------------------------------------------------------------------------
 
-    def way_to(self, revision: int, history: int = 0, moment: int = 0) -> RestorePlan:
+    def plan_restore(self, revision: int, history: int = 0, moment: int = 0) -> RestorePlan:
         """Return the plan for restoring a revision, in the given history or else in the newest history that has it.
 
         If ``moment`` is set, users and roles are restored as of that time. Raises NotRestorable.
@@ -93,7 +93,7 @@ class Timeline:
         for each in histories:
             if plan := self._plan_in_timeline(each, revision, moment):
                 return plan
-        raise NotArchived(f"revision {revision} is not in the archive: {self._describe_nearest(revision)}")
+        raise NotRestorable(f"revision {revision} is not in the archive: {self._describe_nearest(revision)}")
 
     def _plan_in_timeline(self, history: int, revision: int, timestamp: int) -> RestorePlan | None:
         bases = [base for base in self.bases if base.history == history]
@@ -105,7 +105,7 @@ class Timeline:
             (RestorePlan(base, [], revision) for base in bases if base.oldest <= revision < base.revision), None
         )
 
-    def _changes_between(self, base: Base, revision: int) -> list[Changes] | None:
+    def _changes_between(self, base: BaseSnapshot, revision: int) -> list[ChangeFile] | None:
         """Return the files from a base snapshot to a revision, plus the next file. Return None if there is a gap."""
         for run in self.runs:
             if run[0].history == base.history and run[0].first - 1 <= base.revision <= run[-1].last:
@@ -117,15 +117,15 @@ class Timeline:
         return [] if revision == base.revision else None
 
     def _describe_nearest(self, revision: int) -> str:
-        known = [(each.first, each.last) for each in self.stretches() if each.history == self.history]
+        known = [(each.first, each.last) for each in self.restorable_ranges() if each.history == self.history]
         if not known:
             return "the archive has no snapshot yet"
         nearest = min((end for each in known for end in each), key=lambda end: abs(end - revision))
         return f"the nearest restorable revision is {nearest}"
 
-    def origins(self, history: int) -> list[Base]:
+    def origins(self, history: int) -> list[BaseSnapshot]:
         """Return the snapshots that cannot be reached by applying changes to an earlier snapshot."""
-        found: list[Base] = []
+        found: list[BaseSnapshot] = []
         for base in self.bases:
             if base.history == history and not any(
                 self._changes_between(each, base.revision) is not None for each in found
@@ -135,7 +135,7 @@ class Timeline:
 
     # -- restorable ranges and gaps ----------------------------------------------------------------------------------
 
-    def stretches(self) -> list[RestorableRange]:
+    def restorable_ranges(self) -> list[RestorableRange]:
         """Return the restorable ranges, oldest first."""
         found: list[RestorableRange] = []
         for each in sorted([*self._ranges_with_changes(), *self._snapshot_only_ranges()]):
@@ -166,7 +166,7 @@ class Timeline:
     def gaps(self) -> list[Gap]:
         """Return the gaps, oldest first."""
         late = {Gap(each.since, self._mark_after(each.since)) for each in self.changes if each.late}
-        ranges = self.stretches()
+        ranges = self.restorable_ranges()
         return sorted([*late, *(gap for pair in pairwise(ranges) if (gap := _gap_between(*pair)))])
 
     def _mark_after(self, timestamp: int) -> int:
@@ -176,29 +176,29 @@ class Timeline:
 
     # -- restoring a point in time -----------------------------------------------------------------------------------
 
-    def around(self, timestamp: int) -> tuple[Changes, list[Changes]]:
+    def around(self, timestamp: int) -> tuple[ChangeFile, list[ChangeFile]]:
         """Return the file that covers ``timestamp``, and all files needed to resolve it. Raises NotRestorable."""
         at = bisect_right(self.changes, timestamp, key=lambda each: each.since) - 1
         if at < 0:
-            beginning = f"begins at {shown(next_second(self.changes[0].since))}" if self.changes else "is empty"
-            raise NotArchived(f"cannot restore to {shown(timestamp)}: the archive {beginning}")
+            beginning = f"begins at {format_time(next_second(self.changes[0].since))}" if self.changes else "is empty"
+            raise NotRestorable(f"cannot restore to {format_time(timestamp)}: the archive {beginning}")
         if timestamp > self.until:
-            raise NotArchived(
-                f"cannot restore to {shown(timestamp)}: the archive ends at {shown(self.until)}. "
+            raise NotRestorable(
+                f"cannot restore to {format_time(timestamp)}: the archive ends at {format_time(self.until)}. "
                 "Use an earlier time or --at latest"
             )
         found = self.changes[at]
         begin = bisect_left(self.changes, found.since, key=lambda each: each.since) - 1
         return found, [each for each in self.changes[max(begin, 0) : at + 2] if each.history == found.history]
 
-    def is_behind_gap(self, changes: Changes) -> bool:
+    def follows_gap(self, changes: ChangeFile) -> bool:
         """Return whether revisions are missing directly before this change file."""
         return any(run[0] is changes for run in self.runs[1:])
 
 
-def _runs(changes: list[Changes]) -> list[list[Changes]]:
+def _runs(changes: list[ChangeFile]) -> list[list[ChangeFile]]:
     """Split change files at missing revisions. Files can overlap if an upload from a replaced writer arrived late."""
-    runs: list[list[Changes]] = []
+    runs: list[list[ChangeFile]] = []
     for each in changes:
         if runs and each.history == runs[-1][-1].history and each.first <= runs[-1][-1].last + 1:
             runs[-1].append(each)

@@ -22,12 +22,12 @@ def now() -> int:
     return time.time_ns() // 1_000_000
 
 
-def steady() -> int:
+def monotonic_now() -> int:
     """Return the monotonic time in milliseconds."""
     return time.monotonic_ns() // 1_000_000
 
 
-def parse_moment(text: str, current_time: int) -> int:
+def parse_time(text: str, current_time: int) -> int:
     """Parse a point in time. Raises BackupError.
 
     Examples are "2026-12-23 10:31:05" (local time, unless followed by Z, UTC or +01:00), "10:31", "10 minutes ago" and
@@ -109,17 +109,17 @@ def next_second(timestamp: int) -> int:
     return -(-timestamp // 1000) * 1000
 
 
-def shown(timestamp: int) -> str:
+def format_time(timestamp: int) -> str:
     """Format a time in the local time zone: "2026-12-23 10:31:05 CET"."""
     return datetime.fromtimestamp(timestamp / 1000).astimezone().strftime("%Y-%m-%d %H:%M:%S %Z")
 
 
-def shown_in_utc(timestamp: int) -> str:
+def format_utc_time(timestamp: int) -> str:
     """Format a time in UTC: "2026-12-23T09:31:05Z"."""
     return datetime.fromtimestamp(timestamp // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def shown_length(milliseconds: int) -> str:
+def format_duration(milliseconds: int) -> str:
     """Format a duration in a single unit: "42 seconds", "3 hours"."""
     seconds = milliseconds // 1000
     for size, unit in ((86400, "day"), (3600, "hour"), (60, "minute")):
@@ -128,11 +128,11 @@ def shown_length(milliseconds: int) -> str:
     return f"{seconds} second{'' if seconds == 1 else 's'}"
 
 
-def stamp(timestamp: int) -> str:
+def format_file_time(timestamp: int) -> str:
     """Format a time for a file name: "20261223T093105.123Z"."""
     return f"{datetime.fromtimestamp(timestamp // 1000, UTC).strftime(_STAMP)}.{timestamp % 1000:03}Z"
 
 
-def from_stamp(text: str) -> int:
+def parse_file_time(text: str) -> int:
     """Parse the output of ``format_file_time``. Raises ValueError."""
     return _milliseconds(datetime.fromisoformat(text))

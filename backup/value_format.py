@@ -28,12 +28,12 @@ def is_secret(key: bytes) -> bool:
     return bool(_SECRETS.match(key))
 
 
-def shown_key(key: bytes) -> str:
+def format_key(key: bytes) -> str:
     """Format a key on one line."""
     return _escape_unprintable(key.decode(errors="backslashreplace"))
 
 
-def readable(key: bytes, value: bytes, *, show_secrets: bool = False) -> list[str]:
+def format_value(key: bytes, value: bytes, *, show_secrets: bool = False) -> list[str]:
     """Return the lines of a value."""
     if is_secret(key) and not show_secrets:
         return [HIDDEN]

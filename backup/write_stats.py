@@ -18,7 +18,7 @@ from pyetcd.remote_cluster.client import WATCH, ClusterClient
 from pyetcd.remote_cluster.error_tracker import described
 from pyetcd.remote_cluster.errors import SourceError, SourceLost
 
-from .prefixes import place_of
+from .prefixes import prefix_for_key
 
 LABELS, OTHERS = 1000, "(others)"
 """The metrics distinguish up to LABELS prefixes, and count all further prefixes as OTHERS."""
@@ -32,7 +32,7 @@ FAMILIES = (
 
 
 @dataclass
-class Churn:
+class WriteStats:
     """Counters for one prefix. ``bytes`` counts written bytes, and ``growth`` is created keys minus deleted keys."""
 
     writes: int = 0
@@ -50,18 +50,18 @@ class Churn:
             self.growth += event.kv.version == 1
 
 
-def total(parts: Iterable[Churn]) -> Churn:
-    return Churn(*map(sum, zip(*map(astuple, parts), strict=True)))
+def total(parts: Iterable[WriteStats]) -> WriteStats:
+    return WriteStats(*map(sum, zip(*map(astuple, parts), strict=True)))
 
 
-class ChurnCounter:
+class WriteCounter:
     """Counts watch events on its own thread. While there is no watch, ``problem`` gives the reason."""
 
     def __init__(self, source: ClusterClient) -> None:
         self.source = source
         self.problem = f"{source.endpoint} did not respond"
         self._lock = threading.Lock()
-        self._counts, self._totals = defaultdict[str, Churn](Churn), defaultdict[str, Churn](Churn)
+        self._counts, self._totals = defaultdict[str, WriteStats](WriteStats), defaultdict[str, WriteStats](WriteStats)
         self._since = time.monotonic()
         self._has_connected = False
         self._tried = threading.Event()
@@ -73,15 +73,15 @@ class ChurnCounter:
         if not self._has_connected:
             raise SourceError(self.problem)
 
-    def take(self) -> tuple[float, dict[str, Churn]]:
+    def take(self) -> tuple[float, dict[str, WriteStats]]:
         """Return the seconds since the previous call and the counts for that interval."""
         with self._lock:
             now = time.monotonic()
             seconds, self._since = now - self._since, now
-            counts, self._counts = self._counts, defaultdict(Churn)
+            counts, self._counts = self._counts, defaultdict(WriteStats)
         return seconds, counts
 
-    def totals(self) -> dict[str, Churn]:
+    def totals(self) -> dict[str, WriteStats]:
         """Return the counts since the start."""
         with self._lock:
             return {prefix: replace(stats) for prefix, stats in self._totals.items()}
@@ -89,7 +89,7 @@ class ChurnCounter:
     def count(self, events: Iterable[Event]) -> None:
         with self._lock:
             for event in events:
-                prefix = place_of(event.kv.key)
+                prefix = prefix_for_key(event.kv.key)
                 self._counts[prefix].count(event)
                 self._totals[prefix if prefix in self._totals or len(self._totals) < LABELS else OTHERS].count(event)
 
@@ -124,8 +124,8 @@ class ChurnCounter:
             self.count(response.events)
 
 
-class ChurnMetrics(Collector):
-    def __init__(self, counter: ChurnCounter) -> None:
+class WriteMetrics(Collector):
+    def __init__(self, counter: WriteCounter) -> None:
         self._counter = counter
 
     def collect(self) -> Iterator[Metric]:

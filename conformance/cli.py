@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.command_line.passwords import add_login_flags
+from pyetcd.command_line.passwords import add_credential_flags
 from pyetcd.errors import sentence
 
 SAME, DIFFERENT, CANNOT_TEST = 0, 1, 2
@@ -322,7 +322,7 @@ def _add_connection_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--cacert", metavar="FILE", help="CA certificates that are used to verify a running server.")
     parser.add_argument("--cert", metavar="FILE", help="Client certificate for mutual TLS with a running server.")
     parser.add_argument("--key", metavar="FILE", help="Private key for --cert.")
-    add_login_flags(parser, whose="User with the root role, if the server requires authentication")
+    add_credential_flags(parser, whose="User with the root role, if the server requires authentication")
 
 
 def _command(name: str) -> Callable[[argparse.Namespace], int]:

@@ -22,12 +22,12 @@ from tools.wheel import ROOT, build_compiled
 
 FOLDER = ROOT / "build" / "compiled"
 SERVER = FOLDER / "bin" / "pyetcd"
-MADE_OF = FOLDER / "made-of"
+CHECKSUM_FILE = FOLDER / "made-of"
 
 
 def is_current() -> bool:
     """Return whether the compiled build exists and matches the current source."""
-    return MADE_OF.exists() and MADE_OF.read_text() == sources()
+    return CHECKSUM_FILE.exists() and CHECKSUM_FILE.read_text() == sources()
 
 
 @cache
@@ -54,7 +54,7 @@ def has_compiler() -> bool:
 
 def make() -> None:
     checksum = sources()
-    MADE_OF.unlink(missing_ok=True)
+    CHECKSUM_FILE.unlink(missing_ok=True)
     with tempfile.TemporaryDirectory() as scratch:
         wheel = build_compiled(Path(scratch))
         venv.create(FOLDER, symlinks=True)
@@ -62,7 +62,7 @@ def make() -> None:
         Path(sysconfig.get_path("purelib", vars={"base": str(FOLDER)}), "shared.pth").write_text(f"{shared}\n")
         pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--python", str(FOLDER)]
         subprocess.run([*pip, "install", "--quiet", "--no-deps", "--force-reinstall", str(wheel)], check=True)
-    MADE_OF.write_text(checksum)
+    CHECKSUM_FILE.write_text(checksum)
 
 
 def main() -> int:

@@ -14,7 +14,7 @@ from typing import Any
 from unittest.mock import patch
 
 from pyetcd.cli.command_tree import command_tree, walk_commands
-from pyetcd.cli.server_help import flag_description, flag_groups, shown_default
+from pyetcd.cli.server_help import flag_description, flag_groups, format_default
 from pyetcd.operations.config.flags import Flag
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -81,6 +81,6 @@ def flag_reference() -> str:
 
 
 def _flag_row(flag: Flag) -> str:
-    default = shown_default(flag)
+    default = format_default(flag)
     description = flag_description(flag).replace("|", "\\|").replace("<", "&lt;")
     return f"| `--{flag.name}` | {f'`{default}`' if default else 'None'} | {description} |"

@@ -10,7 +10,7 @@ from pyetcd.launch.kube_apiserver import KubeAPIServer
 WEBHOOKS = "MutatingAdmissionWebhook,ValidatingAdmissionWebhook"
 
 
-class PastAPIServer(KubeAPIServer):
+class IsolatedAPIServer(KubeAPIServer):
     """An API server that can reach only its etcd.
 
     The webhooks, aggregated APIs and nodes in its data may still be live.

@@ -9,7 +9,7 @@ from typing import Any
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import ArchiveBlock, ArchivedLease, SourceHash
 
-from ..file_names import Changes
+from ..file_names import ChangeFile
 from ..time_to_revision import RevisionTimestamp, is_late
 
 FULL_BYTES = 2 << 20
@@ -19,7 +19,7 @@ At twice this size, the watch blocks and the source retains the rest.
 """
 
 
-class Draft:
+class ChangeBuffer:
     """A thread-safe buffer of complete revisions, marks and leases.
 
     ``last`` is the newest revision received. ``newest`` is empty, or is a serialized WatchResponse that ends with that
@@ -109,7 +109,7 @@ class Draft:
         with self.changed:
             return max((each for each in self._marks if each.revision <= self.last), default=self.opening)
 
-    def cut(self, *, always: bool = False) -> tuple[Changes, ArchiveBlock] | None:
+    def cut(self, *, always: bool = False) -> tuple[ChangeFile, ArchiveBlock] | None:
         """Remove the buffered data, and return it as a block with its file name.
 
         Returns None if nothing has happened at the source, unless ``always`` is true.
@@ -125,7 +125,7 @@ class Draft:
             block = self._block(marks)
             self._clear()
             self.changed.notify_all()
-            return Changes(
+            return ChangeFile(
                 self.history, block.first, block.last, marks[0].moment, marks[-1].moment, is_late(block)
             ), block
 

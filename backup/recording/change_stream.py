@@ -13,7 +13,7 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError, SourceLost, WrongCluster
 from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised
 
-from .buffer import Draft
+from .buffer import ChangeBuffer
 
 EVERYTHING = b"\0"
 
@@ -26,24 +26,24 @@ class WatchCompacted(Exception):
         self.compacted = compacted
 
 
-class OtherHistory(Exception):
+class TimelineChanged(Exception):
     """The source was restored from an older backup, so it now reuses revision numbers for different changes."""
 
 
-class Watching:
+class ChangeStream:
     """Fills ``buffer`` on its own thread until ``stop`` is called, or until ``ending`` shows that a new base is needed.
 
     ``cluster`` is the cluster ID that every response must have. ``clock`` returns the current time.
     """
 
     def __init__(
-        self, source: ClusterClient, cluster: int, buffer: Draft, clock: Callable[[], int], errors: ErrorTracker
+        self, source: ClusterClient, cluster: int, buffer: ChangeBuffer, clock: Callable[[], int], errors: ErrorTracker
     ) -> None:
         self.source = source
         self.cluster = cluster
-        self.draft = buffer
+        self.buffer = buffer
         self.clock = clock
-        self.ending: WatchCompacted | OtherHistory | None = None
+        self.ending: WatchCompacted | TimelineChanged | None = None
         self._call: BulkCall | None = None
         self._is_known_complete = True
         self._partial_events: list[Any] = []
@@ -53,7 +53,7 @@ class Watching:
     def stop(self) -> None:
         """Cancel the watch, and wait for its thread to exit."""
         self._work.stop()
-        self.draft.close()
+        self.buffer.close()
         if self._call is not None:
             self._call.cancel()
         self._work.has_ended(10)
@@ -62,7 +62,7 @@ class Watching:
         endpoint = self.source.endpoint
         try:
             self._watch(endpoint)
-        except (WatchCompacted, OtherHistory) as ending:
+        except (WatchCompacted, TimelineChanged) as ending:
             self.ending = ending
             self._work.stop()
         except (grpc.RpcError, SourceLost) as problem:
@@ -85,7 +85,7 @@ class Watching:
         """
         self._is_known_complete, self._partial_events = True, []
         create = rpc.WatchCreateRequest(
-            key=EVERYTHING, range_end=EVERYTHING, start_revision=max(self.draft.last, 1), fragment=True
+            key=EVERYTHING, range_end=EVERYTHING, start_revision=max(self.buffer.last, 1), fragment=True
         )
         self._call = self.source.bulk(WATCH, rpc.WatchRequest(create_request=create))
         if self._work.stopped.is_set():  # ``stop`` ran before there was a watch to cancel
@@ -105,8 +105,8 @@ class Watching:
             return
         if response.fragment or self._partial_events:
             events = self._complete_revisions(events, response.fragment)
-        elif events[0].kv.mod_revision == events[-1].kv.mod_revision == self.draft.last + 1:
-            self.draft.add(timestamp, self.draft.last + 1, body)
+        elif events[0].kv.mod_revision == events[-1].kv.mod_revision == self.buffer.last + 1:
+            self.buffer.add(timestamp, self.buffer.last + 1, body)
             events = []
         if events:
             if not self._is_known_complete:
@@ -130,7 +130,7 @@ class Watching:
         A member serves a lagging watcher from its history. If the history was just compacted up to the watcher's next
         revision, the member reports no error and omits the events that the compaction dropped.
         """
-        request = rpc.RangeRequest(key=b"\0", revision=self.draft.last, count_only=True, serializable=True)
+        request = rpc.RangeRequest(key=b"\0", revision=self.buffer.last, count_only=True, serializable=True)
         try:
             self.source.call(RANGE, request, rpc.RangeResponse.FromString, endpoint=endpoint)
         except grpc.RpcError as refusal:
@@ -143,20 +143,20 @@ class Watching:
 
         Revisions that were already received are used to check that the history is the same.
         """
-        known, last, fresh = [], self.draft.last, []
+        known, last, fresh = [], self.buffer.last, []
         for event in events:
             revision = event.kv.mod_revision
-            if revision <= self.draft.last:
+            if revision <= self.buffer.last:
                 known.append(event)
                 continue
             if revision > last + 1:
                 raise WatchCompacted(revision)
             last = revision
             fresh.append(event)
-        if known and not self.draft.ends_with(known):
-            raise OtherHistory
+        if known and not self.buffer.ends_with(known):
+            raise TimelineChanged
         if fresh:
-            self.draft.add(timestamp, last, rpc.WatchResponse(events=fresh).SerializeToString())
+            self.buffer.add(timestamp, last, rpc.WatchResponse(events=fresh).SerializeToString())
 
     def _handle_notification(self, endpoint: str, response: rpc.WatchResponse) -> None:
         if response.header.cluster_id != self.cluster:

@@ -8,10 +8,10 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ..storage.storage import Storage
-from ..times import now, steady
-from .merge import join_small
-from .retention import MakeBase, add_base, thin_out
-from .retention_cutoff import Horizon
+from ..times import monotonic_now, now
+from .merge import merge_small_files
+from .retention import MakeBase, add_base, apply_retention
+from .retention_cutoff import RetentionCutoff
 
 INTERVAL_SECONDS = 100.0
 SLACK_DIVISOR = 10
@@ -20,7 +20,7 @@ SETTLED_MILLISECONDS = 60_000
 """An auth change of this age has certainly been detected."""
 
 
-def upkeep(
+def create_maintenance_thread(
     storage: Storage, retention: int, make_base: MakeBase, auth: Callable[[], int | None], errors: ErrorTracker
 ) -> Supervised:
     """Return the maintenance thread without starting it.
@@ -28,17 +28,18 @@ def upkeep(
     ``retention`` is the retention period in milliseconds, or 0 to keep everything. ``auth`` returns the auth state for
     ``add_base``.
     """
-    leeway, cutoff = retention // SLACK_DIVISOR, Horizon(retention)
+    leeway, cutoff = retention // SLACK_DIVISOR, RetentionCutoff(retention)
 
     def one_round() -> None:
-        errors.attempt("merging small change files", lambda: join_small(storage))
+        errors.attempt("merging small change files", lambda: merge_small_files(storage))
         errors.attempt(
             "building a new base snapshot", lambda: add_base(storage, now() - SETTLED_MILLISECONDS, auth(), make_base)
         )
         if retention:
-            oldest = cutoff.at(now(), steady())
+            oldest = cutoff.at(now(), monotonic_now())
             errors.attempt(
-                "deleting data older than the retention period", lambda: thin_out(storage, oldest, leeway, make_base)
+                "deleting data older than the retention period",
+                lambda: apply_retention(storage, oldest, leeway, make_base),
             )
 
     return Supervised(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ..blocks import join
-from ..file_names import Changes
+from ..file_names import ChangeFile
 from ..storage.storage import Storage
 from ..timeline import Timeline
 
@@ -19,14 +19,14 @@ SECOND_BYTES, SECOND_MILLISECONDS = 1 << 20, 5000
 MAX_MERGED_BYTES = 12 << 20
 
 
-def join_small(storage: Storage) -> None:
+def merge_small_files(storage: Storage) -> None:
     """Merge groups of small files. Raises BackupError or OSError, in which case no data is lost.
 
     The original files are deleted by the next call, so a reader whose listing missed the merged file still finds them.
     """
     sizes = storage.sizes()
     timeline = Timeline(sizes)
-    for each in timeline.spare:
+    for each in timeline.redundant:
         storage.remove(each.name)
     for run in timeline.runs:
         for small in _groups(run, sizes):
@@ -35,12 +35,12 @@ def join_small(storage: Storage) -> None:
                 storage.write(merged.name, join(storage.read(each.name) for each in small))
 
 
-def _groups(run: list[Changes], sizes: dict[str, int]) -> Iterator[list[Changes]]:
+def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[ChangeFile]]:
     """Yield groups of adjacent small files.
 
     Late files and the first of a run are skipped, because their names mark gaps.
     """
-    group: list[Changes] = []
+    group: list[ChangeFile] = []
     for each in run[1:]:
         if is_small := _is_small(each, sizes[each.name]):
             group.append(each)
@@ -50,10 +50,10 @@ def _groups(run: list[Changes], sizes: dict[str, int]) -> Iterator[list[Changes]
     yield group
 
 
-def _is_small(changes: Changes, size: int) -> bool:
+def _is_small(changes: ChangeFile, size: int) -> bool:
     max_bytes = SECOND_BYTES if changes.until - changes.since <= SECOND_MILLISECONDS else SMALL_BYTES
     return size <= max_bytes and not changes.late
 
 
-def _is_full(group: list[Changes], sizes: dict[str, int]) -> bool:
+def _is_full(group: list[ChangeFile], sizes: dict[str, int]) -> bool:
     return len(group) >= COUNT or sum(sizes[each.name] for each in group) >= MAX_MERGED_BYTES

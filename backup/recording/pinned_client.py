@@ -12,7 +12,7 @@ from pyetcd.remote_cluster.errors import WrongCluster
 T = TypeVar("T")
 
 
-class OneCluster(ClusterClient):
+class PinnedClient(ClusterClient):
     """Raises WrongCluster and switches endpoints if a response's cluster ID differs from that of the first response."""
 
     _cluster = 0

@@ -12,12 +12,12 @@ from pyetcd.remote_cluster.client import WATCH, ClusterClient, details, is_compa
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 
 from ..time_to_revision import RevisionTimestamp
-from .buffer import Draft
-from .change_stream import OtherHistory
-from .pinned_client import OneCluster
+from .buffer import ChangeBuffer
+from .change_stream import TimelineChanged
+from .pinned_client import PinnedClient
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"
-PROMPT_MILLISECONDS = 1000
+FAST_RESPONSE_MILLISECONDS = 1000
 WATCH_SECONDS = 5.0
 HASH_SECONDS = 15.0
 
@@ -28,14 +28,14 @@ class SourcePoller:
     ``compacted`` is the source's last known compact revision. ``clock`` returns the current time.
     """
 
-    def __init__(self, source: OneCluster, buffer: Draft, clock: Callable[[], int], compacted: int) -> None:
+    def __init__(self, source: PinnedClient, buffer: ChangeBuffer, clock: Callable[[], int], compacted: int) -> None:
         self.source = source
-        self.draft = buffer
+        self.buffer = buffer
         self.clock = clock
         self.compacted = compacted
         self._leases: set[int] | None = None
 
-    def ask(self) -> None:
+    def poll(self) -> None:
         """Poll everything except the auth state. Raises TimelineChanged, SourceError or grpc.RpcError."""
         self._mark()
         self._poll_leases()
@@ -45,12 +45,12 @@ class SourcePoller:
 
         A slow response is ignored if it may include changes from long after the request.
         """
-        timestamp, reached = self.clock(), self.draft.last
+        timestamp, reached = self.clock(), self.buffer.last
         revision = self._revision()
         if revision < reached:
-            raise OtherHistory
-        if revision == reached or self.clock() - timestamp <= PROMPT_MILLISECONDS:
-            self.draft.mark(RevisionTimestamp(timestamp, revision))
+            raise TimelineChanged
+        if revision == reached or self.clock() - timestamp <= FAST_RESPONSE_MILLISECONDS:
+            self.buffer.mark(RevisionTimestamp(timestamp, revision))
 
     def _revision(self) -> int:
         """Return the source's revision, using a read that also detects a new compaction."""
@@ -59,7 +59,7 @@ class SourcePoller:
         except grpc.RpcError as refusal:
             if is_compacted(refusal):
                 self.compacted = self._compact_revision()
-                self.draft.compacted(self.compacted)
+                self.buffer.compacted(self.compacted)
             elif "future revision" not in details(refusal):
                 raise
             header = self._header(0)
@@ -79,14 +79,14 @@ class SourcePoller:
         finally:
             call.cancel()
 
-    def ask_for_hash(self) -> None:
+    def poll_hash(self) -> None:
         """Record the hash at the newest revision, for which the source reads all its data. Raises like ``poll``."""
-        revision = self.draft.last
+        revision = self.buffer.last
         response = self.source.call(
             HASH_KV, rpc.HashKVRequest(revision=revision), rpc.HashKVResponse.FromString, timeout=HASH_SECONDS
         )
         compacted = max(response.compact_revision, 0)
-        self.draft.hash(SourceHash(revision=revision, compacted=compacted, hash=response.hash))
+        self.buffer.hash(SourceHash(revision=revision, compacted=compacted, hash=response.hash))
 
     def _poll_leases(self) -> None:
         ids = set(lease_ids(self.source))
@@ -94,7 +94,7 @@ class SourcePoller:
         new = describe_leases(self.source, sorted(ids - known))
         if self._leases is None or ids != known:
             granted = {each.ID: each.grantedTTL for each in new}
-            self.draft.leases(granted, known - ids, are_all=self._leases is None)
+            self.buffer.leases(granted, known - ids, are_all=self._leases is None)
             self._leases = ids
 
 

@@ -13,12 +13,12 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
 from .. import times
 from ..archive import Archive
-from ..file_names import Changes
+from ..file_names import ChangeFile
 from ..storage.storage import Storage
-from ..time_to_revision import RevisionTimestamp, marks_of
-from .buffer import FULL_BYTES, Draft
+from ..time_to_revision import RevisionTimestamp, read_marks
+from .buffer import FULL_BYTES, ChangeBuffer
 from .change_stream import WatchCompacted
-from .pinned_client import OneCluster
+from .pinned_client import PinnedClient
 from .session import Revisions, Session
 from .writer import Writer
 
@@ -37,7 +37,7 @@ class Recorder:
 
     def __init__(
         self,
-        source: OneCluster,
+        source: PinnedClient,
         cluster: int,
         storage: Storage,
         revisions_of: Callable[[Path], Revisions],
@@ -48,7 +48,7 @@ class Recorder:
         self.cluster = cluster
         self.storage = storage
         self.revisions_of = revisions_of
-        self.troubles = errors
+        self.errors = errors
         self.writer = Writer(storage, self._report_late)
         self.gaps = 0
         self.safe_until = 0
@@ -60,9 +60,9 @@ class Recorder:
         """Run the backup until ``stopped`` is set. ``on_progress`` is called about once a second."""
         while not self.stopped.is_set():
             self._wait()
-            self.troubles.attempt(ARCHIVE, self._write)
+            self.errors.attempt(ARCHIVE, self._write)
             if self.session.ending:
-                self.troubles.attempt("resuming the backup after a gap", self._start_next_session)
+                self.errors.attempt("resuming the backup after a gap", self._start_next_session)
             on_progress()
         self.session.stop()
         self._write()
@@ -81,19 +81,19 @@ class Recorder:
         timeline, newest = archive.timeline, archive.timeline.last
         if newest is None:
             mark = RevisionTimestamp(self.clock(), self.source.revision())
-            return self._session(Draft(timeline.history + 1, mark.revision, mark), None)
+            return self._session(ChangeBuffer(timeline.history + 1, mark.revision, mark), None)
         self._latest, self.gaps = timeline.until, len(timeline.gaps())
         blocks = [block for _, block in archive.blocks(newest)]
-        opening = marks_of(blocks)[-1]
-        if (idle_marker := timeline.quiet) and idle_marker[:2] == (newest.history, newest.last):
+        opening = read_marks(blocks)[-1]
+        if (idle_marker := timeline.idle_marker) and idle_marker[:2] == (newest.history, newest.last):
             opening = max(opening, RevisionTimestamp(idle_marker.until, newest.last))
-        has_base = any(span.last == newest.last for span in timeline.stretches()[-1:])
+        has_base = any(span.last == newest.last for span in timeline.restorable_ranges()[-1:])
         auth = timeline.bases[-1].auth if has_base else None
-        return self._session(Draft(newest.history, newest.last, opening, _last_changes(archive)), auth)
+        return self._session(ChangeBuffer(newest.history, newest.last, opening, _last_changes(archive)), auth)
 
-    def _session(self, buffer: Draft, auth: int | None) -> Session:
+    def _session(self, buffer: ChangeBuffer, auth: int | None) -> Session:
         return Session(
-            self.source, self.cluster, buffer, self.storage, auth, self.clock, self.revisions_of, self.troubles
+            self.source, self.cluster, buffer, self.storage, auth, self.clock, self.revisions_of, self.errors
         )
 
     def _start_next_session(self) -> None:
@@ -103,29 +103,31 @@ class Recorder:
         """
         ended, ending = self.session, self.session.ending
         ended.stop()
-        self.writer.write(ended.draft, ends=True)
-        last, opening = ended.draft.last, ended.draft.opening
+        self.writer.write(ended.buffer, ends=True)
+        last, opening = ended.buffer.last, ended.buffer.opening
         if isinstance(ending, WatchCompacted):
-            buffer = Draft(ended.draft.history, ending.compacted, opening)
+            buffer = ChangeBuffer(ended.buffer.history, ending.compacted, opening)
             cause = (
                 f"revisions {last + 1} to {ending.compacted - 1} are lost: "
                 "they were compacted before the backup received them"
             )
         else:
-            buffer = Draft(ended.draft.history + 1, self.source.revision(), RevisionTimestamp(opening.moment, 0))
+            buffer = ChangeBuffer(
+                ended.buffer.history + 1, self.source.revision(), RevisionTimestamp(opening.moment, 0)
+            )
             cause = (
                 "the source cluster was restored from an older backup, so the archive starts a new timeline at "
                 f"revision {buffer.last}"
             )
         self.session = self._session(buffer, None)
         # If only one revision was missed, the new snapshot contains it.
-        if (buffer.history, buffer.last) != (ended.draft.history, last + 1):
+        if (buffer.history, buffer.last) != (ended.buffer.history, last + 1):
             self._report_gap(cause)
 
-    def _report_late(self, changes: Changes) -> None:
+    def _report_late(self, changes: ChangeFile) -> None:
         if changes.since != self._late_since:  # a long backlog spans several files
             self._late_since = changes.since
-            since = times.shown(changes.since)
+            since = times.format_time(changes.since)
             self._report_gap(
                 f"the changes since {since} arrived late, so their times are unknown. "
                 "To restore this period, use --revision instead of --at"
@@ -133,21 +135,21 @@ class Recorder:
 
     def _report_gap(self, cause: str) -> None:
         self.gaps += 1
-        self.troubles.record("the archive has a new gap", cause)
+        self.errors.record("the archive has a new gap", cause)
 
     # -- writing -----------------------------------------------------------------------------------------------------
 
     def _wait(self) -> None:
         """Wait for one second, or until the buffer is full."""
-        if self.troubles.why(ARCHIVE):  # while writes fail, the full buffer would end every wait immediately
+        if self.errors.why(ARCHIVE):  # while writes fail, the full buffer would end every wait immediately
             self.stopped.wait(WRITE_SECONDS)
             return
-        buffer = self.session.draft
+        buffer = self.session.buffer
         with buffer.changed:
             buffer.changed.wait_for(lambda: buffer.bytes >= FULL_BYTES or self.stopped.is_set(), WRITE_SECONDS)
 
     def _write(self) -> None:
-        self.writer.write(self.session.draft)
+        self.writer.write(self.session.buffer)
         if self.session.has_base:
             self.safe_until = self.writer.safe_until
 

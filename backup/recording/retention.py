@@ -10,12 +10,12 @@ from itertools import pairwise
 from pathlib import Path
 
 from ..archive import Archive
-from ..errors import NotArchived
-from ..file_names import Base
+from ..errors import NotRestorable
+from ..file_names import BaseSnapshot
 from ..storage.storage import Storage
 from ..timeline import Timeline
 
-MakeBase = Callable[[Base, Path], int]
+MakeBase = Callable[[BaseSnapshot, Path], int]
 """A function that writes the snapshot file for a new base and returns its compact revision."""
 BASE_REVISIONS = 500_000
 """A new snapshot is built after this many revisions, which limits how much a restore has to read."""
@@ -35,7 +35,7 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
             _build_base(archive, base, make_base)
 
 
-def thin_out(storage: Storage, oldest: int, leeway: int, make_base: MakeBase) -> None:
+def apply_retention(storage: Storage, oldest: int, leeway: int, make_base: MakeBase) -> None:
     """Delete the files that only times before ``oldest`` need, once they span more than ``leeway`` milliseconds.
 
     Raises BackupError or OSError. In that case no data is lost, and the next attempt resumes the cleanup.
@@ -48,19 +48,19 @@ def thin_out(storage: Storage, oldest: int, leeway: int, make_base: MakeBase) ->
         _remove_before(archive, begin)
 
 
-def _newest_before(timeline: Timeline, oldest: int) -> Base | None:
+def _newest_before(timeline: Timeline, oldest: int) -> BaseSnapshot | None:
     """Return the snapshot with which the archive could begin, just before the file that covers ``oldest``."""
     for changes, following in reversed([pair for run in timeline.runs for pair in pairwise(run)]):
         if following.since <= oldest and changes.last > 0:
             try:
-                plan = timeline.way_to(changes.last, changes.history, changes.until)
-            except NotArchived:
+                plan = timeline.plan_restore(changes.last, changes.history, changes.until)
+            except NotRestorable:
                 return None
-            return Base(changes.history, changes.last, 0, plan.base.auth, changes.until)
+            return BaseSnapshot(changes.history, changes.last, 0, plan.base.auth, changes.until)
     return None
 
 
-def _build_base(archive: Archive, base: Base, make_base: MakeBase) -> Base:
+def _build_base(archive: Archive, base: BaseSnapshot, make_base: MakeBase) -> BaseSnapshot:
     """Build the snapshot and add it to the archive."""
     incoming = archive.storage.incoming(f"made-{base.moment}")
     incoming.unlink(missing_ok=True)
@@ -72,11 +72,11 @@ def _build_base(archive: Archive, base: Base, make_base: MakeBase) -> Base:
     return new_base
 
 
-def _remove_before(archive: Archive, base: Base) -> None:
+def _remove_before(archive: Archive, base: BaseSnapshot) -> None:
     """Delete the files that ``base`` replaces. Snapshots go first, oldest first, so that readers never see a gap."""
     timeline, position = archive.timeline, (base.history, base.revision)
     bases = [each for each in timeline.bases if (each.history, each.revision) <= position and each.moment < base.moment]
-    files = [*timeline.spare, *timeline.changes]
+    files = [*timeline.redundant, *timeline.changes]
     changes = [each for each in files if (each.history, each.last) <= position and each.until <= base.moment]
     for name in [each.name for each in bases] + [each.name for each in changes]:
         archive.storage.remove(name)

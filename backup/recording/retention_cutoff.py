@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 
 
-class Horizon:
+class RetentionCutoff:
     """The retention cutoff, before which all data is older than ``retention`` milliseconds.
 
     If the system clock jumped a year ahead, the entire archive would look expired. A jump therefore takes effect only

@@ -15,11 +15,11 @@ from pyetcd.remote_cluster.progress import Progress
 from pyetcd.remote_cluster.snapshot import download
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
-from ..file_names import Base
+from ..file_names import BaseSnapshot
 from ..storage.storage import Storage
-from .buffer import Draft
-from .change_stream import OtherHistory, WatchCompacted, Watching
-from .pinned_client import OneCluster
+from .buffer import ChangeBuffer
+from .change_stream import ChangeStream, TimelineChanged, WatchCompacted
+from .pinned_client import PinnedClient
 from .polling import SourcePoller, auth_state
 
 POLL_SECONDS = 1.0
@@ -58,9 +58,9 @@ class Session:
 
     def __init__(
         self,
-        source: OneCluster,
+        source: PinnedClient,
         cluster: int,
-        buffer: Draft,
+        buffer: ChangeBuffer,
         storage: Storage,
         auth: int | None,
         clock: Callable[[], int],
@@ -68,17 +68,17 @@ class Session:
         errors: ErrorTracker,
     ) -> None:
         self.source = source
-        self.draft = buffer
+        self.buffer = buffer
         self.storage = storage
-        self.auth = self.auth_of_source = auth
+        self.auth = self.source_auth = auth
         self.clock = clock
         self.revisions_of = revisions_of
-        self.troubles = errors
+        self.errors = errors
         self.progress = _Download()
         self._begin = buffer.last
-        self._timeline_change: OtherHistory | None = None
+        self._timeline_change: TimelineChanged | None = None
         self._hash_due = 0.0
-        self._watching = Watching(source, cluster, buffer, clock, errors)
+        self._watching = ChangeStream(source, cluster, buffer, clock, errors)
         self._poller = SourcePoller(source, buffer, clock, 0)
         self._polling_thread = Supervised("polling the source cluster", self._poll, errors, every=POLL_SECONDS)
         self._snapshot_thread = Supervised(
@@ -88,7 +88,7 @@ class Session:
         self._snapshot_thread.start()
 
     @property
-    def ending(self) -> WatchCompacted | OtherHistory | None:
+    def ending(self) -> WatchCompacted | TimelineChanged | None:
         return self._watching.ending or self._timeline_change
 
     @property
@@ -106,8 +106,8 @@ class Session:
 
     def _poll(self) -> None:
         try:
-            self._poller.ask()
-        except OtherHistory as ending:
+            self._poller.poll()
+        except TimelineChanged as ending:
             self._timeline_change = ending
             self._polling_thread.stop()
 
@@ -117,11 +117,11 @@ class Session:
         if time.monotonic() >= self._hash_due:
             self._hash_due = time.monotonic() + HASH_SECONDS
             with suppress(grpc.RpcError):  # a member that lags slightly does not have the revision yet
-                self._poller.ask_for_hash()
+                self._poller.poll_hash()
 
     def _ensure_base(self) -> None:
         """Download a snapshot if there is none yet or if users have changed. Only snapshots contain the passwords."""
-        auth = self.auth_of_source = auth_state(self.source)
+        auth = self.source_auth = auth_state(self.source)
         if self.auth is not None and auth in (self.auth, 0):
             return
         timestamp = self.clock()
@@ -141,5 +141,7 @@ class Session:
                 f"the snapshot came from a lagging member: it ends at revision {found.revision}, but the backup "
                 f"requires revision {self._begin} or later"
             )
-        self.storage.take(incoming, Base(self.draft.history, found.revision, found.compacted, auth, timestamp).name)
+        self.storage.take(
+            incoming, BaseSnapshot(self.buffer.history, found.revision, found.compacted, auth, timestamp).name
+        )
         self.auth = auth

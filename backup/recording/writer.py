@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 from ..archive import LATEST
 from ..blocks import encode
-from ..file_names import Changes
+from ..file_names import ChangeFile
 from ..storage.storage import Storage
 from ..timeline import IdleMarker
-from .buffer import Draft
+from .buffer import ChangeBuffer
 
 
 class Writer:
@@ -20,14 +20,14 @@ class Writer:
     ``on_late`` is called for changes that arrived long after they happened.
     """
 
-    def __init__(self, storage: Storage, on_late: Callable[[Changes], object]) -> None:
+    def __init__(self, storage: Storage, on_late: Callable[[ChangeFile], object]) -> None:
         self.storage = storage
         self.on_late = on_late
         self.bytes = 0
         self.safe_until = 0
-        self._pending: tuple[Changes, bytes] | None = None  # a file that has not been written successfully yet
+        self._pending: tuple[ChangeFile, bytes] | None = None  # a file that has not been written successfully yet
 
-    def write(self, buffer: Draft, *, ends: bool = False) -> None:
+    def write(self, buffer: ChangeBuffer, *, ends: bool = False) -> None:
         """Write all buffered data. If ``ends`` is true, also write until when the source stayed at the last revision.
 
         Raises OSError, in which case the next call writes this data first.

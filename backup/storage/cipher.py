@@ -12,11 +12,11 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from ..errors import DamagedArchive
+from ..errors import CorruptArchive
 
-HEADING = b"pyetcd encrypted 1\n"
+FILE_HEADER = b"pyetcd encrypted 1\n"
 KEY_BYTES, SALT_BYTES, TAG_BYTES = 32, 32, 16
-PIECE_BYTES = 1 << 20
+CHUNK_BYTES = 1 << 20
 
 
 class Cipher:
@@ -31,25 +31,25 @@ class Cipher:
         """A public value that distinguishes a wrong key from a corrupt file."""
         return self._derive_key(None, "key check").hex()
 
-    def encrypted(self, name: str, plain: BinaryIO) -> Iterator[bytes]:
+    def encrypt(self, name: str, plain: BinaryIO) -> Iterator[bytes]:
         salt = os.urandom(SALT_BYTES)
         aes = AESGCM(self._derive_key(salt, name))
-        yield HEADING + salt
-        for nonce, chunk in _read_chunks(plain, PIECE_BYTES):
-            yield aes.encrypt(nonce, chunk, HEADING)
+        yield FILE_HEADER + salt
+        for nonce, chunk in _read_chunks(plain, CHUNK_BYTES):
+            yield aes.encrypt(nonce, chunk, FILE_HEADER)
 
-    def decrypted(self, name: str, file: BinaryIO, location: object) -> Iterator[bytes]:
+    def decrypt(self, name: str, file: BinaryIO, location: object) -> Iterator[bytes]:
         """Yield the decrypted chunks of a file.
 
         ``location`` is its location, for error messages. Raises CorruptArchive.
         """
-        header = file.read(len(HEADING))
+        header = file.read(len(FILE_HEADER))
         aes = AESGCM(self._derive_key(file.read(SALT_BYTES), name))
         try:
-            for nonce, chunk in _read_chunks(file, PIECE_BYTES + TAG_BYTES):
+            for nonce, chunk in _read_chunks(file, CHUNK_BYTES + TAG_BYTES):
                 yield aes.decrypt(nonce, chunk, header)
         except InvalidTag:
-            raise DamagedArchive(
+            raise CorruptArchive(
                 f"cannot decrypt {location}/{name}: the file was modified, truncated or renamed"
             ) from None
 

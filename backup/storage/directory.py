@@ -11,14 +11,14 @@ from pathlib import Path
 from pyetcd.durable_files import sync_directory
 from pyetcd.errors import naming
 
-from ..errors import ArchiveInUse, FileGone
+from ..errors import ArchiveFileMissing, ArchiveInUse
 from .storage import INCOMING, LOCK
 
 FILE_SYSTEM_ENTRIES = frozenset(("lost+found",))
 """Names that exist on an empty file system."""
 
 
-class Folder:
+class DirectoryStorage:
     """A Storage in a local directory. Every method can raise OSError with the file's path."""
 
     def __init__(self, path: Path) -> None:
@@ -39,18 +39,18 @@ class Folder:
         try:
             return (self.path / name).read_bytes()
         except FileNotFoundError:
-            raise FileGone(f"{self.path / name} no longer exists") from None
+            raise ArchiveFileMissing(f"{self.path / name} no longer exists") from None
 
     @contextmanager
     def opened(self, name: str) -> Iterator[Path]:
         if not (self.path / name).exists():
-            raise FileGone(f"{self.path / name} no longer exists")
+            raise ArchiveFileMissing(f"{self.path / name} no longer exists")
         yield self.path / name
 
     # -- writing ----------------------------------------------------------------------------------------------------
 
     @contextmanager
-    def claimed(self) -> Iterator[None]:
+    def locked(self) -> Iterator[None]:
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         with naming(self.path / LOCK), open(os.open(self.path / LOCK, os.O_RDWR | os.O_CREAT, 0o600), "r+") as lock:
             try:

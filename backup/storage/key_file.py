@@ -6,7 +6,7 @@ import codecs
 import re
 from base64 import b64decode
 
-from ..errors import WrongKey
+from ..errors import EncryptionKeyError
 
 MAX_FILE_BYTES = 4096
 _HEX = re.compile(r"[0-9a-fA-F]{64}")
@@ -21,7 +21,7 @@ def read_key(path: str) -> bytes:
         return bytes.fromhex(text)
     if _BASE64.fullmatch(text):
         return b64decode(text.replace("-", "+").replace("_", "/"))
-    raise WrongKey(
+    raise EncryptionKeyError(
         f"invalid encryption key file {path}: expected only 32 bytes in hex or base64. "
         "Generate a key with 'openssl rand -hex 32'"
     )

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, NamedTuple
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
 from ..errors import BackupError
-from .directory import Folder
-from .encrypted import unlocked
-from .ownership import owned, refuse_other
+from .directory import DirectoryStorage
+from .encrypted import with_decryption
+from .ownership import check_archive_matches, lock_archive
 from .spool import Spool
-from .spool_directory import SpoolFolder, default_spool
+from .spool_directory import SpoolDirectory, default_spool
 from .storage import Storage
 
 if TYPE_CHECKING:
@@ -46,17 +46,17 @@ class ArchiveLocation:
     def __init__(self, name: str, key: bytes = b"", spool: str = "", notify: Callable[[str], object] = print) -> None:
         self.name = name.rstrip("/") if "://" in name else os.path.abspath(name)
         self.key = key
-        self._local = SpoolFolder(Path(spool) if spool else default_spool(self.name))
+        self._local = SpoolDirectory(Path(spool) if spool else default_spool(self.name))
         self._bucket = _bucket(self.name, self._local, notify) if "://" in name else None
-        self._files: Storage = self._bucket or Folder(Path(name))
+        self._files: Storage = self._bucket or DirectoryStorage(Path(name))
 
     def readable(self) -> Storage:
         """Open the archive for reading. Raises ArchiveMismatch, CorruptArchive, EncryptionKeyError or OSError."""
-        return unlocked(self._files, self.key, self._local)
+        return with_decryption(self._files, self.key, self._local)
 
-    def refuse_other(self, cluster: int | None = None) -> None:
+    def check_matches(self, cluster: int | None = None) -> None:
         """Raise the same errors as ``readable``, but accept an empty location."""
-        refuse_other(self._files, cluster, self.key)
+        check_archive_matches(self._files, cluster, self.key)
 
     @contextmanager
     def writable(
@@ -71,25 +71,25 @@ class ArchiveLocation:
             if self._bucket is None:
                 yield Writable(archive, archive)
                 return
-            from .bucket.uploader import Uploading
+            from .bucket.uploader import Uploader
 
             spool = Spool(self._bucket, self._local, limit)
-            with Uploading(spool, self._bucket.lock, errors, on_lock_lost).running():
-                yield Writable(archive, unlocked(spool, self.key, self._local), spool)
+            with Uploader(spool, self._bucket.lock, errors, on_lock_lost).running():
+                yield Writable(archive, with_decryption(spool, self.key, self._local), spool)
 
     @contextmanager
     def _lock_archive(self, cluster: int) -> Iterator[None]:
-        self.refuse_other(cluster)
+        self.check_matches(cluster)
         with ExitStack() as held:
             if self._bucket or self.key:
-                held.enter_context(self._local.claimed())
-            record = held.enter_context(owned(self._files, cluster, self.key))
+                held.enter_context(self._local.locked())
+            record = held.enter_context(lock_archive(self._files, cluster, self.key))
             if self._bucket:
-                self._local.dedicate(record)
+                self._local.assign_to(record)
             yield
 
 
-def _bucket(url: str, local: SpoolFolder, notify: Callable[[str], object]) -> Bucket:
+def _bucket(url: str, local: SpoolDirectory, notify: Callable[[str], object]) -> Bucket:
     if "@" in url or "?" in url:
         raise BackupError(
             "an archive URL must not contain credentials or a query string. "

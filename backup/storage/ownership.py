@@ -8,16 +8,16 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
-from ..errors import DamagedArchive, FileGone, ForeignArchive, WrongKey
+from ..errors import ArchiveFileMissing, ArchiveMismatch, CorruptArchive, EncryptionKeyError
 from .cipher import Cipher
 from .storage import INCOMING, LOCK, Storage
 
-RECORD = "archive.json"
+METADATA_FILE = "archive.json"
 PLAIN, ENCRYPTED = 1, 2
 """The archive format numbers."""
 
 
-class Record(NamedTuple):
+class ArchiveMetadata(NamedTuple):
     """The contents of ``archive.json``.
 
     Early archives have no ``id``, and only encrypted archives have a ``key_check``.
@@ -28,102 +28,104 @@ class Record(NamedTuple):
     key_check: str
 
 
-def record_of(storage: Storage) -> Record | None:
+def read_metadata(storage: Storage) -> ArchiveMetadata | None:
     """Return the archive's metadata, or None for an empty location. Raises ArchiveMismatch or CorruptArchive."""
-    with suppress(FileGone):
-        return _parse_metadata(storage.read(RECORD), f"{storage}/{RECORD}")
-    if unrelated_file := stranger_among(storage.sizes(), RECORD):
-        raise ForeignArchive(
+    with suppress(ArchiveFileMissing):
+        return _parse_metadata(storage.read(METADATA_FILE), f"{storage}/{METADATA_FILE}")
+    if unrelated_file := find_unrelated_file(storage.sizes(), METADATA_FILE):
+        raise ArchiveMismatch(
             f"{storage} is not a backup archive and contains unrelated files, such as {unrelated_file}. "
             "Check the path, or use an empty location for a new archive"
         )
     return None
 
 
-def stranger_among(names: Collection[str], record: str) -> str:
+def find_unrelated_file(names: Collection[str], record: str) -> str:
     """Return the name of a file that pyetcd would not create before the ``record`` file, or "" if there is none."""
     return "" if record in names else min(set(names) - {LOCK, f"{INCOMING}-{record}"}, default="")
 
 
-def cluster_of(storage: Storage) -> int | None:
+def read_cluster_id(storage: Storage) -> int | None:
     """Return the ID of the archive's cluster, or None for an empty location. Raises like ``read_metadata``."""
-    record = record_of(storage)
+    record = read_metadata(storage)
     return record.cluster if record else None
 
 
-def _parse_metadata(data: bytes, where: str) -> Record:
+def _parse_metadata(data: bytes, where: str) -> ArchiveMetadata:
     try:
         fields = json.loads(data)
         if (version := int(fields["format"])) not in (PLAIN, ENCRYPTED):
-            raise ForeignArchive(
+            raise ArchiveMismatch(
                 f"{where}: the archive has format {version}, but this version of pyetcd reads only formats up to "
                 f"{ENCRYPTED}. Upgrade pyetcd"
             )
         key_check = fields["key_check"] if version == ENCRYPTED else ""
-        return Record(int(fields["cluster"], 16), fields.get("id", ""), key_check)
+        return ArchiveMetadata(int(fields["cluster"], 16), fields.get("id", ""), key_check)
     except (ValueError, KeyError, TypeError) as problem:
-        raise DamagedArchive(f"{where} is corrupt: {type(problem).__name__}: {problem}") from None
+        raise CorruptArchive(f"{where} is corrupt: {type(problem).__name__}: {problem}") from None
 
 
-def must_exist(storage: Storage) -> Record:
+def require_metadata(storage: Storage) -> ArchiveMetadata:
     """Return the archive's metadata.
 
     Raises ArchiveMismatch if there is no archive, and the errors of ``read_metadata``.
     """
-    record = record_of(storage)
+    record = read_metadata(storage)
     if record is None:
-        raise ForeignArchive(f"no backup archive found in {storage}: {RECORD} is missing")
+        raise ArchiveMismatch(f"no backup archive found in {storage}: {METADATA_FILE} is missing")
     return record
 
 
-def cipher_of(storage: Storage, record: Record, key: bytes) -> Cipher | None:
+def create_cipher(storage: Storage, record: ArchiveMetadata, key: bytes) -> Cipher | None:
     """Return the archive's cipher, or None for an unencrypted archive and an empty key. Raises EncryptionKeyError."""
     if key and not record.key_check:
-        raise WrongKey(
+        raise EncryptionKeyError(
             f"the archive {storage} is not encrypted. Omit --encryption-key-file, or start a new archive to use "
             "encryption"
         )
     if record.key_check and not key:
-        raise WrongKey(f"the archive {storage} is encrypted. Pass its key with --encryption-key-file")
+        raise EncryptionKeyError(f"the archive {storage} is encrypted. Pass its key with --encryption-key-file")
     cipher = Cipher(key, record.id) if key else None
     if cipher and cipher.key_check != record.key_check:
-        raise WrongKey(f"the archive {storage} is encrypted with a different key than the key in --encryption-key-file")
+        raise EncryptionKeyError(
+            f"the archive {storage} is encrypted with a different key than the key in --encryption-key-file"
+        )
     return cipher
 
 
 @contextmanager
-def owned(storage: Storage, cluster: int, key: bytes = b"") -> Iterator[Record]:
+def lock_archive(storage: Storage, cluster: int, key: bytes = b"") -> Iterator[ArchiveMetadata]:
     """Lock this cluster's archive for writing, and create the archive if the location is empty.
 
     Raises ArchiveMismatch, CorruptArchive, EncryptionKeyError or ArchiveInUse.
     """
-    refuse_other(storage, cluster, key)
-    with storage.claimed():
-        record = refuse_other(storage, cluster, key) or _create_archive(storage, cluster, key)
+    check_archive_matches(storage, cluster, key)
+    with storage.locked():
+        record = check_archive_matches(storage, cluster, key) or _create_archive(storage, cluster, key)
         storage.remove_leftovers()
         yield record
 
 
-def _create_archive(storage: Storage, cluster: int, key: bytes) -> Record:
+def _create_archive(storage: Storage, cluster: int, key: bytes) -> ArchiveMetadata:
     archive = secrets.token_hex(16)
-    record = Record(cluster, archive, Cipher(key, archive).key_check if key else "")
+    record = ArchiveMetadata(cluster, archive, Cipher(key, archive).key_check if key else "")
     kind = {"format": ENCRYPTED, "key_check": record.key_check} if key else {"format": PLAIN}
-    storage.write(RECORD, json.dumps({**kind, "cluster": f"{cluster:x}", "id": archive}).encode() + b"\n")
+    storage.write(METADATA_FILE, json.dumps({**kind, "cluster": f"{cluster:x}", "id": archive}).encode() + b"\n")
     return record
 
 
-def refuse_other(storage: Storage, cluster: int | None, key: bytes) -> Record | None:
+def check_archive_matches(storage: Storage, cluster: int | None, key: bytes) -> ArchiveMetadata | None:
     """Return the metadata after checking it against the key and, if it is known, the cluster.
 
     Raises the same errors as ``lock_archive``.
     """
-    record = record_of(storage)
+    record = read_metadata(storage)
     if record is None:
         return None
     if cluster not in (None, record.cluster):
-        raise ForeignArchive(
+        raise ArchiveMismatch(
             f"{storage} is the archive of cluster {record.cluster:x}, but the source is cluster {cluster:x}. "
             "Check the --from URLs, or use a separate archive for each cluster"
         )
-    cipher_of(storage, record, key)
+    create_cipher(storage, record, key)
     return record

@@ -6,26 +6,26 @@ from errno import ENOSPC
 from pathlib import Path
 from threading import Event, Lock
 
-from ..errors import FileGone
-from ..file_names import Base, Changes, parse_name
-from .spool_directory import SpoolFolder
-from .storage import Layer, Storage
+from ..errors import ArchiveFileMissing
+from ..file_names import BaseSnapshot, ChangeFile, parse_name
+from .spool_directory import SpoolDirectory
+from .storage import Storage, StorageWrapper
 
 
-class Spool(Layer):
+class Spool(StorageWrapper):
     """Queues files in ``local`` until they are uploaded. Changes and snapshots are each limited to ``limit`` bytes.
 
     ``safe_until`` is the latest time passed to ``reached`` for which all files have been uploaded.
     """
 
-    def __init__(self, inner: Storage, local: SpoolFolder, limit: int) -> None:
+    def __init__(self, inner: Storage, local: SpoolDirectory, limit: int) -> None:
         super().__init__(inner)
         self.local = local
         self.safe_until = 0
-        self.has_news = Event()
+        self.has_new_data = Event()
         self._limit = limit
         self._lock = Lock()
-        self._bases, self._changes = _queued_files(local, Base), _queued_files(local, Changes)
+        self._bases, self._changes = _queued_files(local, BaseSnapshot), _queued_files(local, ChangeFile)
         self._notes: dict[str, bytes] = {}
         self._sent_notes: dict[str, bytes] = {}
         self._reached = 0
@@ -45,7 +45,7 @@ class Spool(Layer):
     def read(self, name: str) -> bytes:
         try:
             return self.local.read(name)
-        except FileGone:
+        except ArchiveFileMissing:
             return self.inner.read(name)
 
     def write(self, name: str, data: bytes) -> None:
@@ -76,7 +76,7 @@ class Spool(Layer):
     def reached(self, timestamp: int) -> None:
         """Record that all files needed to restore ``timestamp`` have been written to the spool."""
         self._reached = timestamp
-        self.has_news.set()
+        self.has_new_data.set()
 
     def send_changes(self) -> None:
         """Upload the change files in order, so that the archive never has a gap. Then upload the idle marker."""
@@ -102,7 +102,7 @@ class Spool(Layer):
                 del waiting[name]
 
 
-def _queued_files(local: SpoolFolder, kind: type[Base | Changes]) -> dict[str, int]:
+def _queued_files(local: SpoolDirectory, kind: type[BaseSnapshot | ChangeFile]) -> dict[str, int]:
     """Return the sizes of the files of one kind that an earlier run left in the spool, oldest first."""
     sizes = local.waiting()
     return {

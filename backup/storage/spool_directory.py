@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from ..errors import DamagedArchive, FileGone, ForeignArchive
+from ..errors import ArchiveFileMissing, ArchiveMismatch, CorruptArchive
 from ..file_names import parse_name
-from .directory import Folder
-from .ownership import Record, stranger_among
+from .directory import DirectoryStorage
+from .ownership import ArchiveMetadata, find_unrelated_file
 
 RECORD = "spool.json"
 
@@ -24,7 +24,7 @@ def default_spool(archive: str) -> Path:
     return Path(state, "pyetcd", "backup", hashlib.sha256(os.fsencode(archive)).hexdigest()[:16])
 
 
-class SpoolFolder(Folder):
+class SpoolDirectory(DirectoryStorage):
     """A spool directory. Once it is locked, ``writer`` is an ID shared by all processes that use it in turn."""
 
     writer = ""
@@ -34,13 +34,13 @@ class SpoolFolder(Folder):
         return f"the spool directory {self.path}"
 
     @contextmanager
-    def claimed(self) -> Iterator[None]:
+    def locked(self) -> Iterator[None]:
         """Lock the directory. Raises ArchiveInUse, ArchiveMismatch or CorruptArchive."""
-        if unrelated_file := stranger_among(self.sizes(), RECORD):
-            raise ForeignArchive(
+        if unrelated_file := find_unrelated_file(self.sizes(), RECORD):
+            raise ArchiveMismatch(
                 f"{self} contains unrelated files, such as {unrelated_file}. Pass an empty directory to --spool"
             )
-        with super().claimed():
+        with super().locked():
             self._load()
             self.remove_leftovers()
             yield
@@ -49,11 +49,11 @@ class SpoolFolder(Folder):
         """Return the size of each file that is waiting for upload, by name."""
         return {name: size for name, size in self.sizes().items() if parse_name(name)}
 
-    def dedicate(self, record: Record) -> None:
+    def assign_to(self, record: ArchiveMetadata) -> None:
         """Record which archive this spool belongs to. Raises ArchiveMismatch if it has files for another archive."""
         archive = f"{record.cluster:x}/{record.id}"
         if archive != self._archive and self.waiting():
-            raise ForeignArchive(
+            raise ArchiveMismatch(
                 f"{self} contains files that are queued for a different archive. Pass an empty directory to --spool"
             )
         self._save(self.writer, archive)
@@ -62,10 +62,10 @@ class SpoolFolder(Folder):
         try:
             fields = json.loads(self.read(RECORD))
             self.writer, self._archive = fields["writer"], fields["archive"]
-        except FileGone:
+        except ArchiveFileMissing:
             self._save(secrets.token_hex(16), "")
         except (ValueError, KeyError, TypeError) as problem:
-            raise DamagedArchive(f"{self.path / RECORD} is corrupt: {type(problem).__name__}: {problem}") from None
+            raise CorruptArchive(f"{self.path / RECORD} is corrupt: {type(problem).__name__}: {problem}") from None
 
     def _save(self, writer: str, archive: str) -> None:
         self.write(RECORD, json.dumps({"writer": writer, "archive": archive}).encode() + b"\n")

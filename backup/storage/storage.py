@@ -27,7 +27,7 @@ class Storage(Protocol):
 
     # -- writing ----------------------------------------------------------------------------------------------------
 
-    def claimed(self) -> AbstractContextManager[None]:
+    def locked(self) -> AbstractContextManager[None]:
         """Return a context manager that holds the single-writer lock. Raises ArchiveInUse."""
 
     def remove_leftovers(self) -> None:
@@ -49,7 +49,7 @@ class Storage(Protocol):
         """Delete a file if it exists."""
 
 
-class Layer:
+class StorageWrapper:
     """A Storage that delegates everything to ``inner``. Subclasses override individual methods."""
 
     def __init__(self, inner: Storage) -> None:
@@ -67,8 +67,8 @@ class Layer:
     def opened(self, name: str) -> AbstractContextManager[Path]:
         return self.inner.opened(name)
 
-    def claimed(self) -> AbstractContextManager[None]:
-        return self.inner.claimed()
+    def locked(self) -> AbstractContextManager[None]:
+        return self.inner.locked()
 
     def remove_leftovers(self) -> None:
         self.inner.remove_leftovers()

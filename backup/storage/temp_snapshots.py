@@ -10,7 +10,7 @@ from threading import Lock
 
 from pyetcd.errors import naming
 
-from .storage import Layer, Storage
+from .storage import Storage, StorageWrapper
 
 
 @contextmanager
@@ -23,7 +23,7 @@ def temporary_copy(name: str, chunks: Iterable[bytes]) -> Iterator[Path]:
         yield path
 
 
-class KeptOpen(Layer):
+class OpenFileCache(StorageWrapper):
     """Keeps each opened file until ``close``, so that it is downloaded and decrypted only once."""
 
     def __init__(self, inner: Storage) -> None:

@@ -9,14 +9,14 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from ..archive import Archive
-from ..errors import BackupError, FileGone
+from ..errors import ArchiveFileMissing, BackupError
 from ..timeline import Gap
-from ..times import now, parse_moment, shown_in_utc
-from ..value_format import changed_lines, cut, is_secret, readable, shown_key
+from ..times import format_utc_time, now, parse_time
+from ..value_format import changed_lines, cut, format_key, format_value, is_secret
 from .index import Index, Step
-from .indexer import Reading
-from .key_history import PAGE, KeyAt, Version, value_of, versions
-from .listing import COUNTED, SLASH, Entry, Question, end_of, entries, only_folder
+from .indexer import Indexer
+from .key_history import PAGE, KeyAt, Version, read_value, versions
+from .listing import MAX_COUNT, SLASH, Entry, KeyQuery, descend_single_groups, entries, prefix_range_end
 
 BARS = 240
 LINES = 2000
@@ -30,14 +30,14 @@ Params = Mapping[str, str]
 
 
 @dataclass(frozen=True)
-class Answers:
+class ArchiveAPI:
     """The API's handlers. Each raises BackupError if it cannot serve a request, and ValueError for bad parameters.
 
     ``name`` is the archive as it is written in commands. ``key_at`` reads a key from a snapshot file.
     """
 
     name: str
-    reading: Reading
+    reading: Indexer
     index: Index
     key_at: KeyAt
 
@@ -46,7 +46,7 @@ class Answers:
     def timeline(self, params: Params) -> dict[str, Any]:
         """Return a histogram of the changes between ``since`` and ``until``, which default to the entire archive."""
         timeline, last = self.reading.archive.timeline, self.index.last
-        ranges = timeline.stretches()
+        ranges = timeline.restorable_ranges()
         if not ranges:
             raise BackupError(f"the archive {self.name} has no restorable data yet")
         begin, end = ranges[0].since, max(timeline.until, ranges[0].since + 1000)
@@ -74,7 +74,7 @@ class Answers:
         if params.get("step"):
             step = self.index.step(int(params["step"]))
             return step, self._describe_position(step, step.moment, None)
-        timestamp = parse_moment(params["time"], now()) if params.get("time") else int(params["at"])
+        timestamp = parse_time(params["time"], now()) if params.get("time") else int(params["at"])
         gap = next((gap for gap in self.reading.archive.timeline.gaps() if gap.since < timestamp < gap.until), None)
         step = self.index.step_at(gap.since if gap else timestamp)
         return step, self._describe_position(step, timestamp, gap)
@@ -84,9 +84,9 @@ class Answers:
         is_newest = step.history == timeline.history
         return {
             **{"step": step.number, "revision": step.revision, "since": step.moment, "is_dated": bool(step.is_dated)},
-            "at": max(timestamp, timeline.stretches()[0].since),
+            "at": max(timestamp, timeline.restorable_ranges()[0].since),
             "gap": {"since": gap.since, "until": gap.until, "cause": gap.cause} if gap else None,
-            "words": f"--revision {step.revision}" if is_newest else f"--at {shown_in_utc(step.moment)}",
+            "words": f"--revision {step.revision}" if is_newest else f"--at {format_utc_time(step.moment)}",
             "is_read": self.reading.is_done or timestamp <= self.index.last.moment,
         }
 
@@ -95,7 +95,7 @@ class Answers:
         step, position = self._select_position(params)
         key_query = _parse_key_query(params, step.number)
         if not key_query.text:
-            key_query = replace(key_query, prefix=only_folder(self.index, key_query))
+            key_query = replace(key_query, prefix=descend_single_groups(self.index, key_query))
         found, following = entries(self.index, key_query, _bytes(params.get("from", "")))
         return {
             "place": position,
@@ -107,10 +107,10 @@ class Answers:
     def nearest(self, params: Params) -> dict[str, Any]:
         """Return the step of the next or ``earlier`` change to a ``key``, or to any key with a ``prefix``."""
         prefix, key = _bytes(params.get("prefix", "")), _bytes(params.get("key", ""))
-        begin, end = (key, key + b"\0") if key else (prefix, end_of(prefix))
+        begin, end = (key, key + b"\0") if key else (prefix, prefix_range_end(prefix))
         comparison, order = ("< :step", "DESC") if params.get("earlier") else ("> :step", "ASC")
         query = NEAREST.format(towards=comparison, order=order, until="AND keys.key < :end" if end else "")
-        found = self.index.ask(query, {"step": int(params["step"]), "begin": begin, "end": end})
+        found = self.index.query(query, {"step": int(params["step"]), "begin": begin, "end": end})
         return {"step": found[0][0] if found else 0}
 
     # -- history of one key ------------------------------------------------------------------------------------------
@@ -120,7 +120,7 @@ class Answers:
         key = _bytes(params["key"])
         found = versions(self.index, key, int(params["step"]), PAGE + 1)
         return {
-            "name": shown_key(key),
+            "name": format_key(key),
             "versions": [_version(each) for each in found[:PAGE]],
             "next": found[PAGE].step.number if len(found) > PAGE else 0,
         }
@@ -144,17 +144,17 @@ class Answers:
         if is_secret(key) and not show_secrets:
             return []
         try:
-            kv = value_of(self.reading.archive, key, version, self.key_at)
-        except FileGone:  # files were merged after they were listed
-            kv = value_of(Archive(self.reading.archive.storage), key, version, self.key_at)
-        return readable(key, kv.value, show_secrets=show_secrets)
+            kv = read_value(self.reading.archive, key, version, self.key_at)
+        except ArchiveFileMissing:  # files were merged after they were listed
+            kv = read_value(Archive(self.reading.archive.storage), key, version, self.key_at)
+        return format_value(key, kv.value, show_secrets=show_secrets)
 
 
-def _parse_key_query(params: Params, step: int) -> Question:
+def _parse_key_query(params: Params, step: int) -> KeyQuery:
     since = int(params.get("since") or step)
     changed = {"since": min(step, since)} if params.get("since") else {}
     text, prefix = params.get("text", "").encode(), _bytes(params.get("prefix", ""))
-    return Question(max(step, since), prefix, text, bool(params.get("gone")), **changed)
+    return KeyQuery(max(step, since), prefix, text, bool(params.get("gone")), **changed)
 
 
 def _bytes(text: str) -> bytes:
@@ -170,15 +170,15 @@ def _path(prefix: bytes) -> list[dict[str, str]]:
     found, begin = [], 0
     while begin < len(prefix):
         end = prefix.find(SLASH, begin + 1) + 1 or len(prefix)
-        found.append({"name": shown_key(prefix[begin:end]), "key": _text(prefix[:end])})
+        found.append({"name": format_key(prefix[begin:end]), "key": _text(prefix[:end])})
         begin = end
     return found
 
 
 def _entry(entry: Entry, length: int) -> dict[str, Any]:
-    name = {"name": shown_key(entry.name[length:]) or "(key equal to this prefix)", "key": _text(entry.name)}
+    name = {"name": format_key(entry.name[length:]) or "(key equal to this prefix)", "key": _text(entry.name)}
     if entry.keys:
-        return {**name, "count": entry.keys, "is_more": entry.keys == COUNTED}
+        return {**name, "count": entry.keys, "is_more": entry.keys == MAX_COUNT}
     return {**name, "size": entry.size, "what": entry.what, "step": entry.step}
 
 

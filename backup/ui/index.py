@@ -22,7 +22,7 @@ CACHE_KIB = 64 << 10
 QUERY_SECONDS = 5.0
 INSTRUCTIONS = 100_000
 """The number of SQLite instructions between checks of the query timeout."""
-GONE = -1
+DELETED = -1
 """The size that marks a deleted key."""
 UNNAMED = ""  # an empty name makes SQLite use a temporary file
 
@@ -142,7 +142,7 @@ class Index:
 
     # -- queries -----------------------------------------------------------------------------------------------------
 
-    def ask(self, query: str, params: dict[str, Any]) -> list[Any]:
+    def query(self, query: str, params: dict[str, Any]) -> list[Any]:
         """Return all rows of a query. Raises BackupError if the query times out."""
         with self._lock:
             self._deadline = time.monotonic() + QUERY_SECONDS
@@ -160,7 +160,7 @@ class Index:
 
     def step_at(self, timestamp: int) -> Step:
         """Return the last step at or before ``timestamp``, or the first step if there is none."""
-        found = self.ask(
+        found = self.query(
             "SELECT * FROM steps WHERE moment <= :at ORDER BY moment DESC, step DESC LIMIT 1", {"at": timestamp}
         )
         return Step(*found[0]) if found else self.step(1)
@@ -168,12 +168,12 @@ class Index:
     def step(self, number: int) -> Step:
         """Return the step with this number, or the nearest step. Raises BackupError if the index is empty."""
         nearest = max(1, min(number, self.last.number))
-        found = self.ask("SELECT * FROM steps WHERE step = :step", {"step": nearest})
+        found = self.query("SELECT * FROM steps WHERE step = :step", {"step": nearest})
         if not found:
             raise BackupError("the archive has not been indexed yet. Try again in a few seconds")
         return Step(*found[0])
 
 
 def _row(step: int, change: Change) -> tuple[Any, ...]:
-    size, checksum = (GONE, 0) if change.value is None else (len(change.value), zlib.crc32(change.value))
+    size, checksum = (DELETED, 0) if change.value is None else (len(change.value), zlib.crc32(change.value))
     return step, change.revision, size, checksum, change.key

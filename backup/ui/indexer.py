@@ -11,8 +11,8 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ..archive import Archive
-from ..file_names import Base, Changes
-from ..history import Rows, dated_changes
+from ..file_names import BaseSnapshot, ChangeFile
+from ..history import Rows, timestamped_changes
 from ..storage.storage import Storage
 from ..timeline import Timeline
 from .index import Change, Index, Step
@@ -24,7 +24,7 @@ Row = tuple[bool, KeyValue]
 """A change in a snapshot file, as a deletion flag and a key-value pair."""
 
 
-class Reading:
+class Indexer:
     """Indexes the archive on its own thread until ``stop`` is called.
 
     ``rows`` reads a snapshot file. ``archive`` is the most recent listing. ``is_done`` is true once a listing has been
@@ -61,13 +61,13 @@ class Reading:
         for part in files_after(self.archive.timeline, self.index.last):
             if self._work.stopped.is_set():
                 return
-            if isinstance(part, Base):
+            if isinstance(part, BaseSnapshot):
                 self._index_base(part)
             else:
                 self._index_changes(part)
         self.is_done = True
 
-    def _index_changes(self, changes: Changes) -> None:
+    def _index_changes(self, changes: ChangeFile) -> None:
         for path, block in self.archive.blocks(changes):
             known = self._last_indexed_revision(changes.history)
             if block.last > known:
@@ -76,7 +76,7 @@ class Reading:
     def _last_indexed_revision(self, history: int) -> int:
         return self.index.last.revision if self.index.last.history == history else 0
 
-    def _index_base(self, base: Base) -> None:
+    def _index_base(self, base: BaseSnapshot) -> None:
         """Add the oldest state in a snapshot that is not indexed yet, and then each later revision."""
         known, timestamp = self._last_indexed_revision(base.history), base.moment if self.index.last.number else 0
         goes_back = bool(timestamp) and not known  # the older revisions belong to the previous history
@@ -94,7 +94,7 @@ class Reading:
             self.index.add([(Step(0, base.history, base.revision, timestamp, is_dated=False), [])])
 
 
-def files_after(timeline: Timeline, last: Step) -> Iterator[Base | Changes]:
+def files_after(timeline: Timeline, last: Step) -> Iterator[BaseSnapshot | ChangeFile]:
     """Yield the files that follow a step: change files, and a snapshot wherever changes are missing."""
     history, revision = last.history, last.revision
     for run in timeline.runs:
@@ -117,7 +117,7 @@ def files_after(timeline: Timeline, last: Step) -> Iterator[Base | Changes]:
 
 
 def _steps_in(history: int, block: ArchiveBlock, path: str, known: int) -> Iterator[tuple[Step, list[Change]]]:
-    for revision, timestamp, events in dated_changes(block, path):
+    for revision, timestamp, events in timestamped_changes(block, path):
         if revision > known:
             changes = [_as_change(event.type == Event.DELETE, event.kv) for event in events]
             yield Step(0, history, revision, timestamp), changes

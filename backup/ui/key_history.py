@@ -9,9 +9,9 @@ from typing import NamedTuple
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 
 from ..archive import Archive
-from ..blocks import changes_of
-from ..errors import NotArchived
-from .index import GONE, Index, Step
+from ..blocks import iter_changes
+from ..errors import NotRestorable
+from .index import DELETED, Index, Step
 
 PAGE = 50
 KeyAt = Callable[[Path, int, bytes], KeyValue | None]
@@ -35,16 +35,16 @@ class Version(NamedTuple):
 
     @property
     def is_deleted(self) -> bool:
-        return self.size == GONE
+        return self.size == DELETED
 
 
 def versions(index: Index, key: bytes, step: int, limit: int = PAGE) -> list[Version]:
     """Return the changes of a key up to a step, newest first."""
-    found = index.ask(VERSIONS, {"key": key, "step": step, "limit": limit})
+    found = index.query(VERSIONS, {"key": key, "step": step, "limit": limit})
     return [Version(revision, size, Step(*rest)) for revision, size, *rest in found]
 
 
-def value_of(archive: Archive, key: bytes, version: Version, key_at: KeyAt) -> KeyValue:
+def read_value(archive: Archive, key: bytes, version: Version, key_at: KeyAt) -> KeyValue:
     """Read a value from the archive.
 
     Raises NotRestorable if retention has deleted the value, and also CorruptArchive, ArchiveFileMissing or OSError.
@@ -54,13 +54,13 @@ def value_of(archive: Archive, key: bytes, version: Version, key_at: KeyAt) -> K
         if changes.history == history and changes.first <= revision <= changes.last:
             for path, block in archive.blocks(changes):
                 if block.first <= revision <= block.last:
-                    return _last_put(key, dict(changes_of(block, path))[revision])
+                    return _last_put(key, dict(iter_changes(block, path))[revision])
     for base in archive.timeline.bases:
         if base.history == history and base.revision >= revision:
             with archive.storage.opened(base.name) as snapshot:
                 if found := key_at(snapshot, revision, key):
                     return found
-    raise NotArchived("this value is no longer in the archive, because it is older than the retention period")
+    raise NotRestorable("this value is no longer in the archive, because it is older than the retention period")
 
 
 def _last_put(key: bytes, events: list[Event]) -> KeyValue:

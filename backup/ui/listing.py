@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from .index import GONE, Index
+from .index import DELETED, Index
 
 PAGE = 100
-COUNTED = 1000
+MAX_COUNT = 1000
 """The keys in a folder are counted up to this limit."""
 SLASH = b"/"
 
@@ -27,7 +27,7 @@ EARLIER = "SELECT size FROM changes WHERE key = :key AND step <= :since ORDER BY
 
 
 @dataclass(frozen=True)
-class Question:
+class KeyQuery:
     """A query for keys.
 
     Attributes:
@@ -58,7 +58,7 @@ class Entry(NamedTuple):
     what: str = ""
 
 
-def entries(index: Index, key_query: Question, begin: bytes = b"") -> tuple[list[Entry], bytes | None]:
+def entries(index: Index, key_query: KeyQuery, begin: bytes = b"") -> tuple[list[Entry], bytes | None]:
     """Return one page of the entries under a prefix, and the start of the next page or None."""
     found: list[Entry] = []
     for entry in _entries(index, key_query, max(begin, key_query.prefix)):
@@ -68,35 +68,35 @@ def entries(index: Index, key_query: Question, begin: bytes = b"") -> tuple[list
     return found, None
 
 
-def only_folder(index: Index, key_query: Question) -> bytes:
+def descend_single_groups(index: Index, key_query: KeyQuery) -> bytes:
     """Descend through folders that are the only entry of their parent, and return the resulting prefix."""
     prefix = key_query.prefix
     while True:
-        below, _ = entries(index, Question(key_query.step, prefix, b"", key_query.with_gone, key_query.since))
+        below, _ = entries(index, KeyQuery(key_query.step, prefix, b"", key_query.with_gone, key_query.since))
         if len(below) != 1 or not below[0].keys:
             return prefix
         prefix = below[0].name
 
 
-def _entries(index: Index, key_query: Question, begin: bytes) -> Iterator[Entry]:
+def _entries(index: Index, key_query: KeyQuery, begin: bytes) -> Iterator[Entry]:
     """Yield the entries starting at the key ``begin``."""
-    end = end_of(key_query.prefix)
+    end = prefix_range_end(key_query.prefix)
     while found := _query(index, key_query, begin, end, "keys.key, now.step, now.size, keys.id", 1):
         key = found[0][0]
         if group := b"" if key_query.text else _key_group(key, len(key_query.prefix)):
-            begin = end_of(group)
-            yield Entry(group, len(_query(index, key_query, group, begin, "1", COUNTED)))
+            begin = prefix_range_end(group)
+            yield Entry(group, len(_query(index, key_query, group, begin, "1", MAX_COUNT)))
         else:
             begin = key + b"\0"
             yield _entry(index, key_query, found[0])
 
 
-def _query(index: Index, key_query: Question, begin: bytes, end: bytes, what: str, limit: int) -> list[Any]:
+def _query(index: Index, key_query: KeyQuery, begin: bytes, end: bytes, what: str, limit: int) -> list[Any]:
     """Return the columns ``what`` of the matching keys from ``begin`` to ``end``. An empty ``end`` is unbounded."""
     params = {"begin": begin, "end": end, "text": key_query.text, "limit": limit, "step": key_query.step}
     with_gone = key_query.with_gone or key_query.since > 0
     query = FOUND.format(what=what, until=UNTIL if end else "")
-    return index.ask(query, {**params, "with_gone": with_gone, "since": key_query.since})
+    return index.query(query, {**params, "with_gone": with_gone, "since": key_query.since})
 
 
 def _key_group(key: bytes, length: int) -> bytes:
@@ -105,17 +105,17 @@ def _key_group(key: bytes, length: int) -> bytes:
     return key[: slash + 1]
 
 
-def _entry(index: Index, key_query: Question, row: Any) -> Entry:
+def _entry(index: Index, key_query: KeyQuery, row: Any) -> Entry:
     key, step, size, number = row
     if not key_query.since:
-        return Entry(key, 0, step, max(size, 0), "deleted" if size == GONE else "")
-    before = index.ask(EARLIER, {"key": number, "since": key_query.since})
-    was_there = bool(before) and before[0][0] != GONE
+        return Entry(key, 0, step, max(size, 0), "deleted" if size == DELETED else "")
+    before = index.query(EARLIER, {"key": number, "since": key_query.since})
+    was_there = bool(before) and before[0][0] != DELETED
     what = {(True, True): "changed", (True, False): "deleted", (False, True): "new", (False, False): "passing"}
-    return Entry(key, 0, step, max(size, 0), what[was_there, size != GONE])
+    return Entry(key, 0, step, max(size, 0), what[was_there, size != DELETED])
 
 
-def end_of(prefix: bytes) -> bytes:
+def prefix_range_end(prefix: bytes) -> bytes:
     """Return the end of the range of all keys with a prefix, or b"" if the range is unbounded."""
     short = prefix.rstrip(b"\xff")
     return short[:-1] + bytes((short[-1] + 1,)) if short else b""

@@ -14,29 +14,29 @@ from http import HTTPStatus
 from typing import Any, ClassVar
 from urllib.parse import parse_qsl, urlsplit
 
-from pyetcd.webui.address import access, page_url
-from pyetcd.webui.page import Page, read_part
+from pyetcd.webui.address import create_access_check, page_url
+from pyetcd.webui.page import Page, read_asset
 from pyetcd.webui.server import PageHandler, PageServer
 
 from ..errors import BackupError
-from .api import Answers
+from .api import ArchiveAPI
 
 ROUTES = ("timeline", "keys", "nearest", "versions", "value")
 
 
-class Site:
+class BackupUIServer:
     """Serves the web UI on background threads until ``close`` is called. Raises PageError.
 
     ``url`` includes the access token. ``on_error`` receives unexpected errors.
     """
 
-    def __init__(self, address: str, answers: Answers, on_error: Callable[[BaseException | None], object]) -> None:
-        read, key = partial(read_part, __package__), secrets.token_urlsafe(24)
+    def __init__(self, address: str, answers: ArchiveAPI, on_error: Callable[[BaseException | None], object]) -> None:
+        read, key = partial(read_asset, __package__), secrets.token_urlsafe(24)
         page = Page(
             "pyetcd backup", "the part of that URL after #", read("past.html"), read("past.css"), read("past.js")
         )
         self._server = PageServer(address, self._handler, on_error)
-        self._handler_args = (answers, page, access(self._server.host, key))
+        self._handler_args = (answers, page, create_access_check(self._server.host, key))
         self.url = page_url(self._server.host, self._server.port, key)
         self._thread = threading.Thread(target=self._server.serve_forever, name="page", daemon=True)
         self._thread.start()
@@ -53,7 +53,7 @@ class Site:
 class _Handler(PageHandler):
     refusals: ClassVar[tuple[type[Exception], ...]] = (BackupError, OSError)
 
-    def __init__(self, answers: Answers, *arguments: Any) -> None:
+    def __init__(self, answers: ArchiveAPI, *arguments: Any) -> None:
         self.answers = answers
         super().__init__(*arguments)
 
@@ -61,7 +61,7 @@ class _Handler(PageHandler):
         url = urlsplit(self.path)
         name = url.path.removeprefix("/")
         if not name:
-            self.answer_page()
+            self.send_page()
         elif name in ROUTES:
             self.if_allowed(lambda: self._respond(name, dict(parse_qsl(url.query))))
         else:
@@ -73,4 +73,4 @@ class _Handler(PageHandler):
         except (ValueError, KeyError, OverflowError) as problem:
             self.refuse(HTTPStatus.BAD_REQUEST, f"missing or invalid query parameter: {problem}")
             return
-        self.answer_json(result)
+        self.send_json(result)

@@ -12,8 +12,8 @@ from functools import cache, partial
 from typing import Protocol
 
 import grpc
-from pyetcd.command_line.passwords import UserLogin, login_of
-from pyetcd.grpc_client.endpoints import endpoints_of
+from pyetcd.command_line.passwords import UserCredentials, read_credentials
+from pyetcd.grpc_client.endpoints import parse_endpoints
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.program import NotReady
 
@@ -160,7 +160,7 @@ class RemoteTarget:
     credentials: Credentials | None = None
     name: str = ""
     managed: bool = False
-    login: Callable[[], UserLogin] = UserLogin
+    login: Callable[[], UserCredentials] = UserCredentials
     borrowed: ExternalServer | None = None
 
     def check(self, allow_dirty: bool) -> Probe:
@@ -192,13 +192,13 @@ class RemoteTarget:
 def remote_targets(urls: Sequence[str], arguments: argparse.Namespace) -> list[RemoteTarget]:
     """Return a target for each URL, with the credentials from the command's flags. Raises LookupError."""
     found = _targets(urls, Credentials(arguments.cacert, arguments.cert, arguments.key))
-    login = cache(partial(login_of, arguments))  # prompts for the password only once
+    login = cache(partial(read_credentials, arguments))  # prompts for the password only once
     return [replace(each, login=login) for each in found]
 
 
 def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget]:
     try:
-        endpoints = endpoints_of(urls, certificates=credentials != Credentials())
+        endpoints = parse_endpoints(urls, certificates=credentials != Credentials())
     except ValueError as error:
         raise LookupError(f"cannot use the endpoint URL: {error}") from None
     reach = [replace(credentials, server_name=each.server_name) if each.secure else PLAIN for each in endpoints]

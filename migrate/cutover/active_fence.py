@@ -8,7 +8,7 @@ from dataclasses import asdict
 from threading import Event
 from typing import Any
 
-from pyetcd.command_line.redact_args import shown_command
+from pyetcd.command_line.redact_args import program_only
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
@@ -103,7 +103,7 @@ class StandingFence:
         record = self.journal.get("fence") or {}
         if record.get("kind") == "command":
             return (
-                f"fenced by the command {shown_command(record['command'])}; only the unfence command removes this fence"
+                f"fenced by the command {program_only(record['command'])}; only the unfence command removes this fence"
             )
         if record.get("kind") != "auth":
             return "not fenced, and accepts writes from clients"

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from threading import Event
 
-from pyetcd.command_line.redact_args import shown_command
+from pyetcd.command_line.redact_args import program_only
 
 from ..errors import MigrateError
 
@@ -40,10 +40,10 @@ def run_command(
             deadline, shutdown = min(deadline, time.monotonic() + grace), None
         if time.monotonic() > deadline:
             _kill(process)
-            raise MigrateError(f"the command {shown_command(command)} timed out and was killed")
+            raise MigrateError(f"the command {program_only(command)} timed out and was killed")
     if process.returncode:
         text = stderr.decode("utf-8", "replace").strip()
-        raise MigrateError(f"the command {shown_command(command)} exited with status {process.returncode}: {text}")
+        raise MigrateError(f"the command {program_only(command)} exited with status {process.returncode}: {text}")
 
 
 def _poll_stderr(process: subprocess.Popen[bytes]) -> bytes | None:

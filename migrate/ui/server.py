@@ -22,7 +22,7 @@ from typing import Any, ClassVar
 
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import Supervised
-from pyetcd.webui.address import PageError, access, page_url
+from pyetcd.webui.address import PageError, create_access_check, page_url
 from pyetcd.webui.page import Page
 from pyetcd.webui.server import JSON, PageHandler, PageServer
 
@@ -69,7 +69,7 @@ class Site:
             self._server = PageServer(address, self._handler, self._log_error)
         except PageError as error:
             raise MigrateError(str(error)) from None
-        self._access = access(self._server.host, key)
+        self._access = create_access_check(self._server.host, key)
         self.feed = Feed(model.picture, troubles)
         self._work = Supervised("the web page", self._server.handle_request, troubles)
         self._work.start()
@@ -106,13 +106,13 @@ class _Handler(PageHandler):
 
     def do_GET(self) -> None:
         if self.path == "/":
-            self.answer_page()
+            self.send_page()
         elif self.path == "/metrics":
             self.answer(HTTPStatus.OK, self.site.subject.metrics(), "text/plain; version=0.0.4; charset=utf-8")
         elif self.path == "/events":
             self.if_allowed(self._events)
         elif self.path.startswith("/plan/"):
-            self.if_allowed(lambda: self.answer_json(self.site.subject.plan(self.path.removeprefix("/plan/"))))
+            self.if_allowed(lambda: self.send_json(self.site.subject.plan(self.path.removeprefix("/plan/"))))
         else:
             self.refuse(HTTPStatus.NOT_FOUND, "not found")
 
@@ -131,7 +131,7 @@ class _Handler(PageHandler):
         except ValueError:
             raise MigrateError("the request body is not valid JSON") from None
         self.site.subject.actions.begin(self.path.removeprefix("/do/"), arguments)
-        self.answer_json({"begun": True})
+        self.send_json({"begun": True})
 
     # -- server-sent events -------------------------------------------------------------------------------------------
 

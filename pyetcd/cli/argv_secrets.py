@@ -18,18 +18,18 @@ PIPE = "PYETCD_WORDS_IN"
 """The environment variable that holds the file descriptor of the pipe."""
 
 
-def own_words() -> list[str]:
+def original_arguments() -> list[str]:
     """Return the original arguments. If they contain a secret, the process first re-executes itself to hide it."""
     if pipe := os.environ.pop(PIPE, ""):
         return _read_from_pipe(int(pipe))
     argv = sys.argv[1:]
     if without_secrets(argv) != argv and sys.orig_argv[-len(argv) :] == argv:
         with suppress(OSError):  # If exec fails, continue with the secrets visible.
-            start_again(argv)
+            reexecute(argv)
     return argv
 
 
-def start_again(argv: Sequence[str]) -> NoReturn:
+def reexecute(argv: Sequence[str]) -> NoReturn:
     """Re-execute this program with the given arguments, hiding their secrets. Raises OSError."""
     redacted, python = without_secrets(argv), sys.orig_argv[: len(sys.orig_argv) - len(sys.argv) + 1]
     if redacted != list(argv):

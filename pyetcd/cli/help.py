@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pyetcd.cli.command_table import SUB_COMMANDS
 from pyetcd.cli.command_tree import command_tree
 from pyetcd.cli.server_help import USAGE, help_text, overview_text
-from pyetcd.cli.startup_error import of_word
+from pyetcd.cli.startup_error import describe_unknown_command
 from pyetcd.command_line.parser import CommandParser
 
 
@@ -20,7 +20,7 @@ def main(arguments: Sequence[str]) -> int:
         sys.stdout.write(f"{USAGE}\n{overview_text()}{help_text()}")
         return 0
     if names[0] not in SUB_COMMANDS:
-        parser.error(of_word(names[0]))
+        parser.error(describe_unknown_command(names[0]))
     command = command_tree(names[:1])
     for name in names:
         if command.commands and name not in command.commands:

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Sequence
 from importlib import import_module
 
-from pyetcd.cli.argv_secrets import own_words
+from pyetcd.cli.argv_secrets import original_arguments
 from pyetcd.cli.command_table import SUB_COMMANDS
 
 FAILED = 1
@@ -20,7 +20,7 @@ INTERRUPTED, BROKEN_PIPE = 130, 141  # The statuses that a shell reports after S
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the server or a subcommand, and return the exit status."""
-    argv = own_words() if arguments is None else list(arguments)
+    argv = original_arguments() if arguments is None else list(arguments)
     if argv and argv[0] in SUB_COMMANDS:
         return _sub_command(argv[0], argv[1:])
     from pyetcd.cli.serve import run_server

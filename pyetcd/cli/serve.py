@@ -8,7 +8,14 @@ import sys
 from collections.abc import Sequence
 
 from pyetcd.cli.server_help import USAGE, help_text, overview_text, version_text
-from pyetcd.cli.startup_error import end_as, end_with, end_with_failure, is_mistyped_command, of_usage, of_word
+from pyetcd.cli.startup_error import (
+    describe_unknown_command,
+    describe_usage_error,
+    is_mistyped_command,
+    print_last_line,
+    report_fatal_exit,
+    report_startup_failure,
+)
 from pyetcd.emulated_versions import RELEASES
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.settings import FatalExit, Settings
@@ -27,18 +34,20 @@ def run_server(program: str, arguments: Sequence[str]) -> int:
         return 0
     except UsageError as error:
         sys.stderr.write(f"{error}\n{USAGE}\n")
-        end_with(of_usage(error))
+        print_last_line(describe_usage_error(error))
         return 2
     if settings.on("version") and not settings.positional:
         sys.stdout.write(version_text(RELEASES[settings.text("compat-release")].version))
         return 0
     if settings.positional and settings.positional[0] == arguments[0] and is_mistyped_command(arguments[0]):
-        print(f"pyetcd: {of_word(arguments[0])}", file=sys.stderr)
+        print(f"pyetcd: {describe_unknown_command(arguments[0])}", file=sys.stderr)
         return 1
     try:
         return _start([program, *arguments], settings)
     except FatalExit as ending:
-        return end_as(ending, of_word(settings.positional[0]) if settings.positional else "")
+        return report_fatal_exit(
+            ending, describe_unknown_command(settings.positional[0]) if settings.positional else ""
+        )
 
 
 def _start(command: Sequence[str], settings: Settings) -> int:
@@ -58,4 +67,4 @@ def _start(command: Sequence[str], settings: Settings) -> int:
     lock_and_check(config, log)  # The directory stays locked until the process exits.
     from pyetcd.server.process.serve import serve
 
-    end_process(serve(config, log, failed=end_with_failure))
+    end_process(serve(config, log, failed=report_startup_failure))

@@ -54,7 +54,7 @@ def help_text() -> str:
     for group, flags in flag_groups().items():
         lines += ["", f"{group}:"]
         for flag in flags:
-            lines.append(f"  --{flag.name} '{shown_default(flag)}'")
+            lines.append(f"  --{flag.name} '{format_default(flag)}'")
             lines += [f"    {line}" for line in wrap(flag_description(flag), TEXT_WIDTH - 4).splitlines()]
     return FLAGS_INTRODUCTION + "\n".join(lines) + "\n"
 
@@ -73,7 +73,7 @@ def flag_description(flag: Flag) -> str:
     return flag.help + (" Accepted for compatibility, with no effect." if flag.status is Support.ACCEPTED else "")
 
 
-def shown_default(flag: Flag) -> str:
+def format_default(flag: Flag) -> str:
     """Return the default value of a flag as the help prints it."""
     if flag.shown is not None:
         return flag.shown

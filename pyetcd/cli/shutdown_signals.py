@@ -12,10 +12,10 @@ import threading
 from collections.abc import Callable
 from types import FrameType
 
-ENDING = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
-def on_end(on_signal: Callable[[], object]) -> None:
+def on_shutdown(on_signal: Callable[[], object]) -> None:
     """Call ``on_signal`` for each shutdown signal, and make SIGHUP from a closed terminal shut down gracefully.
 
     Call this function on the main thread, after server/process/signals.py has installed the member's own handler.
@@ -27,22 +27,22 @@ def on_end(on_signal: Callable[[], object]) -> None:
         if callable(graceful_handler):
             graceful_handler(signal.SIGTERM if number == signal.SIGHUP else number, frame)
 
-    for number in ENDING:
+    for number in SHUTDOWN_SIGNALS:
         if signal.getsignal(number) is not signal.SIG_IGN:  # An ignored signal stays ignored, as under nohup.
             signal.signal(number, end)
 
 
-def end_at_once_from_now_on() -> None:
+def exit_on_next_signal() -> None:
     """Make the next shutdown signal terminate the process immediately.
 
     Any earlier signal has already been reported to the callback of ``on_shutdown``.
     """
-    for number in ENDING:
+    for number in SHUTDOWN_SIGNALS:
         if signal.getsignal(number) is not signal.SIG_IGN:
             signal.signal(number, signal.SIG_DFL if os.getpid() != 1 else lambda *_: os._exit(0))
 
 
-def end_copying(close: Callable[[], object]) -> None:
+def terminate_after_close(close: Callable[[], object]) -> None:
     """Terminate a process whose member might not be serving yet.
 
     A background thread first calls ``close``, which waits until all pending responses have been sent.

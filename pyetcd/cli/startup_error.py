@@ -14,20 +14,20 @@ from pyetcd.operations.config.settings import FatalExit
 _IN_USE = re.compile(r"listen tcp (?P<address>\S+): (bind|listen): address already in use")
 
 
-def end_with(text: str) -> None:
+def print_last_line(text: str) -> None:
     """Print the message as the last line of output if standard error is a terminal."""
     if text and sys.stderr.isatty():
         print(f"\npyetcd: {text}", file=sys.stderr, flush=True)
 
 
-def end_as(exit_error: FatalExit, reason: str = "") -> int:
+def report_fatal_exit(exit_error: FatalExit, reason: str = "") -> int:
     """Print the output of a fatal error, and return its exit status. ``reason`` overrides the error's own last line."""
     sys.stderr.write(exit_error.text)
-    end_with(reason or exit_error.reason)
+    print_last_line(reason or exit_error.reason)
     return exit_error.code
 
 
-def of_usage(problem: UsageError) -> str:
+def describe_usage_error(problem: UsageError) -> str:
     """Return the message for an invalid flag. For an unknown flag, the message suggests a similar name."""
     from pyetcd.command_line.parser import did_you_mean
 
@@ -46,7 +46,7 @@ def is_mistyped_command(argument: str) -> bool:
     return sys.stderr.isatty() or bool(did_you_mean(argument, SUB_COMMANDS))
 
 
-def of_word(argument: str) -> str:
+def describe_unknown_command(argument: str) -> str:
     """Return the message for an argument that is neither a flag nor a command."""
     from pyetcd.command_line.parser import did_you_mean
 
@@ -54,10 +54,10 @@ def of_word(argument: str) -> str:
     return f'"{argument}" is not a command{did_you_mean(argument, SUB_COMMANDS) or advice}'
 
 
-def end_with_failure(error: Exception) -> None:
+def report_startup_failure(error: Exception) -> None:
     """Print why the server did not start. If an address is in use, name the flags that select another address."""
     match, flags = _IN_USE.search(str(error)), getattr(error, "flags", "")
     if match and flags:
-        end_with(f"{match['address']} is in use by another process; choose another address with {flags}")
+        print_last_line(f"{match['address']} is in use by another process; choose another address with {flags}")
     else:
-        end_with(sentence(error))
+        print_last_line(sentence(error))

@@ -12,7 +12,7 @@ from pyetcd.cli.migrate.flags import access_flags, access_of, endpoints_in
 from pyetcd.command_line.parser import CommandParser
 
 if TYPE_CHECKING:
-    from pyetcd.backup.write_stats import Churn, ChurnCounter
+    from pyetcd.backup.write_stats import WriteCounter, WriteStats
 
 FAILED = 1
 CONNECT_SECONDS = 15.0
@@ -24,15 +24,15 @@ def main(arguments: Sequence[str]) -> int:
     """Print a table after each interval, until Ctrl-C or ``--count`` tables. Return the exit status."""
     args = build_parser().parse_args(arguments)
     from pyetcd.backup.errors import BackupError
-    from pyetcd.backup.metrics_port import metrics_at
-    from pyetcd.backup.write_stats import ChurnCounter, ChurnMetrics
+    from pyetcd.backup.metrics_port import serve_metrics
+    from pyetcd.backup.write_stats import WriteCounter, WriteMetrics
     from pyetcd.remote_cluster.client import ClusterClient
     from pyetcd.remote_cluster.errors import SourceError
 
     try:
-        with metrics_at(args.metrics) as metrics:
-            counter = ChurnCounter(ClusterClient(endpoints_in(args.source), access_of(args)))
-            metrics.register(ChurnMetrics(counter))
+        with serve_metrics(args.metrics) as metrics:
+            counter = WriteCounter(ClusterClient(endpoints_in(args.source), access_of(args)))
+            metrics.register(WriteMetrics(counter))
             _show(counter, args)
     except (SourceError, BackupError) as error:
         print(f"Error: {error}", file=sys.stderr)
@@ -40,7 +40,7 @@ def main(arguments: Sequence[str]) -> int:
     return FAILED if counter.problem else 0
 
 
-def _show(counter: ChurnCounter, args: argparse.Namespace) -> None:
+def _show(counter: WriteCounter, args: argparse.Namespace) -> None:
     counter.wait(CONNECT_SECONDS)
     counter.take()
     while args.count != 0:
@@ -96,12 +96,12 @@ def build_parser() -> CommandParser:
     return parser
 
 
-def table(seconds: float, counts: dict[str, Churn], lines: int) -> str:
+def table(seconds: float, counts: dict[str, WriteStats], lines: int) -> str:
     """Format the counts of an interval of ``seconds`` as a table of the ``lines`` most active prefixes."""
     from pyetcd.backup.write_stats import total
     from pyetcd.go_compat.sizes import human_bytes
 
-    def row(name: str, churn: Churn) -> str:
+    def row(name: str, churn: WriteStats) -> str:
         written = f"{human_bytes(round(churn.bytes / seconds))}/s"
         return f"{churn.writes / seconds:>10.1f}{churn.deletes / seconds:>11.1f}{written:>11}{churn.growth:>+9}  {name}"
 

@@ -14,7 +14,7 @@ import grpc
 from pyetcd.client.core.failures import ClientClosed
 from pyetcd.grpc_client.channel import KEEPALIVE, open_channel
 from pyetcd.grpc_client.credentials import channel_credentials
-from pyetcd.grpc_client.endpoints import endpoints_of
+from pyetcd.grpc_client.endpoints import parse_endpoints
 
 from .core.transport import DEADLINE_EXCEEDED, CallFailed, NotSent, Target
 
@@ -56,7 +56,7 @@ class Tls(NamedTuple):
         return [("grpc.ssl_target_name_override", self.server_name)] if self.server_name else []
 
 
-def as_text(endpoints: str | Iterable[str]) -> str | list[str]:
+def validate_endpoints(endpoints: str | Iterable[str]) -> str | list[str]:
     """Return the endpoints as a string or a list of strings. Raises TypeError if they have another type."""
     if isinstance(endpoints, str):
         return endpoints
@@ -78,7 +78,7 @@ class Places:
     def __init__(self, endpoints: str | Sequence[str], tls: Tls | None = None) -> None:
         if tls is not None and not hasattr(tls, "credentials"):
             raise TypeError(f"tls must be a pyetcd.client.Tls object or None, got {short(tls)}")
-        found = endpoints_of(as_text(endpoints), certificates=tls is not None)
+        found = parse_endpoints(validate_endpoints(endpoints), certificates=tls is not None)
         self._endpoints = {each.target: each._replace(secure=each.secure or tls is not None) for each in found}
         self._tls = tls
         if tls is not None:
@@ -104,7 +104,7 @@ class Status(Protocol):
     def details(self) -> str | None: ...
 
 
-def failure_of(status: Status, target: Target) -> CallFailed:
+def to_call_failed(status: Status, target: Target) -> CallFailed:
     """Convert a grpcio status to CallFailed. The message is the server's own, or describes the connection failure."""
     code, text = status.code().value[0], status.details() or ""
     if text.startswith(CONNECT_FAILURES):
@@ -126,6 +126,6 @@ def metadata(target: Target) -> Iterable[tuple[str, str]]:
     return (leader, ("token", target.token)) if target.token else (leader,)
 
 
-def closed() -> ClientClosed:
+def client_closed_error() -> ClientClosed:
     """Return the error that requests raise after ``close``."""
     return ClientClosed("the client is closed")

@@ -15,18 +15,18 @@ from typing import NamedTuple
 USER, PASSWORD = "ETCDCTL_USER", "ETCDCTL_PASSWORD"
 
 
-class NoLogin(ValueError):
+class CredentialsError(ValueError):
     """The password could not be determined. The message gives the reason."""
 
 
-class UserLogin(NamedTuple):
+class UserCredentials(NamedTuple):
     """A user name and a password. Both are empty if the command does not authenticate."""
 
     user: str = ""
     password: str = ""
 
 
-def add_login_flags(parser: ArgumentParser, prefix: str = "", whose: str = "User to authenticate as") -> None:
+def add_credential_flags(parser: ArgumentParser, prefix: str = "", whose: str = "User to authenticate as") -> None:
     """Add ``--user``, ``--password`` and ``--password-file`` to a parser.
 
     Args:
@@ -51,7 +51,7 @@ def add_login_flags(parser: ArgumentParser, prefix: str = "", whose: str = "User
     add(f"--{prefix}password-file", default="", metavar="FILE", help="Read the password from FILE, which has one line.")
 
 
-def login_of(args: Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> UserLogin:
+def read_credentials(args: Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> UserCredentials:
     """Return the credentials from the options of ``add_credential_flags``, prompting for a missing password.
 
     Environment variables apply only if there is no ``prefix``. Raises CredentialsError, or OSError if the password
@@ -61,14 +61,14 @@ def login_of(args: Namespace, prefix: str = "", environ: Mapping[str, str] = os.
         getattr(args, f"{prefix}{name}".replace("-", "_")) for name in ("user", "password", "password-file")
     )
     if password and file:
-        raise NoLogin(f"cannot use both --{prefix}password and --{prefix}password-file. Pass only one of them")
+        raise CredentialsError(f"cannot use both --{prefix}password and --{prefix}password-file. Pass only one of them")
     password = read_password(file) if file else password
     if not prefix:
         user, password = _with_environment(user, password, environ)
     if not user or password:
-        return UserLogin(user, password) if user else UserLogin()
+        return UserCredentials(user, password) if user else UserCredentials()
     name, colon, password = user.partition(":")
-    return UserLogin(name, password if colon else _prompt(user, prefix))
+    return UserCredentials(name, password if colon else _prompt(user, prefix))
 
 
 def _with_environment(user: str, password: str, environ: Mapping[str, str]) -> tuple[str, str]:
@@ -88,9 +88,9 @@ def read_password(path: str) -> str:
     try:
         password = content.decode("utf-8-sig").rstrip("\r\n")
     except UnicodeDecodeError:
-        raise NoLogin(f"invalid password file {path}: the file is not valid UTF-8") from None
+        raise CredentialsError(f"invalid password file {path}: the file is not valid UTF-8") from None
     if not password or "\n" in password:
-        raise NoLogin(f"invalid password file {path}: expected exactly one line that contains the password")
+        raise CredentialsError(f"invalid password file {path}: expected exactly one line that contains the password")
     return password
 
 
@@ -98,10 +98,10 @@ def _prompt(user: str, prefix: str) -> str:
     """Prompt for the password. Raises CredentialsError if there is no terminal or no input."""
     if sys.stdin is None or not sys.stdin.isatty():
         advice = f"Pass --{prefix}password-file" + ("" if prefix else f" or set {PASSWORD}")
-        raise NoLogin(
+        raise CredentialsError(
             f"cannot prompt for the password of user {user}, because standard input is not a terminal. {advice}"
         )
     try:
         return getpass(f"Password for {user} (--{prefix}user): ")
     except EOFError:
-        raise NoLogin(f"no password was entered for user {user}") from None
+        raise CredentialsError(f"no password was entered for user {user}") from None

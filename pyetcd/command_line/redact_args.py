@@ -22,16 +22,16 @@ def _redact(argv: Iterable[str]) -> Iterator[str]:
     pending_flag = ""  # the flag whose value is the next argument
     for argument in argv:
         if pending_flag:
-            yield shown_value(pending_flag, argument)
+            yield redact_value(pending_flag, argument)
             pending_flag = ""
             continue
         flag, equals, value = argument.partition("=")
         name = flag.lstrip("-") if flag.startswith("-") else ""
         pending_flag = name if name in TAKE_A_VALUE and not equals else ""
-        yield f"{flag}={shown_value(name, value)}" if equals else shown_value("", argument)
+        yield f"{flag}={redact_value(name, value)}" if equals else redact_value("", argument)
 
 
-def shown_value(flag: str, value: str) -> str:
+def redact_value(flag: str, value: str) -> str:
     """Return the value of a flag or an environment variable, with any secret redacted."""
     if not value:
         return value
@@ -43,7 +43,7 @@ def shown_value(flag: str, value: str) -> str:
     return without_url_passwords(value) if "@" in value else value
 
 
-def shown_command(command: str) -> str:
+def program_only(command: str) -> str:
     """Return only the program name of a user-supplied command. Its arguments and variables can contain secrets."""
     argv = [argument for argument in command.split() if "=" not in argument]
     return f"{argv[0]} …" if argv else HIDDEN

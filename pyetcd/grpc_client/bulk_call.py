@@ -29,7 +29,7 @@ from pyetcd.transport.http2.frames import (
 )
 
 from .endpoints import Endpoint
-from .response_parser import STREAM, UNAVAILABLE, Answers, CallEnded
+from .response_parser import STREAM, UNAVAILABLE, CallEnded, ResponseParser
 
 WINDOW = 4 << 20
 """The flow control window: the number of bytes that the server may send before they are read."""
@@ -58,7 +58,7 @@ class BulkCall:
         pause: float = 0.1,
     ) -> None:
         self._pause = pause
-        self._parser = Answers()
+        self._parser = ResponseParser()
         self._last_read_size = 0  # size of the previous read, in bytes
         try:
             self._socket = _connect(endpoint, context)

@@ -25,7 +25,7 @@ class Endpoint(NamedTuple):
     server_name: str = ""
 
 
-def endpoints_of(endpoints: str | Iterable[str], certificates: bool = False) -> list[Endpoint]:
+def parse_endpoints(endpoints: str | Iterable[str], certificates: bool = False) -> list[Endpoint]:
     """Parse a list of endpoints or a comma-separated string. Raises ValueError for the first invalid endpoint.
 
     The scheme determines whether an endpoint uses TLS. An endpoint without a scheme uses TLS if ``certificates`` is

@@ -52,7 +52,7 @@ class CallEnded(grpc.RpcError):  # type: ignore[misc]  # grpcio has no types
         return self._text
 
 
-class Answers:
+class ResponseParser:
     """Parses the server's side of a connection that carries a single RPC.
 
     ``replies`` holds the frames to send to the server. ``ending`` is the final status, or None while the RPC is open.

@@ -16,7 +16,7 @@ from pyetcd.command_line.redact_args import without_url_passwords
 from pyetcd.grpc_client.bulk_call import BulkCall
 from pyetcd.grpc_client.channel import KEEPALIVE, open_channel
 from pyetcd.grpc_client.credentials import BadCertificate, channel_credentials
-from pyetcd.grpc_client.endpoints import Endpoint, endpoints_of
+from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
 from pyetcd.grpc_client.https import https_context
 from pyetcd.pb import rpc_pb2 as rpc
 
@@ -297,9 +297,9 @@ class ClusterClient:
 
 
 def read_endpoints(given: Sequence[str], certificates: bool = False) -> list[Endpoint]:
-    """Parse endpoints with ``endpoints_of``. Raises SourceError."""
+    """Parse endpoints with ``parse_endpoints``. Raises SourceError."""
     try:
-        return endpoints_of(given, certificates)
+        return parse_endpoints(given, certificates)
     except ValueError as problem:
         raise SourceError(without_url_passwords(str(problem))) from None
 

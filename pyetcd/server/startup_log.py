@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable
 from typing import Any
 
-from pyetcd.command_line.redact_args import shown_value
+from pyetcd.command_line.redact_args import redact_value
 from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.config.config import DEFAULT_QUOTA, Config
@@ -145,7 +145,7 @@ def _checks(config: Config) -> dict[str, Any]:
 def _discovery(config: Config) -> dict[str, Any]:
     return {
         "discovery-token": config.discovery_token,
-        "discovery-endpoints": shown_value("discovery-endpoints", ",".join(config.discovery_endpoints)),
+        "discovery-endpoints": redact_value("discovery-endpoints", ",".join(config.discovery_endpoints)),
         "discovery-dial-timeout": format_duration(config.discovery_dial_timeout),
         "discovery-request-timeout": format_duration(config.discovery_request_timeout),
         "discovery-keepalive-time": format_duration(config.discovery_keepalive_time),
@@ -155,5 +155,5 @@ def _discovery(config: Config) -> dict[str, Any]:
         "discovery-cert": config.discovery_cert,
         "discovery-key": config.discovery_key,
         "discovery-cacert": config.discovery_cacert,
-        "discovery-user": shown_value("discovery-user", config.discovery_user),
+        "discovery-user": redact_value("discovery-user", config.discovery_user),
     }

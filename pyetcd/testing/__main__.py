@@ -13,7 +13,7 @@ from pyetcd.launch.program import NotReady
 from pyetcd.operations.config.command_line import UsageError
 from pyetcd.testing.control import Control, ControlRequest
 from pyetcd.testing.etcd import Etcd
-from pyetcd.testing.settings import closed_to_web_sites
+from pyetcd.testing.settings import cross_site_protection_flags
 
 COMMAND = "python -m pyetcd.testing"
 
@@ -23,7 +23,7 @@ def main() -> None:
     args, flags = build_parser().parse_known_args()
     try:
         port = args.port or free_port()
-        etcd = partial(Etcd, port=port, release=args.release, flags=[*closed_to_web_sites(port, flags), *flags])
+        etcd = partial(Etcd, port=port, release=args.release, flags=[*cross_site_protection_flags(port, flags), *flags])
         _serve(Control(etcd), args.control)
     except (ConfigError, UsageError, NotReady) as error:
         sys.exit(f"{COMMAND}: {sentence(error)}")

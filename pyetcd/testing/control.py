@@ -23,7 +23,7 @@ PRIVATE_NAMES = (".localhost", ".internal", ".test")
 ACCESS = LocalPort((*PRIVATE_NAMES, socket.gethostname(), ""))  # HTTP/1.0 clients omit Host, but browsers never do
 
 
-def error_named(name: str) -> errors.EtcdError:
+def error_by_name(name: str) -> errors.EtcdError:
     """Return an instance of the named exception in pyetcd.errors. Raises ValueError for an unknown name."""
     kind = getattr(errors, name, None)
     if not (isinstance(kind, type) and issubclass(kind, errors.EtcdError)):
@@ -35,7 +35,7 @@ FROM_TEXT: Mapping[str, Callable[[str], object]] = {
     "seconds": float,
     "share": float,
     "seed": int,
-    "error": error_named,
+    "error": error_by_name,
 }
 """Parsers by argument name. All other arguments are strings."""
 

@@ -10,7 +10,7 @@ from pyetcd.server.server_loop import ServerLoop
 from pyetcd.transport.net.reactor_loop import Reactor
 
 
-class MovableLoop(ServerLoop):
+class FakeClockLoop(ServerLoop):
     """A ServerLoop whose clock can be advanced. Connections still use real time."""
 
     def __init__(self, reactor: Reactor, on_error: Callable[[Exception], None]) -> None:
@@ -39,7 +39,7 @@ class MovableLoop(ServerLoop):
 class Timer:
     """An action that is scheduled for the time ``due``."""
 
-    def __init__(self, loop: MovableLoop, due: float, action: Callable[[], object]) -> None:
+    def __init__(self, loop: FakeClockLoop, due: float, action: Callable[[], object]) -> None:
         self.due = due
         self._loop = loop
         self._action = action

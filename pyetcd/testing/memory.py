@@ -17,7 +17,7 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.worker import Done
 
 
-class KeptWal(MemoryWal):
+class RetainedWal(MemoryWal):
     """An in-memory WAL with what a restart needs: the hard state, and the entries that may not be applied yet."""
 
     def __init__(self) -> None:
@@ -38,10 +38,10 @@ class KeptWal(MemoryWal):
         self.entries = [entry for entry in self.entries if entry.index > applied]
 
 
-class ForgettingCheckpoints(NoCheckpoints):
+class TrimmingCheckpoints(NoCheckpoints):
     """Discards applied entries to keep the in-memory WAL short."""
 
-    def __init__(self, wal: KeptWal) -> None:
+    def __init__(self, wal: RetainedWal) -> None:
         super().__init__()
         self._wal = wal
 
@@ -53,7 +53,7 @@ class MemoryDisk:
     """The simulated disk of one member. Pass ``load`` to the server's ``build`` function."""
 
     def __init__(self) -> None:
-        self.wal = KeptWal()
+        self.wal = RetainedWal()
         self.state = MemoryState()
         self._identity: tuple[int, int] | None = None
 
@@ -74,5 +74,5 @@ class MemoryDisk:
     def _storage(self, soon: Callable[..., object]) -> MemoryStorage:
         storage = MemoryStorage(soon)
         storage.wal, storage.backend = self.wal, self.state
-        storage.checkpoints = ForgettingCheckpoints(self.wal)
+        storage.checkpoints = TrimmingCheckpoints(self.wal)
         return storage

@@ -15,7 +15,7 @@ QUICK = ("--unsafe-no-fsync", "--bcrypt-cost=4")
 OWN_NAMES = ("localhost", "127.0.0.1", "host.docker.internal", "host.containers.internal")
 
 
-def config_of(flags: Sequence[str]) -> Config:
+def config_from_flags(flags: Sequence[str]) -> Config:
     """Build the configuration from ``flags``. If a flag is repeated, the last value applies.
 
     Raises ConfigError or UsageError.
@@ -40,7 +40,7 @@ def peer_flags(name: str, peers: Mapping[str, str]) -> list[str]:
     ]
 
 
-def closed_to_web_sites(port: int, flags: Sequence[str]) -> list[str]:
+def cross_site_protection_flags(port: int, flags: Sequence[str]) -> list[str]:
     """Return flags that prevent websites from reading the server's data through a browser, which etcd's defaults allow.
 
     If ``flags`` sets the listen URLs, the host names are not restricted, because only the user knows which names apply.

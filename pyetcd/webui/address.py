@@ -31,6 +31,6 @@ def page_url(host: str, port: int, key: str) -> str:
     return f"http://{f'[{name}]' if ':' in name else name}:{port}/#{key}"
 
 
-def access(host: str, key: str) -> LocalPort:
+def create_access_check(host: str, key: str) -> LocalPort:
     """Return the access check for a web UI that listens on ``host``, which is a name or an IP address."""
     return LocalPort((socket.gethostname(), host), key)

@@ -20,15 +20,15 @@ class Page:
     """
 
     def __init__(self, title: str, key_place: str, content: str, style: str, script: str) -> None:
-        script = f"\n'use strict';\n{read_part(__package__, 'page.js')}{script}"
-        text = read_part(__package__, "page.html").replace("<!-- title -->", escape(title))
+        script = f"\n'use strict';\n{read_asset(__package__, 'page.js')}{script}"
+        text = read_asset(__package__, "page.html").replace("<!-- title -->", escape(title))
         text = text.replace("<!-- key place -->", escape(key_place))
-        text = text.replace("/* style */", read_part(__package__, "page.css") + style)
+        text = text.replace("/* style */", read_asset(__package__, "page.css") + style)
         self.text = text.replace("<!-- content -->", content).replace("/* script */", script)
         self.policy = _policy(script)
 
 
-def read_part(package: str, name: str) -> str:
+def read_asset(package: str, name: str) -> str:
     """Return the text of a package data file."""
     return files(package).joinpath(name).read_text()
 

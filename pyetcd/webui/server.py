@@ -100,11 +100,11 @@ class PageHandler(BaseHTTPRequestHandler):
         except self.refusals as error:
             self.refuse(HTTPStatus.CONFLICT, str(error))
 
-    def answer_page(self) -> None:
+    def send_page(self) -> None:
         """Send the HTML document, which contains no data."""
         self.answer(HTTPStatus.OK, self.page.text.encode(), "text/html; charset=utf-8")
 
-    def answer_json(self, content: Mapping[str, Any]) -> None:
+    def send_json(self, content: Mapping[str, Any]) -> None:
         self.answer(HTTPStatus.OK, json.dumps(content).encode(), JSON)
 
     def refuse(self, status: HTTPStatus, reason: str) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 from urllib.request import urlopen
 
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.storage.directory import Folder
+from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.summary import as_dict
 
@@ -30,7 +30,7 @@ def backup(*argv: str) -> subprocess.CompletedProcess[str]:
 
 def contents(archive: Path) -> dict[str, Any]:
     """Return the archive summary that ``pyetcd backup list --json`` prints."""
-    return as_dict(Archive(Folder(archive)))
+    return as_dict(Archive(DirectoryStorage(archive)))
 
 
 def key_flags(folder: Path, key: bytes) -> list[str]:
@@ -42,14 +42,14 @@ def key_flags(folder: Path, key: bytes) -> list[str]:
     return [f"--key-file={folder / 'key'}"]
 
 
-def scraped(port: int) -> dict[str, float]:
+def scrape_metrics(port: int) -> dict[str, float]:
     """Return the Prometheus metrics that are served on a port, keyed by name and labels."""
     with urlopen(f"http://127.0.0.1:{port}/metrics", timeout=PATIENCE) as answer:
         lines = [line.rpartition(" ") for line in answer.read().decode().splitlines() if not line.startswith("#")]
     return {name: float(value) for name, _, value in lines}
 
 
-class Archiver(Program):
+class BackupProcess(Program):
     """A backup process for the cluster at ``source``.
 
     The archive is the directory ``archive``, or the URL ``place`` if that is set. The log, the key file and the spool
@@ -84,11 +84,11 @@ class Archiver(Program):
         return Archive(self.place.readable())
 
     def metric(self, name: str) -> float:
-        return scraped(self.metrics_port)[f"pyetcd_backup_{name}"]
+        return scrape_metrics(self.metrics_port)[f"pyetcd_backup_{name}"]
 
     def last_revision(self) -> int:
         """Return the newest revision that can be restored."""
-        return max((each.last for each in self.read().timeline.stretches()), default=0)
+        return max((each.last for each in self.read().timeline.restorable_ranges()), default=0)
 
     def wait_for(self, revision: int) -> None:
         """Wait until the archive contains a revision."""

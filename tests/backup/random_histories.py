@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from hypothesis import strategies as st
-from pyetcd.backup.time_to_revision import SURE_MILLISECONDS
+from pyetcd.backup.time_to_revision import MAX_ARRIVAL_DELAY_MILLISECONDS
 
 from tests.backup.recorded import Recording, Source
 
@@ -14,7 +14,7 @@ WRITES = st.lists(st.tuples(KEYS, st.none() | st.binary(max_size=3)), min_size=1
 STEPS = st.lists(
     st.one_of(
         st.tuples(st.just("write"), WRITES),
-        st.tuples(st.just("pass"), st.sampled_from([1, 400, 1000, 2 * SURE_MILLISECONDS])),
+        st.tuples(st.just("pass"), st.sampled_from([1, 400, 1000, 2 * MAX_ARRIVAL_DELAY_MILLISECONDS])),
         st.tuples(st.sampled_from(["hear", "ask", "cut", "base", "compact", "lose"]), st.none()),
     ),
     max_size=40,
@@ -32,10 +32,10 @@ def replay(steps: list[tuple[str, object]], folder: Path) -> tuple[Source, Recor
         elif step == "pass":
             source.now += argument  # type: ignore[operator]
         elif step == "compact":
-            recording.compacted = recording.draft.last
+            recording.compacted = recording.buffer.last
         elif step == "lose":
-            if source.revision > recording.draft.last + 1:
-                lost.update(range(recording.draft.last + 1, source.revision))
+            if source.revision > recording.buffer.last + 1:
+                lost.update(range(recording.buffer.last + 1, source.revision))
                 recording.lose(source.revision)
         else:
             {"hear": recording.hear, "ask": recording.ask, "cut": recording.write, "base": recording.base}[step]()

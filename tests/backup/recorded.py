@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from pyetcd.backup.file_names import Base
-from pyetcd.backup.recording.buffer import Draft
+from pyetcd.backup.file_names import BaseSnapshot
+from pyetcd.backup.recording.buffer import ChangeBuffer
 from pyetcd.backup.recording.writer import Writer
-from pyetcd.backup.storage.directory import Folder
-from pyetcd.backup.storage.encrypted import unlocked
-from pyetcd.backup.storage.ownership import owned
+from pyetcd.backup.storage.directory import DirectoryStorage
+from pyetcd.backup.storage.encrypted import with_decryption
+from pyetcd.backup.storage.ownership import lock_archive
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -88,12 +88,12 @@ class Recording:
 
     def __init__(self, source: Source, folder: Path, key: bytes = b"") -> None:
         self.source = source
-        with owned(Folder(folder), CLUSTER, key):
-            self.storage = unlocked(Folder(folder), key, Folder(folder.parent))
+        with lock_archive(DirectoryStorage(folder), CLUSTER, key):
+            self.storage = with_decryption(DirectoryStorage(folder), key, DirectoryStorage(folder.parent))
         self.writer = Writer(self.storage, lambda _: None)
         self.compacted = 0
-        self.draft = Draft(1, source.revision, RevisionTimestamp(source.now, source.revision))
-        self.draft.leases({}, (), are_all=True)
+        self.buffer = ChangeBuffer(1, source.revision, RevisionTimestamp(source.now, source.revision))
+        self.buffer.leases({}, (), are_all=True)
         self.base()
 
     def base(self) -> None:
@@ -101,21 +101,23 @@ class Recording:
         incoming = self.storage.incoming("base")
         self.source.snapshot(incoming, self.compacted)
         revision = self.source.revision
-        self.storage.take(incoming, Base(self.draft.history, revision, self.compacted, 2, self.source.now).name)
+        self.storage.take(
+            incoming, BaseSnapshot(self.buffer.history, revision, self.compacted, 2, self.source.now).name
+        )
 
     def hear(self) -> None:
         """Buffer all new changes, as the watch would."""
-        for revision in range(self.draft.last + 1, self.source.revision + 1):
+        for revision in range(self.buffer.last + 1, self.source.revision + 1):
             body = rpc.WatchResponse(events=self.source.events[revision]).SerializeToString()
-            self.draft.add(self.source.now, revision, body)
+            self.buffer.add(self.source.now, revision, body)
 
     def ask(self) -> None:
         """Record the source's current revision, as polling would."""
-        self.draft.mark(RevisionTimestamp(self.source.now, self.source.revision))
+        self.buffer.mark(RevisionTimestamp(self.source.now, self.source.revision))
 
     def write(self, *, ends: bool = False) -> None:
         """Write the buffered data to the archive."""
-        self.writer.write(self.draft, ends=ends)
+        self.writer.write(self.buffer, ends=ends)
 
     def second(self, *writes: Write) -> None:
         """Advance the clock by one second, apply a transaction, and write it to the archive."""
@@ -129,6 +131,6 @@ class Recording:
         """Resume from a new base snapshot, as if the source had compacted revisions before the watch received them."""
         self.write(ends=True)
         self.compacted = compacted
-        self.draft = Draft(self.draft.history, compacted, self.draft.opening)
-        self.draft.leases({}, (), are_all=True)
+        self.buffer = ChangeBuffer(self.buffer.history, compacted, self.buffer.opening)
+        self.buffer.leases({}, (), are_all=True)
         self.base()

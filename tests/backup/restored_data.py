@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.restore_point import past
+from pyetcd.backup.restore_point import open_restore_point
 
 from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.state_at_revision import PastState
@@ -15,9 +15,9 @@ from tests.backup.archiver import backup
 from tests.backup.recorded import State
 
 
-def restored(archive: Archive, revision: int, moment: int = 0) -> State:
+def restored_keys(archive: Archive, revision: int, moment: int = 0) -> State:
     """Restore a revision from the archive, and return the keys that exist in it."""
-    with past(archive, archive.timeline.way_to(revision, moment=moment)) as found:
+    with open_restore_point(archive, archive.timeline.plan_restore(revision, moment=moment)) as found:
         state = PastState(found.base, found.changes, found.revision, found.compacted)
         living: State = {}
         for row, body in state.rows(Bucket.KEY):

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.restore_point import past
-from pyetcd.backup.storage.directory import Folder
+from pyetcd.backup.restore_point import open_restore_point
+from pyetcd.backup.storage.directory import DirectoryStorage
 
-from pyetcd.cli.backup.check.archive import hash_of
-from pyetcd.cli.backup.restore_point import state_of
+from pyetcd.cli.backup.check.archive import restored_hash
+from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.server.datadir.state_at_revision import write_past
-from tests.backup.archiver import Archiver, backup, contents
+from tests.backup.archiver import BackupProcess, backup, contents
 from tests.backup.load import Hash, Load
 from tests.backup.programs import source_program
 from tests.migrate.workload import Client
@@ -27,8 +27,8 @@ OTHERS = [pytest.param(name, marks=pytest.mark.all) for name in ("etcd-3.6", "et
 def upstream_etcd_hash(archive: Archive, noted: Hash, folder: Path) -> int:
     """Return the hash that upstream etcd computes from the restored snapshot file."""
     snapshot = folder / f"{noted.revision}-{noted.compacted}.db"
-    with past(archive, archive.timeline.way_to(noted.revision)) as found:
-        write_past(state_of(dataclasses.replace(found, compacted=noted.compacted)), snapshot)
+    with open_restore_point(archive, archive.timeline.plan_restore(noted.revision)) as found:
+        write_past(to_server_state(dataclasses.replace(found, compacted=noted.compacted)), snapshot)
     with restored(snapshot, snapshot.with_suffix("")) as etcd:
         answer = Client(etcd.endpoint).hash_kv(noted.revision)
         assert "failed to attach" not in etcd.log_text()  # a key whose lease is missing would never expire
@@ -54,7 +54,10 @@ def lost_revisions(archive: Path) -> list[tuple[int, int]]:
 def test_restored_hashes_match_source_after_backup_process_is_killed(program: str, tmp_path: Path) -> None:
     archive = tmp_path / "archive"
     quick = ["--unsafe-no-fsync"]
-    with EtcdProcess(str(source_program(program)), flags=quick) as source, Archiver(source.url, archive) as archiver:
+    with (
+        EtcdProcess(str(source_program(program)), flags=quick) as source,
+        BackupProcess(source.url, archive) as archiver,
+    ):
         load = Load(source.endpoint, seed=7, may_go=archiver.last_revision)
         load.start()
         for _ in range(2):
@@ -65,12 +68,12 @@ def test_restored_hashes_match_source_after_backup_process_is_killed(program: st
         load.stop()
         archiver.wait_for(Client(source.endpoint).revision())
         assert archiver.stop() == 0
-    known = Archive(Folder(archive))
+    known = Archive(DirectoryStorage(archive))
     assert not lost_revisions(archive)
     comparable = sorted({each for each in load.hashes if each.compacted >= known.timeline.bases[0].compacted})
     noted = comparable[:: max(1, len(comparable) // 8)]
     assert len(noted) >= 8
-    assert [hash_of(known, each.answer) for each in noted] == [each.hash for each in noted]
+    assert [restored_hash(known, each.answer) for each in noted] == [each.hash for each in noted]
     assert upstream_etcd_hash(known, noted[-1], tmp_path) == noted[-1].hash
     checked = backup("check", str(archive))
     assert checked.returncode == 0 and "restored revisions match the hashes" in checked.stdout
@@ -78,7 +81,7 @@ def test_restored_hashes_match_source_after_backup_process_is_killed(program: st
 
 def test_compaction_past_the_backup_leaves_a_reported_gap(tmp_path: Path) -> None:
     archive = tmp_path / "archive"
-    with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, archive) as archiver:
+    with EtcdProcess(str(need("etcd"))) as source, BackupProcess(source.url, archive) as archiver:
         client = Client(source.endpoint)
         before = client.put(b"k", b"before")
         archiver.wait_for(before)

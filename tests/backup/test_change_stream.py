@@ -9,8 +9,8 @@ from typing import Any
 
 import grpc
 import pytest
-from pyetcd.backup.recording.buffer import Draft
-from pyetcd.backup.recording.change_stream import WatchCompacted, Watching
+from pyetcd.backup.recording.buffer import ChangeBuffer
+from pyetcd.backup.recording.change_stream import ChangeStream, WatchCompacted
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.grpc_client.response_parser import CallEnded
@@ -18,7 +18,7 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
-from tests.backup.archiver import Archiver, contents
+from tests.backup.archiver import BackupProcess, contents
 from tests.backup.load import delete, put
 from tests.migrate.workload import KV, Client
 from tests.upstream_tools import need
@@ -83,12 +83,12 @@ class Silence:
 
 
 @pytest.fixture
-def watch() -> Iterator[Callable[[Source], Watching]]:
-    watching: list[Watching] = []
+def watch() -> Iterator[Callable[[Source], ChangeStream]]:
+    watching: list[ChangeStream] = []
 
-    def begin(source: Source) -> Watching:
-        draft = Draft(1, 1, RevisionTimestamp(0, 1))
-        watching.append(Watching(source, CLUSTER, draft, lambda: 0, ErrorTracker(Silence())))  # type: ignore[arg-type]
+    def begin(source: Source) -> ChangeStream:
+        draft = ChangeBuffer(1, 1, RevisionTimestamp(0, 1))
+        watching.append(ChangeStream(source, CLUSTER, draft, lambda: 0, ErrorTracker(Silence())))  # type: ignore[arg-type]
         return watching[-1]
 
     yield begin
@@ -96,7 +96,7 @@ def watch() -> Iterator[Callable[[Source], Watching]]:
         each.stop()
 
 
-def changes_in(draft: Draft) -> Sequence[Event]:
+def changes_in(draft: ChangeBuffer) -> Sequence[Event]:
     found = draft.cut()
     assert found is not None
     return rpc.WatchResponse.FromString(found[1].changes).events
@@ -109,44 +109,44 @@ def wait_for(is_true: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_revisions_read_after_a_compaction_are_not_treated_as_complete(watch: Callable[[Source], Watching]) -> None:
+def test_revisions_read_after_a_compaction_are_not_treated_as_complete(watch: Callable[[Source], ChangeStream]) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))
     watching = watch(Source(3, behind, Call(answer(compacted=3))))
     wait_for(lambda: watching.ending)
-    assert isinstance(watching.ending, WatchCompacted) and watching.draft.last == 2
+    assert isinstance(watching.ending, WatchCompacted) and watching.buffer.last == 2
 
 
-def test_revisions_read_late_are_accepted_if_nothing_was_compacted(watch: Callable[[Source], Watching]) -> None:
+def test_revisions_read_late_are_accepted_if_nothing_was_compacted(watch: Callable[[Source], ChangeStream]) -> None:
     watching = watch(Source(2, Call(answer(event(2)), answer(event(3), event(4)))))
-    wait_for(lambda: watching.draft.last == 4)
+    wait_for(lambda: watching.buffer.last == 4)
 
 
-def test_fragments_are_accepted_up_to_their_last_complete_revision(watch: Callable[[Source], Watching]) -> None:
+def test_fragments_are_accepted_up_to_their_last_complete_revision(watch: Callable[[Source], ChangeStream]) -> None:
     parts = [
         answer(event(2), event(3, b"a"), fragment=True),
         answer(event(3, b"b"), fragment=True),
         answer(event(3, b"c"), event(4), fragment=True),
     ]
     watching = watch(Source(0, Call(*parts, answer(event(4, b"z"), event(5)))))
-    wait_for(lambda: watching.draft.last == 5)
-    events = changes_in(watching.draft)
+    wait_for(lambda: watching.buffer.last == 5)
+    events = changes_in(watching.buffer)
     assert [(each.kv.mod_revision, each.kv.key) for each in events] == [
         (2, b"k"), (3, b"a"), (3, b"b"), (3, b"c"), (4, b"k"), (4, b"z"), (5, b"k"),
     ]  # fmt: skip
 
 
 def test_reconnect_in_the_middle_of_a_revision_duplicates_no_events(
-    watch: Callable[[Source], Watching],
+    watch: Callable[[Source], ChangeStream],
 ) -> None:
     cut = Call(answer(event(2), event(3, b"a"), fragment=True))
     cut.is_cancelled = True  # simulates the server closing the stream
     watching = watch(Source(0, cut, Call(answer(event(2), event(3, b"a"), event(3, b"b")))))
-    wait_for(lambda: watching.draft.last == 3)
-    assert len(changes_in(watching.draft)) == 3
+    wait_for(lambda: watching.buffer.last == 3)
+    assert len(changes_in(watching.buffer)) == 3
 
 
 def test_compaction_at_last_revision_does_not_start_a_new_timeline(tmp_path: Path) -> None:
-    with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, tmp_path / "archive") as archiver:
+    with EtcdProcess(str(need("etcd"))) as source, BackupProcess(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         client.put(b"z/again", b"first")
         twice = rpc.TxnRequest(success=[delete("z", "\0"), put("z/again")])  # compaction drops only the delete

@@ -78,7 +78,7 @@ def test_check_fails_when_archive_file_is_missing(
 
 
 def test_check_fails_when_hash_differs_from_source(recording: Recording, capsys: Output) -> None:
-    recording.draft.hash(SourceHash(revision=3, hash=5))
+    recording.buffer.hash(SourceHash(revision=3, hash=5))
     recording.second()
     assert "but the cluster reported 5" in checked(recording.storage, 1, capsys)
 

@@ -9,9 +9,9 @@ import signal
 from pathlib import Path
 
 import pytest
-from pyetcd.backup.errors import ArchiveInUse, ForeignArchive
-from pyetcd.backup.storage.directory import Folder
-from pyetcd.backup.storage.ownership import cluster_of, owned
+from pyetcd.backup.errors import ArchiveInUse, ArchiveMismatch
+from pyetcd.backup.storage.directory import DirectoryStorage
+from pyetcd.backup.storage.ownership import lock_archive, read_cluster_id
 
 from pyetcd.cli.main import main
 from pyetcd.server.datadir import state_at_revision
@@ -40,28 +40,32 @@ def restore(archive: Path, *words: str) -> int:
 
 def test_directory_with_unrelated_files_is_rejected_and_unchanged(tmp_path: Path) -> None:
     (tmp_path / "letter.txt").write_text("mine")
-    with pytest.raises(ForeignArchive, match=r"letter\.txt"), owned(Folder(tmp_path), CLUSTER):
+    with pytest.raises(ArchiveMismatch, match=r"letter\.txt"), lock_archive(DirectoryStorage(tmp_path), CLUSTER):
         pass
     assert [path.name for path in tmp_path.iterdir()] == ["letter.txt"]
 
 
 def test_directory_with_only_lost_and_found_can_become_an_archive(tmp_path: Path) -> None:
     (tmp_path / "lost+found").mkdir()
-    with owned(Folder(tmp_path), CLUSTER):
-        assert cluster_of(Folder(tmp_path)) == CLUSTER
+    with lock_archive(DirectoryStorage(tmp_path), CLUSTER):
+        assert read_cluster_id(DirectoryStorage(tmp_path)) == CLUSTER
 
 
 def test_archive_of_another_cluster_is_rejected(archive: Path) -> None:
     text = "archive of cluster cdf8, but the source is cluster abc"
-    with pytest.raises(ForeignArchive, match=text), owned(Folder(archive), 0xABC):
+    with pytest.raises(ArchiveMismatch, match=text), lock_archive(DirectoryStorage(archive), 0xABC):
         pass
 
 
 def test_archive_allows_one_writer_at_a_time(archive: Path) -> None:
-    second = owned(Folder(archive), CLUSTER)
-    with owned(Folder(archive), CLUSTER), pytest.raises(ArchiveInUse, match="is locked by process"), second:
+    second = lock_archive(DirectoryStorage(archive), CLUSTER)
+    with (
+        lock_archive(DirectoryStorage(archive), CLUSTER),
+        pytest.raises(ArchiveInUse, match="is locked by process"),
+        second,
+    ):
         pass
-    with owned(Folder(archive), CLUSTER):
+    with lock_archive(DirectoryStorage(archive), CLUSTER):
         pass
 
 

@@ -12,10 +12,10 @@ from typing import NamedTuple
 
 import pytest
 
-from pyetcd.cli.backup.serve_process import ServedPast
+from pyetcd.cli.backup.serve_process import BackupServeProcess
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.kube_apiserver import KubeAPIServer
-from tests.backup.archiver import PATIENCE, Archiver, backup
+from tests.backup.archiver import PATIENCE, BackupProcess, backup
 from tests.backup.programs import from_conda
 from tests.migrate.workload import Client, until
 from tests.upstream_tools import need
@@ -45,7 +45,7 @@ def kubectl(kubeconfig: Path, argv: str, given: str = "", status: int = 0) -> st
 def accident(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accident]:
     with (
         EtcdProcess(str(need("etcd"))) as etcd,
-        Archiver(etcd.url, tmp_path_factory.mktemp("kubernetes") / "archive") as archiver,
+        BackupProcess(etcd.url, tmp_path_factory.mktemp("kubernetes") / "archive") as archiver,
         KubeAPIServer(etcd.url, [str(from_conda("kube-apiserver"))], flags=FLAGS) as server,
     ):
         kubectl(server.kubeconfig, "create deployment shop --image=shop:1 --replicas=2")
@@ -62,7 +62,7 @@ def accident(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accident]:
 def past(accident: Accident) -> Iterator[Path]:
     """Yield the kubeconfig of an API server that serves the data from before the deletion."""
     argv = [accident.archive, f"--revision={accident.revision}", f"--kube-apiserver={from_conda('kube-apiserver')}"]
-    with ServedPast(argv) as served:
+    with BackupServeProcess(argv) as served:
         assert until(lambda: re.search("get namespaces|Error", served.log_text()), 240)
         found = re.search(r"--kubeconfig (\S+)", served.log_text())
         assert found, served.log_text()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from unittest.mock import Mock
 
 import pytest
-from pyetcd.backup.recording.buffer import Draft
+from pyetcd.backup.recording.buffer import ChangeBuffer
 from pyetcd.backup.recording.polling import SourcePoller
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 
@@ -19,9 +19,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 def test_slow_response_advances_safe_until_only_if_revision_is_unchanged(
     answered: int, revision: int, safe: RevisionTimestamp
 ) -> None:
-    source, draft = Mock(), Draft(1, 5, RevisionTimestamp(0, 5))
+    source, draft = Mock(), ChangeBuffer(1, 5, RevisionTimestamp(0, 5))
     source.range.return_value = rpc.RangeResponse(header=rpc.ResponseHeader(revision=revision))
     source.call.return_value, source.many.return_value = rpc.LeaseLeasesResponse(), []
-    SourcePoller(source, draft, iter((1000, answered)).__next__, 0).ask()
+    SourcePoller(source, draft, iter((1000, answered)).__next__, 0).poll()
     draft.add(answered, revision, b"")
     assert draft.safe_until == safe

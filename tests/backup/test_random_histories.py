@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.errors import NotArchived
-from pyetcd.backup.time_to_revision import SURE_MILLISECONDS, revision_at
+from pyetcd.backup.errors import NotRestorable
+from pyetcd.backup.time_to_revision import MAX_ARRIVAL_DELAY_MILLISECONDS, revision_at
 
 from tests.backup.random_histories import STEPS, replay
-from tests.backup.restored_data import restored
+from tests.backup.restored_data import restored_keys
 from tests.examples import examples
 
 
@@ -28,10 +28,10 @@ def test_every_revision_is_given_back_as_it_was_or_refused_because_it_was_lost(s
         }
         for revision in range(2, source.revision + 1):
             if revision in lost:
-                with pytest.raises(NotArchived):
-                    archive.timeline.way_to(revision)
+                with pytest.raises(NotRestorable):
+                    archive.timeline.plan_restore(revision)
             else:
-                assert restored(archive, revision) == source.states[revision]
+                assert restored_keys(archive, revision) == source.states[revision]
         reported = {each for gap in archive.timeline.gaps() for each in range(gap.first, gap.last + 1)}
         assert reported == lost
 
@@ -45,16 +45,16 @@ def test_a_moment_is_given_back_as_it_was_or_refused(steps: list[tuple[str, obje
         moment = data.draw(st.integers(source.times[0], source.now))
         try:
             found = revision_at(archive, moment).revision
-        except NotArchived as refusal:
+        except NotRestorable as refusal:
             assert lost or archive.timeline.gaps()
             for known in refusal.nearest:
                 if archive.timeline.changes[0].since <= known <= archive.timeline.until:
-                    archive.timeline.way_to(*revision_at(archive, known))
+                    archive.timeline.plan_restore(*revision_at(archive, known))
             return
         # Accept any revision that was current at that time or within the tolerance for arrival times.
         near = [
             revision
             for revision, since in enumerate(source.times)
-            if since <= moment and moment - SURE_MILLISECONDS <= (*source.times, source.now)[revision + 1]
+            if since <= moment and moment - MAX_ARRIVAL_DELAY_MILLISECONDS <= (*source.times, source.now)[revision + 1]
         ]
         assert found in near

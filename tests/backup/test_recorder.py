@@ -15,7 +15,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.lease.lease import from_record
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BboltReader
-from tests.backup.archiver import Archiver, contents
+from tests.backup.archiver import BackupProcess, contents
 from tests.backup.restored_data import restore, values_in
 from tests.migrate.cluster_contents import furnish
 from tests.migrate.proxy import Proxy
@@ -32,7 +32,7 @@ def source(tmp_path: Path) -> Iterator[EtcdProcess]:
 
 
 def test_backup_continues_without_gap_after_source_restart(source: EtcdProcess, tmp_path: Path) -> None:
-    with Archiver(source.url, tmp_path / "archive") as archiver:
+    with BackupProcess(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         archiver.wait_for(client.put(b"k", b"before"))
         source.restart()
@@ -43,7 +43,7 @@ def test_backup_continues_without_gap_after_source_restart(source: EtcdProcess, 
 
 
 def test_leases_of_existing_keys_are_restored_with_their_ttl(source: EtcdProcess, tmp_path: Path) -> None:
-    with Archiver(source.url, tmp_path / "archive") as archiver:
+    with BackupProcess(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         lease = client.grant(777)
         archiver.wait_for(client.put(b"k", b"v", lease=lease))
@@ -56,7 +56,7 @@ def test_leases_of_existing_keys_are_restored_with_their_ttl(source: EtcdProcess
 
 
 def test_users_added_during_backup_are_restored(source: EtcdProcess, tmp_path: Path) -> None:
-    with Archiver(source.url, tmp_path / "archive") as archiver:
+    with BackupProcess(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         client.put(b"k", b"v")
         client.call(AUTH + "UserAdd", rpc.AuthUserAddRequest(name="ann", password="secret"), rpc.AuthUserAddResponse)
@@ -72,7 +72,7 @@ def test_source_restored_from_older_backup_starts_a_new_timeline(source: EtcdPro
     client.put(b"k", b"old")
     older = tmp_path / "older.db"
     subprocess.run([need("etcdctl"), f"--endpoints={source.endpoint}", "snapshot", "save", str(older)], check=True)
-    with Archiver(source.url, tmp_path / "archive") as archiver:
+    with BackupProcess(source.url, tmp_path / "archive") as archiver:
         for number in range(5):
             last = client.put(b"k", b"first %d" % number)
         archiver.wait_for(last)
@@ -99,7 +99,7 @@ def test_different_cluster_at_same_address_is_not_backed_up(source: EtcdProcess,
     with (
         EtcdProcess(str(need("etcd"))) as other,
         closing(Proxy(source.endpoint)) as proxy,
-        Archiver(proxy.endpoint, tmp_path / "archive") as archiver,
+        BackupProcess(proxy.endpoint, tmp_path / "archive") as archiver,
     ):
         furnish(Client(other.endpoint), "other", keys=3)  # different users would trigger a new snapshot
         proxy.lead(other.endpoint)

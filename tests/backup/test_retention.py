@@ -7,20 +7,20 @@ from pathlib import Path
 import pytest
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.recording import maintenance, retention
-from pyetcd.backup.recording.retention import thin_out
-from pyetcd.backup.recording.retention_cutoff import Horizon
-from pyetcd.backup.restore_point import past
+from pyetcd.backup.recording.retention import apply_retention
+from pyetcd.backup.recording.retention_cutoff import RetentionCutoff
+from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.backup.time_to_revision import revision_at
 
 from pyetcd.cli.backup.base_snapshot import BaseMaker
-from pyetcd.cli.backup.check.archive import hash_of
-from pyetcd.cli.backup.restore_point import state_of
+from pyetcd.cli.backup.check.archive import restored_hash
+from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.cli.backup.run import PlainLog
 from pyetcd.pb.backup_pb2 import SourceHash
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.state.lease.lease import from_record
 from tests.backup.recorded import NOON, Recording, Source
-from tests.backup.restored_data import restored
+from tests.backup.restored_data import restored_keys
 
 SECOND = 1000
 YEAR = 365 * 86400
@@ -38,7 +38,7 @@ def recording(tmp_path: Path) -> Recording:
         recording.hear()
         recording.ask()
         if number % 10 == 9:
-            recording.draft.compacted(source.revision - 5)
+            recording.buffer.compacted(source.revision - 5)
         recording.write()
     return recording
 
@@ -46,33 +46,33 @@ def recording(tmp_path: Path) -> Recording:
 def test_retention_cleanup_shrinks_archive_and_keeps_newer_revisions(recording: Recording) -> None:
     before = Archive(recording.storage)
     questions = [SourceHash(revision=revision, compacted=20) for revision in range(22, recording.source.revision + 1)]
-    hashes = [hash_of(before, question) for question in questions]
-    thin_out(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
+    hashes = [restored_hash(before, question) for question in questions]
+    apply_retention(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
     after = Archive(recording.storage)
-    (stretch,) = after.timeline.stretches()
+    (stretch,) = after.timeline.restorable_ranges()
     assert not after.timeline.gaps()
     assert stretch.since == NOON + 20 * SECOND and len(after.sizes) < len(before.sizes) // 2
     for revision in range(22, recording.source.revision + 1):
-        assert restored(after, revision) == recording.source.states[revision]
-    assert [hash_of(after, question) for question in questions] == hashes
+        assert restored_keys(after, revision) == recording.source.states[revision]
+    assert [restored_hash(after, question) for question in questions] == hashes
 
 
 def test_retention_cleanup_is_skipped_within_the_slack_period(recording: Recording) -> None:
     before = recording.storage.sizes()
-    thin_out(recording.storage, NOON + 4 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
+    apply_retention(recording.storage, NOON + 4 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
     assert recording.storage.sizes() == before
 
 
 def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
     storage, troubles = recording.storage, ErrorTracker(PlainLog())
-    work = maintenance.upkeep(storage, 60 * SECOND, BaseMaker(str(storage)), lambda: None, troubles)
-    monkeypatch.setattr(maintenance, "join_small", lambda storage: None)
+    work = maintenance.create_maintenance_thread(storage, 60 * SECOND, BaseMaker(str(storage)), lambda: None, troubles)
+    monkeypatch.setattr(maintenance, "merge_small_files", lambda storage: None)
 
     def begin_of_the_archive(present: int, steady: int) -> int:
         monkeypatch.setattr(maintenance, "now", lambda: present * SECOND + NOON)
-        monkeypatch.setattr(maintenance, "steady", lambda: steady * SECOND)
+        monkeypatch.setattr(maintenance, "monotonic_now", lambda: steady * SECOND)
         work.turn()
-        return (Archive(storage).timeline.stretches()[0].since - NOON) // SECOND
+        return (Archive(storage).timeline.restorable_ranges()[0].since - NOON) // SECOND
 
     assert begin_of_the_archive(30, 0) == 0
     assert begin_of_the_archive(YEAR + 31, 1) == 0
@@ -80,7 +80,7 @@ def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monke
 
 
 def test_clock_change_is_trusted_after_one_retention_period() -> None:
-    horizon = Horizon(60)
+    horizon = RetentionCutoff(60)
     assert horizon.at(1000, 0) == 940
     assert [horizon.at(9000 + steady, steady) for steady in (10, 60, 61)] == [950, 1000, 9001]
     assert horizon.at(1070, 70) == 1010
@@ -97,11 +97,11 @@ def test_interrupted_retention_cleanup_resumes(recording: Recording, monkeypatch
 
     monkeypatch.setattr(recording.storage, "remove", remove_some)
     with pytest.raises(OSError, match="the disk is away"):
-        thin_out(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
+        apply_retention(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
     assert not Archive(recording.storage).timeline.gaps()
     monkeypatch.undo()
-    thin_out(recording.storage, NOON + 21 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
-    (stretch,) = Archive(recording.storage).timeline.stretches()
+    apply_retention(recording.storage, NOON + 21 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
+    (stretch,) = Archive(recording.storage).timeline.restorable_ranges()
     assert stretch.since == NOON + 21 * SECOND
 
 
@@ -114,22 +114,22 @@ def test_restore_starts_from_base_snapshot_added_after_many_changes(
         retention.add_base(recording.storage, NOON + seconds * SECOND, auth, BaseMaker(str(recording.storage)))
     archive = Archive(recording.storage)
     assert [base.revision for base in archive.timeline.bases] == [2, 22]
-    assert archive.timeline.way_to(30).base.revision == 22
-    assert [restored(archive, revision) for revision in (5, 30)] == recording.source.states[5:31:25]
+    assert archive.timeline.plan_restore(30).base.revision == 22
+    assert [restored_keys(archive, revision) for revision in (5, 30)] == recording.source.states[5:31:25]
 
 
 def test_lease_grants_and_expiries_survive_retention_cleanup(recording: Recording) -> None:
     for granted, ended in (({1: 10, 2: 20}, []), ({}, []), ({}, []), ({3: 30}, [1])):
-        recording.draft.leases(granted, ended)
+        recording.buffer.leases(granted, ended)
         recording.second((b"k", b"v"))
-    thin_out(recording.storage, NOON + 32 * SECOND, 0, BaseMaker(str(recording.storage)))
+    apply_retention(recording.storage, NOON + 32 * SECOND, 0, BaseMaker(str(recording.storage)))
     archive = Archive(recording.storage)
-    with past(archive, archive.timeline.way_to(recording.source.revision)) as found:
-        assert [from_record(row, 0).ttl for _, row in state_of(found).rows("lease")] == [20, 30]
+    with open_restore_point(archive, archive.timeline.plan_restore(recording.source.revision)) as found:
+        assert [from_record(row, 0).ttl for _, row in to_server_state(found).rows("lease")] == [20, 30]
 
 
 def test_idle_cluster_stays_restorable_after_retention_cleanup(recording: Recording) -> None:
     for _ in range(20):
         recording.second()
-    thin_out(recording.storage, NOON + 40 * SECOND, 0, BaseMaker(str(recording.storage)))
+    apply_retention(recording.storage, NOON + 40 * SECOND, 0, BaseMaker(str(recording.storage)))
     assert revision_at(Archive(recording.storage), NOON + 41 * SECOND).revision == recording.source.revision

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 from pyetcd.launch.etcd_process import PYETCD
-from tests.backup.archiver import Archiver
+from tests.backup.archiver import BackupProcess
 from tests.backup.restored_data import restore, values_in
 from tests.migrate.source_clusters import Guarded
 
@@ -21,7 +21,7 @@ def test_backup_of_secured_cluster_works_only_with_credentials(tmp_path: Path) -
         refused = subprocess.run(argv, capture_output=True, text=True, timeout=120)
         assert refused.returncode == 1 and "pass --user with a user that has the root role" in refused.stderr
         assert not archive.exists()
-        with Archiver(url, archive, guarded.flags()) as archiver:
+        with BackupProcess(url, archive, guarded.flags()) as archiver:
             guarded.etcdctl("put", "k", "2")
             archiver.wait_for(3)
             assert archiver.stop() == 0

@@ -7,7 +7,14 @@ from collections.abc import Iterator
 
 import pytest
 from pyetcd.backup.errors import BackupError
-from pyetcd.backup.times import from_stamp, parse_moment, parse_retention, shown, shown_length, stamp
+from pyetcd.backup.times import (
+    format_duration,
+    format_file_time,
+    format_time,
+    parse_file_time,
+    parse_retention,
+    parse_time,
+)
 
 PRESENT = 1_798_018_265_000  # 2026-12-23 09:31:05 UTC
 
@@ -47,26 +54,26 @@ def in_vienna(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     ],
 )
 def test_common_time_formats_are_parsed(text: str, seconds: int) -> None:
-    assert parse_moment(text, PRESENT) == PRESENT + 1000 * seconds
+    assert parse_time(text, PRESENT) == PRESENT + 1000 * seconds
 
 
 @pytest.mark.parametrize("text", ["", "soon", "25:00", "2026-13-01", "10 minuets ago", "12", "1M ago", "ago", "UTC"])
 def test_invalid_time_is_rejected(text: str) -> None:
     with pytest.raises(BackupError, match=r"invalid time .*: expected a time such as"):
-        parse_moment(text, PRESENT)
+        parse_time(text, PRESENT)
 
 
 def test_formatted_time_round_trips() -> None:
-    assert shown(PRESENT) == "2026-12-23 10:31:05 CET"
-    assert parse_moment(shown(PRESENT), PRESENT) == PRESENT
-    assert from_stamp(stamp(PRESENT + 7)) == PRESENT + 7
+    assert format_time(PRESENT) == "2026-12-23 10:31:05 CET"
+    assert parse_time(format_time(PRESENT), PRESENT) == PRESENT
+    assert parse_file_time(format_file_time(PRESENT + 7)) == PRESENT + 7
 
 
 def test_repeated_hour_at_end_of_dst_round_trips() -> None:
     first = 1_792_888_200_000
     both = [first, first + 3_600_000]
-    assert [shown(each) for each in both] == ["2026-10-25 02:30:00 CEST", "2026-10-25 02:30:00 CET"]
-    assert [parse_moment(shown(each), PRESENT) for each in both] == both
+    assert [format_time(each) for each in both] == ["2026-10-25 02:30:00 CEST", "2026-10-25 02:30:00 CET"]
+    assert [parse_time(format_time(each), PRESENT) for each in both] == both
 
 
 @pytest.mark.parametrize(("text", "hours"), [("30d", 720), ("72h0m0s", 72), (" 2 Weeks ", 336), ("90min", 1.5)])
@@ -87,7 +94,7 @@ def test_invalid_retention_period_is_rejected(text: str) -> None:
 
 
 def test_durations_are_formatted_in_largest_unit() -> None:
-    assert [shown_length(1000 * each) for each in (1, 42, 600, 7300)] == [
+    assert [format_duration(1000 * each) for each in (1, 42, 600, 7300)] == [
         "1 second",
         "42 seconds",
         "10 minutes",

@@ -7,12 +7,12 @@ import threading
 from contextlib import ExitStack
 
 import pytest
-from pyetcd.backup.prefixes import place_of
+from pyetcd.backup.prefixes import prefix_for_key
 
 from pyetcd.cli.main import main
 from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 from pyetcd.launch.ports import free_port
-from tests.backup.archiver import scraped
+from tests.backup.archiver import scrape_metrics
 from tests.migrate.workload import Client, until
 from tests.upstream_tools import need
 
@@ -29,7 +29,7 @@ from tests.upstream_tools import need
     ],
 )
 def test_key_is_grouped_under_expected_prefix(key: bytes, place: str) -> None:
-    assert place_of(key) == place
+    assert prefix_for_key(key) == place
 
 
 def test_top_reports_writes_and_deletes_by_prefix() -> None:
@@ -73,9 +73,9 @@ def test_top_metrics_resume_after_cluster_restart() -> None:
             ending.callback(top.kill)
             top.stdout.readline()
             etcd.kill()
-            assert until(lambda: not scraped(port)["pyetcd_top_watching"])
+            assert until(lambda: not scrape_metrics(port)["pyetcd_top_watching"])
             etcd.start()
-            assert until(lambda: scraped(port)["pyetcd_top_watching"])
+            assert until(lambda: scrape_metrics(port)["pyetcd_top_watching"])
             Client(etcd.endpoint).txn({b"/a/b/1": b"four", b"/a/b/2": b"four"}, [])
-            assert until(lambda: scraped(port).get('pyetcd_top_writes_total{prefix="/a/b"}') == 2)
-            assert scraped(port)['pyetcd_top_written_bytes_total{prefix="/a/b"}'] == 20
+            assert until(lambda: scrape_metrics(port).get('pyetcd_top_writes_total{prefix="/a/b"}') == 2)
+            assert scrape_metrics(port)['pyetcd_top_written_bytes_total{prefix="/a/b"}'] == 20

@@ -8,15 +8,15 @@ from random import Random
 
 import pytest
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.history import history_of
+from pyetcd.backup.history import read_key_history
 from pyetcd.backup.recording import buffer as drafts
-from pyetcd.backup.recording.merge import COUNT, join_small
-from pyetcd.backup.restore_point import past
+from pyetcd.backup.recording.merge import COUNT, merge_small_files
+from pyetcd.backup.restore_point import open_restore_point
 
 from pyetcd.pb.rpc_pb2 import WatchResponse
 from pyetcd.server.datadir.state_at_revision import key_rows
 from tests.backup.recorded import Recording, Source
-from tests.backup.restored_data import restored
+from tests.backup.restored_data import restored_keys
 
 
 @pytest.fixture
@@ -46,7 +46,7 @@ def test_nothing_is_lost_while_the_disk_is_full(recording: Recording, monkeypatc
     recording.write()
     archive = Archive(recording.storage)
     assert not archive.timeline.gaps()
-    assert restored(archive, recording.source.revision) == recording.source.states[-1]
+    assert restored_keys(archive, recording.source.revision) == recording.source.states[-1]
 
 
 def test_watch_blocks_while_the_buffer_is_full(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -62,7 +62,7 @@ def test_watch_blocks_while_the_buffer_is_full(recording: Recording, monkeypatch
     threading.Thread(target=bring_much, daemon=True).start()
     assert not arrived.wait(0.5)
     while not arrived.wait(0.01):
-        assert recording.draft.bytes < 400
+        assert recording.buffer.bytes < 400
         recording.write()
 
 
@@ -71,13 +71,13 @@ def test_small_change_files_are_merged(recording: Recording) -> None:
         step(recording, number)
         recording.write()
     parts = recording.storage.sizes().keys()
-    join_small(recording.storage)
+    merge_small_files(recording.storage)
     assert recording.storage.sizes().keys() > parts  # the original files stay for readers that have listed them
-    join_small(recording.storage)
+    merge_small_files(recording.storage)
     archive = Archive(recording.storage)
     assert len(archive.sizes) < COUNT and not archive.timeline.gaps()
     for revision in range(2, recording.source.revision, 50):
-        assert restored(archive, revision) == recording.source.states[revision]
+        assert restored_keys(archive, revision) == recording.source.states[revision]
 
 
 @pytest.mark.all
@@ -86,15 +86,15 @@ def test_large_change_files_are_merged_only_once(recording: Recording) -> None:
     for _ in range(40):
         recording.second((b"a", random.randbytes(700_000)))
     for _ in range(3):
-        join_small(recording.storage)
+        merge_small_files(recording.storage)
     archive = Archive(recording.storage)
     assert [each.last - each.first + 1 for each in archive.timeline.changes] == [1, 18, 18, 1, 1, 1]
-    assert restored(archive, 30) == recording.source.states[30]
+    assert restored_keys(archive, 30) == recording.source.states[30]
 
 
 @pytest.mark.parametrize("last", [3, 4, 5, 6])
 def test_late_file_from_replaced_writer_does_not_affect_restore(recording: Recording, last: int) -> None:
-    source, replaced = recording.source, drafts.Draft(1, 2, recording.draft.opening)
+    source, replaced = recording.source, drafts.ChangeBuffer(1, 2, recording.buffer.opening)
     for number in range(3):
         source.write([(b"b", b"%d" % number)])
         recording.second((b"a", b"%d" % number))
@@ -104,17 +104,17 @@ def test_late_file_from_replaced_writer_does_not_affect_restore(recording: Recor
         )
     recording.writer.write(replaced)
     archive = Archive(recording.storage)
-    with past(archive, archive.timeline.way_to(8)) as found:
+    with open_restore_point(archive, archive.timeline.plan_restore(8)) as found:
         assert [revision for revision, _ in found.changes()] == list(range(3, 9))
-    assert [each.revision for each in history_of(archive, bool, key_rows)] == list(range(2, 9))
+    assert [each.revision for each in read_key_history(archive, bool, key_rows)] == list(range(2, 9))
     assert not archive.timeline.gaps()
 
 
 def test_lease_reported_just_after_a_file_is_written_is_kept(recording: Recording) -> None:
     recording.second((b"a", b"1"))
-    recording.draft.leases({7: 500}, ())
+    recording.buffer.leases({7: 500}, ())
     recording.write()
     recording.second((b"a", b"2"))
     archive = Archive(recording.storage)
-    with past(archive, archive.timeline.way_to(4)) as found:
+    with open_restore_point(archive, archive.timeline.plan_restore(4)) as found:
         assert found.leases.seconds == {7: 500}

@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.servers import Server
 
 
-def shown_by(server: Server) -> dict[str, str]:
+def exposed_command_lines(server: Server) -> dict[str, str]:
     """Return the contents of each source that could reveal the command line, by name."""
     assert server.process is not None
     pages = {

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.exposed_arguments import shown_by
+from tests.cli.exposed_arguments import exposed_command_lines
 from tests.servers import Server, our_command
 
 SECRET = "geheim"
@@ -29,7 +29,7 @@ def test_a_server_shows_its_command_line_without_the_secret(tmp_path: Path, flag
     server = Server(our_command(), tmp_path, ["--enable-pprof", *flags])
     server.start()
     try:
-        found = shown_by(server)
+        found = exposed_command_lines(server)
         assert not [place for place, text in found.items() if SECRET in text]
         assert all(shown in found.pop(place) for place in ("ps", "log", "vars", "pprof/cmdline"))
     finally:
@@ -47,7 +47,7 @@ def test_a_variable_with_a_password_is_not_repeated_in_the_log(tmp_path: Path, n
 
 PROGRAM = """
 import json, sys
-from pyetcd.cli.argv_secrets import own_words as read_arguments
+from pyetcd.cli.argv_secrets import original_arguments as read_arguments
 print(json.dumps([read_arguments(), sys.argv[1:]]))
 """
 

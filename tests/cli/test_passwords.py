@@ -12,16 +12,16 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.command_line.passwords import NoLogin, UserLogin, add_login_flags, login_of
+from pyetcd.command_line.passwords import CredentialsError, UserCredentials, add_credential_flags, read_credentials
 
 NOBODY: Mapping[str, str] = {}
 FROM_THE_ENVIRONMENT = {"ETCDCTL_USER": "alice", "ETCDCTL_PASSWORD": "word"}
 
 
-def given(*argv: str, environ: Mapping[str, str] = NOBODY, prefix: str = "") -> UserLogin:
+def given(*argv: str, environ: Mapping[str, str] = NOBODY, prefix: str = "") -> UserCredentials:
     parser = ArgumentParser()
-    add_login_flags(parser, prefix)
-    return login_of(parser.parse_args(argv), prefix, environ)
+    add_credential_flags(parser, prefix)
+    return read_credentials(parser.parse_args(argv), prefix, environ)
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def test_password_file_ignores_byte_order_mark_and_trailing_newlines(tmp_path: P
 @pytest.mark.parametrize("content", [b"", b"\n", b"one\ntwo\n", "word".encode("utf-16")])
 def test_invalid_password_file_is_reported_by_path(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "password").write_bytes(content)
-    with pytest.raises(NoLogin, match=str(tmp_path / "password")):
+    with pytest.raises(CredentialsError, match=str(tmp_path / "password")):
         given("--user=root", f"--password-file={tmp_path / 'password'}")
 
 
@@ -69,20 +69,20 @@ def test_password_file_keeps_spaces(tmp_path: Path) -> None:
 
 
 def test_password_and_password_file_together_are_rejected(tmp_path: Path) -> None:
-    with pytest.raises(NoLogin, match="cannot use both --password and --password-file"):
+    with pytest.raises(CredentialsError, match="cannot use both --password and --password-file"):
         given("--user=root", "--password=word", f"--password-file={tmp_path}")
 
 
 def test_missing_password_without_terminal_suggests_file_or_variable(monkeypatch: pytest.MonkeyPatch) -> None:
     with open(os.devnull) as nothing:
         monkeypatch.setattr(sys, "stdin", nothing)
-        with pytest.raises(NoLogin, match="--password-file or set ETCDCTL_PASSWORD"):
+        with pytest.raises(CredentialsError, match="--password-file or set ETCDCTL_PASSWORD"):
             given("--user=root")
 
 
 QUESTION = """
 from argparse import Namespace
-from pyetcd.command_line.passwords import login_of as read
+from pyetcd.command_line.passwords import read_credentials as read
 print("got", read(Namespace(user="root", password="", password_file=""), environ={}).password[::-1])
 """
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.command_line.redact_args import shown_command, without_secrets
+from pyetcd.command_line.redact_args import program_only, without_secrets
 
 
 @pytest.mark.parametrize(
@@ -48,4 +48,4 @@ def test_arguments_without_secrets_are_unchanged(words: list[str]) -> None:
     ],
 )
 def test_user_supplied_command_is_shown_as_program_name_only(command: str, shown: str) -> None:
-    assert shown_command(command) == shown
+    assert program_only(command) == shown

@@ -50,7 +50,7 @@ def client(etcd: EtcdProcess, request: pytest.FixtureRequest) -> Iterator[Client
         yield one
 
 
-class Alone:
+class FakeTransportBase:
     """The base class of fake transports. It runs shared work directly and uses no random jitter."""
 
     async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
@@ -60,7 +60,7 @@ class Alone:
         return 0.5
 
 
-class Unbegun:
+class UnstartedTask:
     """A background task that does not run unless the test runs it."""
 
     def __init__(self, work: Coroutine[object, object, None]) -> None:

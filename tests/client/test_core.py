@@ -13,14 +13,14 @@ from pyetcd.api.rpc import errors as wire
 from pyetcd.client.core.arguments import seconds
 from pyetcd.client.core.auth import Login
 from pyetcd.client.core.failures import KNOWN, Unanswered
-from pyetcd.client.core.key_codec import Names, after_all
+from pyetcd.client.core.key_codec import KeyCodec, prefix_range_end
 from pyetcd.client.core.methods import GRANT, PUT
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.store import Store
 from pyetcd.client.core.transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Task
 from pyetcd.client.sync.running import run
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.client.conftest import Alone
+from tests.client.conftest import FakeTransportBase
 
 CORE = Path(__file__).resolve().parents[2] / "pyetcd" / "client" / "core"
 OUTSIDE = {"asyncio", "grpc", "random", "socket", "threading", "time"}
@@ -28,7 +28,7 @@ AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
 Answer = Callable[[Target, str], bytes]
 
 
-class Scripted(Alone):
+class Scripted(FakeTransportBase):
     """A fake transport with a simulated clock. A function supplies its responses."""
 
     def __init__(self, answer: Answer) -> None:
@@ -55,7 +55,7 @@ class Scripted(Alone):
 
 def store(answer: Answer, *endpoints: str, login: Login | None = None) -> tuple[Store, Scripted]:
     transport = Scripted(answer)
-    return Store(Namespace(Session(transport, endpoints or ("a",), login, 5.0), Names(""))), transport
+    return Store(Namespace(Session(transport, endpoints or ("a",), login, 5.0), KeyCodec(""))), transport
 
 
 def failing(*failures: CallFailed) -> Answer:
@@ -145,7 +145,7 @@ def test_read_is_retried_until_its_timeout() -> None:
 def test_request_without_timeout_is_retried_indefinitely() -> None:
     refused = [NotSent(UNAVAILABLE, "refused")] * 5000
     _, transport = store(failing(*refused))
-    space = Namespace(Session(transport, ["a"], None, seconds(None, "timeout")), Names(""))
+    space = Namespace(Session(transport, ["a"], None, seconds(None, "timeout")), KeyCodec(""))
     run(Store(space).put("x", "1"))
     assert transport.clock > 400
 
@@ -191,7 +191,7 @@ def test_credentials_are_ignored_when_auth_is_disabled() -> None:
 
 @pytest.mark.parametrize(("prefix", "end"), [(b"a", b"b"), (b"a\xff", b"b"), (b"\xff", b"\0"), (b"", b"\0")])
 def test_range_end_is_computed_from_prefix(prefix: bytes, end: bytes) -> None:
-    assert after_all(prefix) == end
+    assert prefix_range_end(prefix) == end
 
 
 def test_no_password_user_error_raises_auth_failed() -> None:

@@ -10,18 +10,18 @@ from random import Random
 import pytest
 
 from pyetcd.client.core.candidates import Candidate
-from pyetcd.client.core.key_codec import Names
-from pyetcd.client.core.leader_watch import Observing
+from pyetcd.client.core.key_codec import KeyCodec
+from pyetcd.client.core.leader_watch import LeaderWatch
 from pyetcd.client.core.leases import Grant
 from pyetcd.client.core.methods import Message
 from pyetcd.client.core.prefix_cache import PrefixCache, ignore
-from pyetcd.client.core.registrations import Instance, Registered
+from pyetcd.client.core.registrations import Instance, RegisteredKey
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transport import UNAVAILABLE, CallFailed, Stream, Target, Task
 from pyetcd.client.sync.running import run
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.client.conftest import Alone, Unbegun
+from tests.client.conftest import FakeTransportBase, UnstartedTask
 
 ANSWERS = {
     "LeaseGrant": rpc.LeaseGrantResponse(ID=5, TTL=10),
@@ -34,7 +34,7 @@ class Over(BaseException):
     """Raised from ``pause`` to stop a background task, as a cancellation would."""
 
 
-class Member(Alone):
+class Member(FakeTransportBase):
     """A fake transport that responds to every request.
 
     ``before`` is called with the RPC name before each response, and can raise an exception. Background tasks are stored
@@ -61,7 +61,7 @@ class Member(Alone):
 
     def start(self, work: Coroutine[object, object, None]) -> Task:
         self.work.append(work)
-        return Unbegun(work)
+        return UnstartedTask(work)
 
     async def pause(self, seconds: float) -> None:
         if self.closed:
@@ -72,7 +72,7 @@ class Member(Alone):
         return self.clock
 
     def space(self) -> Namespace:
-        return Namespace(Session(self, ["a"], None, 5.0), Names(""))
+        return Namespace(Session(self, ["a"], None, 5.0), KeyCodec(""))
 
 
 class Gap:
@@ -112,7 +112,7 @@ def kept(seed: int, seconds: float) -> Renewed:
     member.answers["LeaseKeepAlive"] = rpc.LeaseKeepAliveResponse(ID=5, TTL=10)
     grant = Grant(member.space().session)
     run(grant.open(10))
-    run(grant.keeping())
+    run(grant.renew_until_lost())
     return Renewed(sent, member.clock)
 
 
@@ -128,7 +128,7 @@ def test_lease_unknown_to_server_is_lost_immediately() -> None:
     lost: list[float] = []
     grant = Grant(member.space().session, lambda: lost.append(member.clock))
     run(grant.open(10))
-    run(grant.keeping())
+    run(grant.renew_until_lost())
     assert lost == [pytest.approx(10 / 3)]
     assert member.asked == ["LeaseGrant", "LeaseKeepAlive"]
 
@@ -153,7 +153,7 @@ def test_service_registration_is_retried_until_it_succeeds() -> None:
         member.closed = name == "Put" and member.asked.count("LeaseGrant") == 3
 
     member = Member(fail)
-    run(Registered(member.space(), "web", Instance("10.0.0.1:80"), 10).open())
+    run(RegisteredKey(member.space(), "web", Instance("10.0.0.1:80"), 10).open())
     with suppress(Over):
         run(member.work.pop())
     assert member.asked[-3:] == ["LeaseRevoke", "LeaseGrant", "Put"]
@@ -167,7 +167,7 @@ def test_closed_registration_is_not_registered_again(moment: str) -> None:
             run(registered.close())
 
     member = Member()
-    registered = Registered(member.space(), "web", Instance("10.0.0.1:80"), 10)
+    registered = RegisteredKey(member.space(), "web", Instance("10.0.0.1:80"), 10)
     run(registered.open())
     member.before = close
     with suppress(Over):
@@ -180,7 +180,7 @@ def test_election_observer_continues_after_compaction() -> None:
         return rpc.RangeResponse(kvs=[kv.KeyValue(key=b"e/" + name, create_revision=revision, version=1)])
 
     member = Member()
-    observing = Observing(member.space(), "e")
+    observing = LeaderWatch(member.space(), "e")
     member.answers["Range"] = leads(b"1", 3)
     run(observing.open())
     for name, revision in ((b"1", 3), (b"2", 50)):

@@ -8,20 +8,20 @@ import pytest
 
 from pyetcd import errors
 from pyetcd.client.core.auth import Login
-from pyetcd.client.core.key_codec import Names, Range
+from pyetcd.client.core.key_codec import KeyCodec, Range
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transport import UNAVAILABLE, CallFailed, Target, Task
-from pyetcd.client.core.watching import Watching
+from pyetcd.client.core.watching import ResumingWatch
 from pyetcd.client.sync.running import run
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.client.conftest import Alone, Unbegun
+from tests.client.conftest import FakeTransportBase, UnstartedTask
 
 DENIED = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
 CREATED = rpc.WatchResponse(header=rpc.ResponseHeader(revision=7), created=True)
 
 
-class Streams(Alone):
+class Streams(FakeTransportBase):
     """A fake transport that sends each new watch the next list of responses, and then drops the connection."""
 
     def __init__(self, *answers: Iterable[rpc.WatchResponse]) -> None:
@@ -38,7 +38,7 @@ class Streams(Alone):
         return Answers(self._streams.pop(0))
 
     def start(self, work: Coroutine[object, object, None]) -> Task:
-        return Unbegun(work)
+        return UnstartedTask(work)
 
     async def pause(self, seconds: float) -> None: ...
 
@@ -58,9 +58,9 @@ class Answers:
     def cancel(self) -> None: ...
 
 
-def watching(streams: Streams, after: int | None = None) -> Watching:
-    space = Namespace(Session(streams, ["a"], Login("u", "p"), 5.0), Names("in/"))
-    return Watching(space, Range(b"in/", b"in0"), after=after)
+def watching(streams: Streams, after: int | None = None) -> ResumingWatch:
+    space = Namespace(Session(streams, ["a"], Login("u", "p"), 5.0), KeyCodec("in/"))
+    return ResumingWatch(space, Range(b"in/", b"in0"), after=after)
 
 
 def events(*revisions: int) -> rpc.WatchResponse:

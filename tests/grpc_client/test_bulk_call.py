@@ -14,9 +14,9 @@ import pytest
 
 from pyetcd.grpc_client import bulk_call
 from pyetcd.grpc_client.bulk_call import BulkCall
-from pyetcd.grpc_client.endpoints import Endpoint, endpoints_of
+from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
 from pyetcd.grpc_client.https import https_context
-from pyetcd.grpc_client.response_parser import Answers, CallEnded
+from pyetcd.grpc_client.response_parser import CallEnded, ResponseParser
 from pyetcd.launch.certificates import Authority
 from pyetcd.transport.http2.frames import (
     CONTINUATION,
@@ -90,7 +90,7 @@ def test_bulk_call_works_with_mutual_tls(tmp_path: Path) -> None:
 def test_bulk_call_connects_through_unix_socket(tmp_path: Path) -> None:
     path = tmp_path / "etcd:0"
     with streaming_server(f"unix:{path}"):
-        call = BulkCall(endpoints_of(f"unix://{path}")[0], "/test/Speak", b"x", [("token", "abc")], pause=0.01)
+        call = BulkCall(parse_endpoints(f"unix://{path}")[0], "/test/Speak", b"x", [("token", "abc")], pause=0.01)
         assert read_all(call)[0] == SIZES
 
 
@@ -123,7 +123,7 @@ BEGIN = settings_frame({})
 
 @pytest.mark.parametrize("step", [1, 7, 1000])
 def test_split_and_padded_frames_are_parsed(step: int) -> None:
-    answers = Answers()
+    answers = ResponseParser()
     data = b"".join(
         (
             *(BEGIN, ping_frame(b"12345678")),
@@ -150,6 +150,6 @@ def test_split_and_padded_frames_are_parsed(step: int) -> None:
     ],
 )
 def test_unexpected_data_fails_the_call_with_a_reason(data: bytes, said: str) -> None:
-    answers = Answers()
+    answers = ResponseParser()
     answers.take(data)
     assert answers.ending is not None and said in answers.ending.details()

@@ -12,7 +12,7 @@ import pytest
 
 from pyetcd.grpc_client.channel import open_channel
 from pyetcd.grpc_client.credentials import channel_credentials
-from pyetcd.grpc_client.endpoints import endpoints_of
+from pyetcd.grpc_client.endpoints import parse_endpoints
 from pyetcd.launch.certificates import Authority
 from pyetcd.testing import Etcd
 
@@ -32,7 +32,7 @@ def proxy(monkeypatch):
 
 
 def test_channel_ignores_proxy_environment_variables(proxy):
-    with Etcd() as etcd, open_channel(endpoints_of(etcd.endpoint)[0]) as channel:
+    with Etcd() as etcd, open_channel(parse_endpoints(etcd.endpoint)[0]) as channel:
         assert channel.unary_unary(RANGE)(b"\x0a\x01a", timeout=60)
     proxy.setblocking(False)
     with pytest.raises(BlockingIOError):
@@ -58,7 +58,7 @@ def echo(path: Path, credentials: grpc.ServerCredentials | None = None):
 
 def test_channel_connects_through_unix_socket(tmp_path):
     path = tmp_path / "etcd.sock"
-    with echo(path), open_channel(endpoints_of(f"unix://{path}")[0]) as channel:
+    with echo(path), open_channel(parse_endpoints(f"unix://{path}")[0]) as channel:
         assert channel.unary_unary("/echo/Echo")(b"hello", timeout=60) == b"hello"
 
 
@@ -68,5 +68,5 @@ def test_tls_over_unix_socket_uses_file_name_as_server_name(tmp_path):
     shown = grpc.ssl_server_credentials([(Path(pair.key).read_bytes(), Path(pair.cert).read_bytes())])
     path = tmp_path / "etcd.example:0"
     known = channel_credentials(authority.file)
-    with echo(path, shown), open_channel(endpoints_of(f"unixs://{path}")[0], known) as channel:
+    with echo(path, shown), open_channel(parse_endpoints(f"unixs://{path}")[0], known) as channel:
         assert channel.unary_unary("/echo/Echo")(b"hello", timeout=60) == b"hello"

@@ -8,7 +8,7 @@ import pytest
 
 from pyetcd.grpc_client.channel import open_channel
 from pyetcd.grpc_client.credentials import BadCertificate, channel_credentials
-from pyetcd.grpc_client.endpoints import endpoints_of
+from pyetcd.grpc_client.endpoints import parse_endpoints
 from pyetcd.launch.certificates import Authority
 from pyetcd.testing import Etcd
 
@@ -32,7 +32,7 @@ def files(etcd, tmp_path):
 
 
 def answer(etcd, files):
-    with open_channel(endpoints_of(etcd.url)[0], channel_credentials(*files)) as channel:
+    with open_channel(parse_endpoints(etcd.url)[0], channel_credentials(*files)) as channel:
         return channel.unary_unary("/etcdserverpb.KV/Range")(GET, timeout=60, wait_for_ready=True)
 
 

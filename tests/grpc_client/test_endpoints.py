@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyetcd.grpc_client.endpoints import Endpoint, endpoints_of
+from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
 
 
 @pytest.mark.parametrize(
@@ -26,22 +26,22 @@ from pyetcd.grpc_client.endpoints import Endpoint, endpoints_of
     ],
 )
 def test_an_endpoint_is_read_as_etcdctl_reads_it(text, endpoint):
-    assert endpoints_of(text) == [endpoint]
+    assert parse_endpoints(text) == [endpoint]
 
 
 @pytest.mark.parametrize("text", ["a:1,b:2", "a:1, b:2", " a:1 ,\tb:2,", ["a:1", " b:2"], ("a:1", "b:2")])
 def test_whitespace_around_commas_is_ignored(text):
-    assert [each.target for each in endpoints_of(text)] == ["a:1", "b:2"]
+    assert [each.target for each in parse_endpoints(text)] == ["a:1", "b:2"]
 
 
 def test_endpoint_without_scheme_uses_tls_if_certificates_are_given():
     mixed = "a:1,http://b:2,https://c:3"
-    assert [each.secure for each in endpoints_of(mixed, certificates=True)] == [True, False, True]
-    assert [each.secure for each in endpoints_of("a:1,http://b:2")] == [False, False]
+    assert [each.secure for each in parse_endpoints(mixed, certificates=True)] == [True, False, True]
+    assert [each.secure for each in parse_endpoints("a:1,http://b:2")] == [False, False]
 
 
 def test_endpoint_without_scheme_uses_tls_if_another_endpoint_does():
-    assert [each.secure for each in endpoints_of("https://a:1,b:2")] == [True, True]
+    assert [each.secure for each in parse_endpoints("https://a:1,b:2")] == [True, True]
 
 
 @pytest.mark.parametrize(
@@ -63,4 +63,4 @@ def test_endpoint_without_scheme_uses_tls_if_another_endpoint_does():
 )
 def test_invalid_endpoint_is_rejected_with_the_cause(text, cause):
     with pytest.raises(ValueError, match=cause):
-        endpoints_of(text)
+        parse_endpoints(text)

@@ -11,7 +11,7 @@ import pytest
 from pyetcd.migrate.status import without_passwords
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.cli.exposed_arguments import shown_by
+from tests.cli.exposed_arguments import exposed_command_lines
 from tests.migrate.auth_client import User, add_user, ask
 from tests.migrate.migration_process import Mirror, official, verb
 from tests.migrate.workload import Client, until
@@ -47,7 +47,7 @@ def readable_by_others(folder: Path) -> list[Path]:
 
 
 def places_of_the_secret(mirror: Mirror) -> list[str]:
-    shown = shown_by(mirror) | {"status": str(mirror.status())}
+    shown = exposed_command_lines(mirror) | {"status": str(mirror.status())}
     shown |= {str(file): file.read_text(errors="replace") for file in readable_by_others(mirror.folder)}
     return [place for place, text in shown.items() if SECRET in text]
 
@@ -57,7 +57,7 @@ def test_password_on_command_line_is_redacted_everywhere(source: Server, tmp_pat
     mirror.start()
     try:
         assert places_of_the_secret(mirror) == []
-        assert "--user=root:***" in shown_by(mirror)["ps"]
+        assert "--user=root:***" in exposed_command_lines(mirror)["ps"]
     finally:
         mirror.kill()
 

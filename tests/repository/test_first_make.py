@@ -84,7 +84,7 @@ def test_make_uses_only_supported_go_and_rust_versions(go: str, cargo: str, buil
 
 def test_ctrl_c_ends_the_first_compilation_without_a_traceback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(compiled, "FOLDER", tmp_path / "compiled")
-    monkeypatch.setattr(compiled, "MADE_OF", tmp_path / "compiled" / "made-of")
+    monkeypatch.setattr(compiled, "CHECKSUM_FILE", tmp_path / "compiled" / "made-of")
     monkeypatch.setattr(compiled, "has_compiler", lambda: True)
     monkeypatch.setattr(compiled, "build_compiled", Mock(side_effect=KeyboardInterrupt))
     assert compiled.main() == 130

@@ -20,7 +20,7 @@ from pyetcd.cli.commit import find_commit
 from pyetcd.client import Client
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
-from tests.backup.archiver import Archiver
+from tests.backup.archiver import BackupProcess
 from tests.upstream_tools import ROOT
 from tools.wheel import build_wheel
 
@@ -130,7 +130,7 @@ def test_every_subcommand_of_the_wheel_runs_inside_a_clone(installed, tmp_path):
     archive, snapshot, restored = tmp_path / "archive", tmp_path / "snapshot.db", tmp_path / "restored"
     with EtcdProcess([installed], tmp_path / "server") as server, Client(server.endpoint, timeout=120) as client:
         client.put("greeting", "hello")
-        with Archiver(server.url, archive) as recorder:
+        with BackupProcess(server.url, archive) as recorder:
             recorder.wait_for(2)
         run("top", server.url, "--count=1", "--every=0.1")
         ports = [f"--listen-{kind}-urls=http://127.0.0.1:{free_port()}" for kind in ("peer", "client")]

@@ -15,7 +15,7 @@ PATIENCE = 60
 COMMAND = [sys.executable, "-m", "pyetcd.testing", "--port=0", "--control=0"]
 
 
-class Controlled:
+class ControlProcess:
     """A ``python -m pyetcd.testing`` subprocess, with methods that call its control API."""
 
     def __init__(self, *flags: str) -> None:

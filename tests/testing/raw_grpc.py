@@ -70,7 +70,7 @@ class Watching:
         self._asked.put(None)
 
 
-def error_of(call: Any) -> str:
+def error_message(call: Any) -> str:
     """Wait for a request that must fail, and return its error message."""
     failure = call.exception()
     assert isinstance(failure, grpc.RpcError)

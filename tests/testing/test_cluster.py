@@ -7,7 +7,7 @@ import pytest
 from pyetcd import errors
 from pyetcd.client import Client, ClientClosed, Tls
 from pyetcd.testing import EtcdCluster, NotReady, embedded_member
-from tests.testing.raw_grpc import HAS_LEADER, Raw, error_of
+from tests.testing.raw_grpc import HAS_LEADER, Raw, error_message
 from tests.upstream_tools import need_engine
 
 need_engine()
@@ -61,7 +61,7 @@ def test_no_leader_fault_partitions_one_member() -> None:
     with EtcdCluster(3) as cluster, Raw(cluster.leader.endpoint) as lonely:
         cut_off = cluster.leader
         with cut_off.faults.no_leader():
-            assert error_of(lonely.put("a", "1", metadata=HAS_LEADER)) == "etcdserver: no leader"
+            assert error_message(lonely.put("a", "1", metadata=HAS_LEADER)) == "etcdserver: no leader"
             assert cluster.leader is not cut_off
             cluster.client().put("a", "2")
         assert cut_off.client().get("a").text == "2"

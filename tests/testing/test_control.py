@@ -12,19 +12,19 @@ from pathlib import Path
 import pytest
 
 from pyetcd.client import Client, NoSpace
-from tests.testing.control_process import COMMAND, PATIENCE, Controlled
+from tests.testing.control_process import COMMAND, PATIENCE, ControlProcess
 
 
 @pytest.fixture(scope="module")
-def etcd() -> Iterator[Controlled]:
-    etcd = Controlled("--max-txn-ops=5")
+def etcd() -> Iterator[ControlProcess]:
+    etcd = ControlProcess("--max-txn-ops=5")
     yield etcd
     etcd.process.send_signal(signal.SIGINT)
     etcd.process.communicate(timeout=PATIENCE)
     assert etcd.process.returncode == 0
 
 
-def test_control_api_advances_time_injects_faults_and_resets(etcd: Controlled) -> None:
+def test_control_api_advances_time_injects_faults_and_resets(etcd: ControlProcess) -> None:
     with Client(etcd.url) as client:
         client.put("a", "1", lease=client.lease(3600))
         etcd.ask("POST", "/advance", "seconds=3601")
@@ -40,7 +40,7 @@ def test_control_api_advances_time_injects_faults_and_resets(etcd: Controlled) -
     assert etcd.ask("GET", "/") == {"url": etcd.url, "running": True, "waiting_calls": 0, "faults": []}
 
 
-def test_control_api_explains_invalid_requests(etcd: Controlled) -> None:
+def test_control_api_explains_invalid_requests(etcd: ControlProcess) -> None:
     code, text = etcd.refusal("/faults/earthquake")
     assert code == 404 and "/faults/full_disk" in text
     assert etcd.refusal("/advance") == (400, "missing a required argument: 'seconds'")
@@ -59,7 +59,7 @@ def test_control_api_explains_invalid_requests(etcd: Controlled) -> None:
     ],
 )
 def test_cross_site_request_changes_nothing_and_reads_no_file(
-    etcd: Controlled, tmp_path: Path, headers: dict[str, str]
+    etcd: ControlProcess, tmp_path: Path, headers: dict[str, str]
 ) -> None:
     (tmp_path / "private.yaml").write_text("token: my-own")
     with Client(etcd.url) as client:
@@ -71,7 +71,7 @@ def test_cross_site_request_changes_nothing_and_reads_no_file(
 
 
 @pytest.mark.all
-def test_get_request_changes_nothing(etcd: Controlled) -> None:
+def test_get_request_changes_nothing(etcd: ControlProcess) -> None:
     """Older browsers send no origin headers with the GET request for a link or an image."""
     with Client(etcd.url) as client:
         client.put("mine", "1")
@@ -87,18 +87,18 @@ def test_get_request_changes_nothing(etcd: Controlled) -> None:
         {"Host": ""},
     ],
 )
-def test_control_api_accepts_non_browser_clients(etcd: Controlled, headers: dict[str, str]) -> None:
+def test_control_api_accepts_non_browser_clients(etcd: ControlProcess, headers: dict[str, str]) -> None:
     assert etcd.ask("POST", "/advance", "seconds=1", **headers)["running"]
 
 
-def allowed_origin(etcd: Controlled, **headers: str) -> str:
+def allowed_origin(etcd: ControlProcess, **headers: str) -> str:
     """Return the Access-Control-Allow-Origin header of a cross-origin request for /version."""
     request = urllib.request.Request(etcd.url + "/version", headers={"Origin": "http://other.example", **headers})
     with urllib.request.urlopen(request, timeout=PATIENCE) as answer:
         return str(answer.headers["Access-Control-Allow-Origin"])
 
 
-def test_etcd_port_rejects_other_sites_by_default(etcd: Controlled) -> None:
+def test_etcd_port_rejects_other_sites_by_default(etcd: ControlProcess) -> None:
     assert allowed_origin(etcd) == "None"
     with pytest.raises(urllib.error.HTTPError) as refused:
         allowed_origin(etcd, Host="other.example")
@@ -106,7 +106,7 @@ def test_etcd_port_rejects_other_sites_by_default(etcd: Controlled) -> None:
 
 
 def test_cors_and_host_whitelist_flags_allow_other_sites() -> None:
-    etcd = Controlled("--cors=*", "--host-whitelist=*")
+    etcd = ControlProcess("--cors=*", "--host-whitelist=*")
     try:
         assert allowed_origin(etcd, Host="other.example") == "*"
     finally:

@@ -10,7 +10,7 @@ import pytest
 from pyetcd.client import Client
 from pyetcd.testing import Etcd
 from tests.browser import Browser, need_chromium
-from tests.testing.control_process import Controlled
+from tests.testing.control_process import ControlProcess
 
 TRY = """(async () => {{
   const form = new URLSearchParams({{path: '{file}'}});
@@ -33,7 +33,7 @@ def browser(tmp_path: Path) -> Iterator[Browser]:
 def test_cross_site_page_cannot_read_files_or_keys(browser: Browser, tmp_path: Path) -> None:
     private = tmp_path / "private.yaml"
     private.write_text("token: my-own")
-    ours = Controlled()
+    ours = ControlProcess()
     try:
         with Etcd() as elsewhere, Client(ours.url) as client:
             client.put("mine", "1")

@@ -11,7 +11,7 @@ import pytest
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd
-from tests.testing.raw_grpc import HAS_LEADER, Raw, error_of
+from tests.testing.raw_grpc import HAS_LEADER, Raw, error_message
 
 HOUR = 3600
 
@@ -46,7 +46,7 @@ def test_advance_expires_exactly_the_leases_that_are_due(etcd: Etcd, raw: Raw) -
 def test_no_leader_fault_fails_requests_until_it_ends(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a", HAS_LEADER)
     with etcd.faults.no_leader():
-        assert error_of(raw.put("a", metadata=HAS_LEADER)) == "etcdserver: no leader"
+        assert error_message(raw.put("a", metadata=HAS_LEADER)) == "etcdserver: no leader"
         etcd.advance(3)
         with pytest.raises(grpc.RpcError, match="etcdserver: no leader"):
             next(watch)
@@ -54,8 +54,8 @@ def test_no_leader_fault_fails_requests_until_it_ends(etcd: Etcd, raw: Raw) -> N
         while not etcd.waiting_calls >= 2:
             time.sleep(0.001)
         etcd.advance(8)
-        assert error_of(given_up) == "etcdserver: request timed out"
-        assert error_of(waiting) == "context deadline exceeded"
+        assert error_message(given_up) == "etcdserver: request timed out"
+        assert error_message(waiting) == "context deadline exceeded"
         waiting = raw.put("a", "3")
     assert waiting.result().header.raft_term == 3
     assert raw.get("a").result().kvs[0].value == b"3"
@@ -77,7 +77,7 @@ def test_slow_disk_fault_delays_writes(etcd: Etcd, raw: Raw) -> None:
 
 def test_full_disk_fault_fails_writes_but_not_reads(etcd: Etcd, raw: Raw) -> None:
     with etcd.faults.full_disk():
-        assert error_of(raw.put("a")) == "etcdserver: mvcc: database space exceeded"
+        assert error_message(raw.put("a")) == "etcdserver: mvcc: database space exceeded"
         assert raw.get("a").result().count == 1
     raw.put("a").result()
 
@@ -86,7 +86,7 @@ def test_compact_fault_removes_old_revisions(etcd: Etcd, raw: Raw) -> None:
     raw.put("a", "2").result()
     for _ in range(2):
         etcd.faults.compact()
-        assert error_of(raw.get("a", revision=2)) == "etcdserver: mvcc: required revision has been compacted"
+        assert error_message(raw.get("a", revision=2)) == "etcdserver: mvcc: required revision has been compacted"
     assert raw.get("a").result().kvs[0].value == b"2"
 
 
@@ -124,7 +124,7 @@ def test_expire_tokens_fault_invalidates_auth_tokens() -> None:
         token = raw.start("Auth/Authenticate", login, rpc.AuthenticateResponse).result().token
         raw.put("a", metadata=(("token", token),)).result()
         etcd.faults.expire_tokens()
-        assert error_of(raw.put("a", metadata=(("token", token),))) == "etcdserver: invalid auth token"
+        assert error_message(raw.put("a", metadata=(("token", token),))) == "etcdserver: invalid auth token"
         assert etcd.client().put("a", "2") == 3
 
 
@@ -138,7 +138,7 @@ def test_lose_answer_fault_applies_write_but_fails_request(etcd: Etcd, raw: Raw)
 
 def test_refuse_fault_fails_request_without_applying_it(etcd: Etcd, raw: Raw) -> None:
     etcd.faults.refuse(errors.TooManyRequests(), "Put")
-    assert error_of(raw.put("a", "2")) == "etcdserver: too many requests"
+    assert error_message(raw.put("a", "2")) == "etcdserver: too many requests"
     assert raw.get("a").result().kvs[0].value == b"1"
 
 

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
-from tests.backup.archiver import KEY, Archiver
+from tests.backup.archiver import KEY, BackupProcess
 from tests.migrate.workload import Client
 from tests.upgrades.record import RECORDED
 from tests.upstream_tools import need
@@ -46,7 +46,7 @@ def main(commit: str) -> None:
             client = Client(source.endpoint)
             client.put(b"a", b"1")
             client.put(b"b", b"1")
-            with Archiver(source.url, archive, key=key_of(commit)) as archiver:
+            with BackupProcess(source.url, archive, key=key_of(commit)) as archiver:
                 write(client)
                 archiver.wait_for(max(STATES))
                 archiver.wait_until(time.time() + 1)

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
-from tests.backup.archiver import Archiver, backup, key_flags
+from tests.backup.archiver import BackupProcess, backup, key_flags
 from tests.backup.restored_data import restore, values_in
 from tests.migrate.workload import Client
 from tests.unpacking import unpack
@@ -58,7 +58,7 @@ def test_backup_continues_archive_of_earlier_version(
         ]
         subprocess.run([need("etcdutl"), *words], check=True, capture_output=True)
         etcd.start()
-        with Archiver(etcd.url, archive, key=key_of(version)) as archiver:
+        with BackupProcess(etcd.url, archive, key=key_of(version)) as archiver:
             archiver.wait_for(Client(etcd.endpoint).put(b"new", b"1"))
-    (whole,) = archiver.read().timeline.stretches()
+    (whole,) = archiver.read().timeline.restorable_ranges()
     assert (whole.first, whole.last) == (1, max(STATES) + 1)

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, contextmanager
 from functools import cached_property
 from pathlib import Path
 
-from ..spool_directory import SpoolFolder
+from ..spool_directory import SpoolDirectory
 from ..temp_snapshots import temporary_copy
 from .lock import BucketLock
 from .objects import Objects
@@ -16,7 +16,7 @@ from .objects import Objects
 class Bucket:
     """A Storage in a bucket. Every change requires the bucket lock. Lock the ``local`` directory before writing."""
 
-    def __init__(self, url: str, local: SpoolFolder, notify: Callable[[str], object]) -> None:
+    def __init__(self, url: str, local: SpoolDirectory, notify: Callable[[str], object]) -> None:
         self._objects = Objects(url)
         self._local = local
         self._notify = notify
@@ -31,14 +31,14 @@ class Bucket:
         return self._objects.get(name)[0]
 
     def opened(self, name: str) -> AbstractContextManager[Path]:
-        return temporary_copy(name, self._objects.pieces(name))
+        return temporary_copy(name, self._objects.read_chunks(name))
 
     @cached_property
     def lock(self) -> BucketLock:
         return BucketLock(self._objects, self._local.writer, self._notify)
 
     @contextmanager
-    def claimed(self) -> Iterator[None]:
+    def locked(self) -> Iterator[None]:
         self.lock.acquire()
         try:
             yield

@@ -15,7 +15,7 @@ from contextlib import suppress
 from threading import Lock
 from typing import TYPE_CHECKING, NamedTuple
 
-from ...errors import ArchiveInUse, BackupError, FileGone, ForeignArchive
+from ...errors import ArchiveFileMissing, ArchiveInUse, ArchiveMismatch, BackupError
 from ..storage import LOCK
 from .objects import Objects
 
@@ -134,9 +134,9 @@ class BucketLock:
             data, version = self._objects.get(LOCK)
             is_directory_lock = data.strip().isdigit()  # an archive copied from a directory has a PID in its lock
             return None if is_directory_lock else Holder(**json.loads(data)), version
-        except FileGone:
+        except ArchiveFileMissing:
             return None, None
         except (ValueError, TypeError):
-            raise ForeignArchive(
+            raise ArchiveMismatch(
                 f"{self._objects.url}/{LOCK} is not a pyetcd lock file. Use an empty bucket prefix for the archive"
             ) from None

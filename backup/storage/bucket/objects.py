@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
 from obstore.store import from_url
 
-from ...errors import FileGone
+from ...errors import ArchiveFileMissing
 
 if TYPE_CHECKING:
     from obstore import UpdateVersion
     from obstore.store import RetryConfig
 
 RETRIES: RetryConfig = {"max_retries": 5, "retry_timeout": timedelta(seconds=60)}
-PIECE_BYTES = 5 << 20
+CHUNK_BYTES = 5 << 20
 """Large files are transferred in chunks, because each request times out after 30 seconds."""
 CONCURRENT_CHUNKS = 2
 _QUERY = re.compile(r"(https?://[^\s?]+)\?\S+")
@@ -57,16 +57,16 @@ class Objects:
                 version["version"] = found.meta["version"]
             return bytes(found.bytes()), version
 
-    def pieces(self, name: str) -> Iterator[bytes]:
+    def read_chunks(self, name: str) -> Iterator[bytes]:
         """Yield an object's contents in chunks. Raises ArchiveFileMissing."""
         with self._reading(name):
             size = self._store.head(name)["size"]
-            for start in range(0, size, PIECE_BYTES):
-                yield bytes(self._store.get_range(name, start=start, end=min(start + PIECE_BYTES, size)))
+            for start in range(0, size, CHUNK_BYTES):
+                yield bytes(self._store.get_range(name, start=start, end=min(start + CHUNK_BYTES, size)))
 
     def put(self, name: str, content: bytes | Path) -> None:
         with self._translate_errors(name):
-            self._store.put(name, content, chunk_size=PIECE_BYTES, max_concurrency=CONCURRENT_CHUNKS)
+            self._store.put(name, content, chunk_size=CHUNK_BYTES, max_concurrency=CONCURRENT_CHUNKS)
 
     def swap(self, name: str, data: bytes, version: UpdateVersion | None) -> bool:
         """Write an object if it has ``version``, or if it is missing for None. Return whether the write was confirmed.
@@ -88,7 +88,7 @@ class Objects:
             try:
                 yield
             except FileNotFoundError:
-                raise FileGone(f"{self.url}/{name} no longer exists") from None
+                raise ArchiveFileMissing(f"{self.url}/{name} no longer exists") from None
 
     @contextmanager
     def _translate_errors(self, name: str = "") -> Iterator[None]:

@@ -18,7 +18,7 @@ SHUTDOWN_SECONDS = 10.0
 """The time allowed for final uploads at shutdown. Any remaining files are uploaded after the next start."""
 
 
-class Uploading:
+class Uploader:
     """Uploads snapshots and changes on separate threads, so that a snapshot does not delay the changes.
 
     ``on_lock_lost`` is called if the lock is lost.
@@ -59,9 +59,9 @@ class Uploading:
 
     def _send_changes(self) -> None:
         self._lock.hold()
-        self._spool.has_news.clear()
+        self._spool.has_new_data.clear()
         self._spool.send_changes()
-        self._spool.has_news.wait(INTERVAL_SECONDS)
+        self._spool.has_new_data.wait(INTERVAL_SECONDS)
 
     def _handle_failure(self, problem: Exception) -> float:
         if isinstance(problem, ArchiveInUse):

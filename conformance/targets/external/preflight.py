@@ -9,7 +9,7 @@ from pathlib import Path
 import grpc
 from cryptography import x509
 from cryptography.x509.oid import NameOID
-from pyetcd.command_line.passwords import NoLogin, UserLogin
+from pyetcd.command_line.passwords import CredentialsError, UserCredentials
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ...terminal import pluralize
@@ -74,7 +74,7 @@ class Survey:
         return ", ".join([size, *notes])
 
 
-def survey(address: str, credentials: Credentials, login: Callable[[], UserLogin] = UserLogin) -> Survey:
+def survey(address: str, credentials: Credentials, login: Callable[[], UserCredentials] = UserCredentials) -> Survey:
     """Survey an endpoint without modifying it. ``login`` is called if authentication is enabled.
 
     Raises CannotTest, BadCertificate or OSError.
@@ -99,12 +99,12 @@ def _is_auth_enabled(channel: grpc.Channel) -> bool:
     return status.enabled
 
 
-def _as_root(address: str, credentials: Credentials, login: Callable[[], UserLogin]) -> tuple[Credentials, str]:
+def _as_root(address: str, credentials: Credentials, login: Callable[[], UserCredentials]) -> tuple[Credentials, str]:
     """Return credentials with root permissions, and their user name. Raises CannotTest."""
     name = _certificate_user(credentials)
     try:
         user_login = login()
-    except NoLogin as problem:
+    except CredentialsError as problem:
         raise CannotJudge(str(problem)) from None
     if user_login.user:
         name = user_login.user

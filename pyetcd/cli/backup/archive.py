@@ -5,18 +5,18 @@ from __future__ import annotations
 import argparse
 import os
 
-from pyetcd.backup.errors import WrongKey
+from pyetcd.backup.errors import EncryptionKeyError
 from pyetcd.backup.storage.key_file import read_key
 from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
 
 
-def storage_of(args: argparse.Namespace) -> Storage:
+def open_storage(args: argparse.Namespace) -> Storage:
     """Open the archive for reading. Raises BackupError or OSError."""
-    return ArchiveLocation(args.archive, key_of(args)).readable()
+    return ArchiveLocation(args.archive, read_encryption_key(args)).readable()
 
 
-def key_of(args: argparse.Namespace) -> bytes:
+def read_encryption_key(args: argparse.Namespace) -> bytes:
     """Return the key from ``--encryption-key-file``, or no bytes without that option.
 
     Raises EncryptionKeyError or OSError.
@@ -31,7 +31,7 @@ def is_snapshot_file(args: argparse.Namespace) -> bool:
     """
     is_file = os.path.isfile(args.archive)
     if is_file and args.key_file is not None:
-        raise WrongKey(
+        raise EncryptionKeyError(
             f"cannot use --encryption-key-file with {args.archive}: "
             "the option applies to archives, not to single snapshot files"
         )

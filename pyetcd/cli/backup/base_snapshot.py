@@ -16,11 +16,11 @@ from subprocess import PIPE
 
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import BackupError
-from pyetcd.backup.file_names import Base
-from pyetcd.backup.restore_point import past
+from pyetcd.backup.file_names import BaseSnapshot
+from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
-from pyetcd.cli.backup.restore_point import state_of
+from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.launch.python import python_module
 from pyetcd.server.datadir.state_at_revision import write_past
 
@@ -35,7 +35,7 @@ class BaseMaker:
         self.archive = archive
         self._process: subprocess.Popen[str] | None = None
 
-    def __call__(self, base: Base, target: Path) -> int:
+    def __call__(self, base: BaseSnapshot, target: Path) -> int:
         """Write the snapshot to ``target``, and return its compaction revision. Raises BackupError or OSError."""
         argv = [str(each) for each in (self.archive, base.history, base.revision, base.moment, target)]
         command = [*python_module(__name__), *argv]
@@ -55,8 +55,8 @@ class BaseMaker:
 def make(storage: Storage, history: int, revision: int, timestamp: int, target: Path) -> int:
     """Write a snapshot that omits the compacted history, and return its compaction revision."""
     archive = Archive(storage)
-    with past(archive, archive.timeline.way_to(revision, history, timestamp)) as found:
-        state = state_of(found)
+    with open_restore_point(archive, archive.timeline.plan_restore(revision, history, timestamp)) as found:
+        state = to_server_state(found)
         state.is_dense = True
         write_past(state, target)
     return found.compacted

@@ -11,7 +11,7 @@ from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, NoReturn
 
-from pyetcd.cli.backup.flags import parser_of_backup
+from pyetcd.cli.backup.flags import build_backup_parser
 from pyetcd.command_line.parser import CommandParser
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ def _exit_on_signal(number: int, _: FrameType | None) -> NoReturn:
 
 def build_parser() -> CommandParser:
     """Return the parser of ``pyetcd backup``. The ``run`` attribute of its result is the function of the subcommand."""
-    parser = parser_of_backup()
+    parser = build_backup_parser()
     handlers = {
         "run": _run,
         "list": _list,
@@ -66,9 +66,9 @@ def build_parser() -> CommandParser:
 
 
 def _run(args: argparse.Namespace) -> int:
-    from pyetcd.cli.backup.run import record
+    from pyetcd.cli.backup.run import run_backup
 
-    return record(args)
+    return run_backup(args)
 
 
 # -- Reading an archive ----------------------------------------------------------------------------------------------
@@ -77,10 +77,10 @@ def _run(args: argparse.Namespace) -> int:
 def _list(args: argparse.Namespace) -> int:
     from pyetcd.backup.archive import Archive
     from pyetcd.backup.summary import as_dict, as_text
-    from pyetcd.cli.backup.archive import storage_of
+    from pyetcd.cli.backup.archive import open_storage
     from pyetcd.go_compat.sizes import human_bytes
 
-    archive = Archive(storage_of(args))
+    archive = Archive(open_storage(args))
     if args.json:
         print(json.dumps(as_dict(archive), indent=1))
     else:
@@ -91,20 +91,20 @@ def _list(args: argparse.Namespace) -> int:
 
 def _restore(args: argparse.Namespace) -> int:
     from pyetcd.backup.archive import with_archive
-    from pyetcd.backup.restore_point import past
-    from pyetcd.cli.backup.archive import storage_of
-    from pyetcd.cli.backup.restore_point import ProgressLine, dated_by, state_of
+    from pyetcd.backup.restore_point import open_restore_point
+    from pyetcd.cli.backup.archive import open_storage
+    from pyetcd.cli.backup.restore_point import ProgressLine, resolve_revision, to_server_state
     from pyetcd.server.datadir.state_at_revision import check_not_exists, write_past
 
     target = Path(args.output)
     check_not_exists(target)
 
     def restore(archive: Archive) -> None:
-        resolved = dated_by(archive, args)
-        with past(archive, archive.timeline.way_to(*resolved)) as found:
-            write_past(state_of(found, ProgressLine()), target)
+        resolved = resolve_revision(archive, args)
+        with open_restore_point(archive, archive.timeline.plan_restore(*resolved)) as found:
+            write_past(to_server_state(found, ProgressLine()), target)
 
-    with_archive(storage_of(args), restore)
+    with_archive(open_storage(args), restore)
     print(
         f"Wrote {target}. To create a data directory from it, use 'pyetcd snapshot restore' or 'etcdutl snapshot "
         "restore'."
@@ -113,15 +113,15 @@ def _restore(args: argparse.Namespace) -> int:
 
 
 def _serve(args: argparse.Namespace) -> int:
-    from pyetcd.cli.backup.serve import serve_past
+    from pyetcd.cli.backup.serve import serve_restore_point
 
-    return serve_past(args)
+    return serve_restore_point(args)
 
 
 def _ui(args: argparse.Namespace) -> int:
-    from pyetcd.cli.backup.ui import serve_page
+    from pyetcd.cli.backup.ui import serve_ui
 
-    return serve_page(args)
+    return serve_ui(args)
 
 
 def _history(args: argparse.Namespace) -> int:

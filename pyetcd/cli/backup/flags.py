@@ -12,7 +12,7 @@ SPOOL_BYTES = 1 << 30
 SERVED = "http://127.0.0.1:2399"
 
 
-def parser_of_backup() -> CommandParser:
+def build_backup_parser() -> CommandParser:
     """Return the parser of ``pyetcd backup``, without the functions that run the subcommands."""
     parser = CommandParser(
         "pyetcd backup",

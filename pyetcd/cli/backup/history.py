@@ -11,10 +11,10 @@ from base64 import b64encode
 from collections.abc import Iterator
 
 from pyetcd.backup.archive import Archive, with_archive
-from pyetcd.backup.history import KeyChange, history_of
-from pyetcd.backup.times import now, parse_moment, shown, shown_in_utc
-from pyetcd.backup.value_format import HIDDEN, cut, difference, is_secret, readable, shown_key
-from pyetcd.cli.backup.archive import storage_of
+from pyetcd.backup.history import KeyChange, read_key_history
+from pyetcd.backup.times import format_time, format_utc_time, now, parse_time
+from pyetcd.backup.value_format import HIDDEN, cut, difference, format_key, format_value, is_secret
+from pyetcd.cli.backup.archive import open_storage
 from pyetcd.server.datadir.state_at_revision import key_rows
 
 NOT_FOUND = 1
@@ -25,9 +25,9 @@ LINES = 200
 def show_history(args: argparse.Namespace) -> int:
     """Print the matching changes, and return 1 if there are none. Raises BackupError, BrokenFile or OSError."""
     current_time = now()
-    since = parse_moment(args.since, current_time) if args.since else 0
-    until = parse_moment(args.until, current_time) if args.until else math.inf
-    changes = with_archive(storage_of(args), lambda archive: _changes(archive, args))
+    since = parse_time(args.since, current_time) if args.since else 0
+    until = parse_time(args.until, current_time) if args.until else math.inf
+    changes = with_archive(open_storage(args), lambda archive: _changes(archive, args))
     lines = _as_json(changes, args.show_secrets) if args.json else _as_text(changes, args.show_secrets)
     exit_status = NOT_FOUND
     for change, line in zip(changes, lines, strict=True):
@@ -40,7 +40,7 @@ def show_history(args: argparse.Namespace) -> int:
 
 
 def _describe_no_match(args: argparse.Namespace, count: int) -> str:
-    key = shown_key(os.fsencode(args.key))
+    key = format_key(os.fsencode(args.key))
     if count:
         return f"no changes to {key} found in the selected time range; the archive has {count} outside that range"
     if args.prefix:
@@ -50,7 +50,7 @@ def _describe_no_match(args: argparse.Namespace, count: int) -> str:
 
 def _changes(archive: Archive, args: argparse.Namespace) -> list[KeyChange]:
     key = os.fsencode(args.key)
-    return list(history_of(archive, lambda each: each.startswith(key) if args.prefix else each == key, key_rows))
+    return list(read_key_history(archive, lambda each: each.startswith(key) if args.prefix else each == key, key_rows))
 
 
 def _as_text(changes: list[KeyChange], show_secrets: bool) -> Iterator[str]:
@@ -58,10 +58,10 @@ def _as_text(changes: list[KeyChange], show_secrets: bool) -> Iterator[str]:
     before: dict[bytes, list[str]] = {}
     for change in changes:
         kv = change.kv
-        timestamp = shown(change.moment) if change.moment else "before the archive"
+        timestamp = format_time(change.moment) if change.moment else "before the archive"
         what = "deleted" if change.is_delete else f"version {kv.version}"
-        header = f"{timestamp:<25}revision {change.revision:<9} {shown_key(kv.key)}  {what}"
-        value = [] if change.is_delete else readable(kv.key, kv.value, show_secrets=show_secrets)
+        header = f"{timestamp:<25}revision {change.revision:<9} {format_key(kv.key)}  {what}"
+        value = [] if change.is_delete else format_value(kv.key, kv.value, show_secrets=show_secrets)
         shown_value = cut(list(difference(before.get(kv.key, []), value)), LINES) if value else []
         yield "\n    ".join([header, *shown_value])
         before[kv.key] = value
@@ -71,7 +71,7 @@ def _as_json(changes: list[KeyChange], show_secrets: bool) -> Iterator[str]:
     for change in changes:
         kv, hidden = change.kv, is_secret(change.kv.key) and not show_secrets
         fields = {
-            "at": shown_in_utc(change.moment) if change.moment else None,
+            "at": format_utc_time(change.moment) if change.moment else None,
             "revision": change.revision,
             "key": b64encode(kv.key).decode(),
             "deleted": change.is_delete,

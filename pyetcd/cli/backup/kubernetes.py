@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from threading import Event, Thread
 
-from pyetcd.backup.kubernetes.api_server import PastAPIServer
+from pyetcd.backup.kubernetes.api_server import IsolatedAPIServer
 from pyetcd.launch.kube_apiserver import READY_SECONDS
 from pyetcd.launch.program import NotReady
 
@@ -15,7 +15,7 @@ from pyetcd.launch.program import NotReady
 class APIServerMonitor:
     """Starts an API server and monitors it on a thread, because the event loop must serve its requests."""
 
-    def __init__(self, server: PastAPIServer, on_failure: Callable[[str], object]) -> None:
+    def __init__(self, server: IsolatedAPIServer, on_failure: Callable[[str], object]) -> None:
         """Start the API server. Raises NotReady.
 
         If the API server fails later, the monitor thread calls ``on_failure`` with the reason.

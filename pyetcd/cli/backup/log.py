@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-from pyetcd.backup.times import now, shown
+from pyetcd.backup.times import format_time, now
 from pyetcd.errors import sentence
 
 
@@ -15,7 +15,7 @@ class PlainLog:
     def info(self, text: str, /, **fields: Any) -> None:
         details = ", ".join(f"{name.replace('_', ' ')}: {_plain(value)}" for name, value in fields.items())
         clear = "\r\033[K" if sys.stderr.isatty() else ""
-        print(f"{clear}{shown(now())}  {text}{f' ({details})' if details else ''}", file=sys.stderr, flush=True)
+        print(f"{clear}{format_time(now())}  {text}{f' ({details})' if details else ''}", file=sys.stderr, flush=True)
 
     warn = error = info
 

@@ -11,21 +11,21 @@ from pyetcd.backup.archive import Archive
 from pyetcd.backup.blocks import Change
 from pyetcd.backup.restore_point import RestorePoint
 from pyetcd.backup.time_to_revision import ResolvedRevision, revision_at
-from pyetcd.backup.times import now, parse_moment, shown, shown_in_utc, shown_length
+from pyetcd.backup.times import format_duration, format_time, format_utc_time, now, parse_time
 from pyetcd.server.datadir.state_at_revision import PastState
 
 LATEST = "latest"
 REFRESH_SECONDS = 0.2
 
 
-def dated_by(archive: Archive, args: argparse.Namespace) -> ResolvedRevision:
+def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevision:
     """Return the revision to restore. For ``--at``, print to standard error how the time was interpreted."""
     if args.at is None:
         return ResolvedRevision(args.revision)
     current_time = now()
-    timestamp = archive.timeline.until if args.at == LATEST else parse_moment(args.at, current_time)
-    age = shown_length(current_time - timestamp)
-    description = f"Restoring to {shown(timestamp)} ({shown_in_utc(timestamp)}), {age} ago"
+    timestamp = archive.timeline.until if args.at == LATEST else parse_time(args.at, current_time)
+    age = format_duration(current_time - timestamp)
+    description = f"Restoring to {format_time(timestamp)} ({format_utc_time(timestamp)}), {age} ago"
     print(description, end=": ", file=sys.stderr, flush=True)
     resolved = revision_at(archive, timestamp)
     print(f"revision {resolved.revision}", file=sys.stderr, flush=True)
@@ -50,7 +50,7 @@ class ProgressLine:
             print("\r", end="\033[K", file=sys.stderr, flush=True)
 
 
-def state_of(restore_point: RestorePoint, progress: ProgressLine | None = None) -> PastState:
+def to_server_state(restore_point: RestorePoint, progress: ProgressLine | None = None) -> PastState:
     """Convert a restore point to the form that the server uses to write a snapshot file or to serve the data."""
     leases = restore_point.leases
 
@@ -63,5 +63,5 @@ def state_of(restore_point: RestorePoint, progress: ProgressLine | None = None) 
         restore_point.revision,
         restore_point.compacted,
         leases.seconds,
-        leases.living_after,
+        leases.live_leases,
     )

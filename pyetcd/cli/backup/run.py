@@ -11,19 +11,19 @@ from types import FrameType
 
 import grpc
 
-from pyetcd.backup.metrics_port import metrics_at
-from pyetcd.backup.recording.maintenance import upkeep
-from pyetcd.backup.recording.pinned_client import OneCluster
+from pyetcd.backup.metrics_port import serve_metrics
+from pyetcd.backup.recording.maintenance import create_maintenance_thread
+from pyetcd.backup.recording.pinned_client import PinnedClient
 from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.storage.location import ArchiveLocation, Writable
 from pyetcd.backup.storage.storage import Storage
-from pyetcd.backup.times import parse_retention, shown_length
-from pyetcd.cli.backup.archive import key_of
+from pyetcd.backup.times import format_duration, parse_retention
+from pyetcd.cli.backup.archive import read_encryption_key
 from pyetcd.cli.backup.base_snapshot import BaseMaker
 from pyetcd.cli.backup.log import PlainLog
 from pyetcd.cli.backup.status import Status
 from pyetcd.cli.migrate.flags import access_of, endpoints_in
-from pyetcd.cli.shutdown_signals import ENDING
+from pyetcd.cli.shutdown_signals import SHUTDOWN_SIGNALS
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import LOGIN_ADVICE, ClusterClient, details
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
@@ -31,19 +31,19 @@ from pyetcd.remote_cluster.errors import SourceError, SourceLost
 from pyetcd.server.datadir.state_at_revision import read_revision_range
 
 
-def record(args: argparse.Namespace) -> int:
+def run_backup(args: argparse.Namespace) -> int:
     """Back up the cluster until a shutdown signal arrives. Raises SourceError, BackupError or OSError."""
     log, retention = PlainLog(), parse_retention(args.keep) if args.keep else 0
     if retention:
-        log.info(f"retention is enabled: data older than {shown_length(retention)} will be deleted from the archive")
-    location = ArchiveLocation(args.archive, key_of(args), args.spool, log.info)
-    location.refuse_other()  # Reject an unusable location before connecting to the cluster.
-    with metrics_at(args.metrics) as metrics, _recorder(args, location, log) as (recorder, writable):
+        log.info(f"retention is enabled: data older than {format_duration(retention)} will be deleted from the archive")
+    location = ArchiveLocation(args.archive, read_encryption_key(args), args.spool, log.info)
+    location.check_matches()  # Reject an unusable location before connecting to the cluster.
+    with serve_metrics(args.metrics) as metrics, _recorder(args, location, log) as (recorder, writable):
         status = Status(recorder, writable.spool, log)
         metrics.register(status)
         with _run_maintenance(location, writable.archive, retention, recorder):
             recorder.run(lambda: _after_each_second(status))
-    status.tell_end()
+    status.report_shutdown()
     return 0
 
 
@@ -51,7 +51,7 @@ def record(args: argparse.Namespace) -> int:
 def _recorder(
     args: argparse.Namespace, location: ArchiveLocation, log: PlainLog
 ) -> Iterator[tuple[Recorder, Writable]]:
-    source = OneCluster(endpoints_in(args.source), access_of(args))
+    source = PinnedClient(endpoints_in(args.source), access_of(args))
     cluster, errors, stopped = _cluster_id(source, log), ErrorTracker(log, "backup"), Event()
     with location.writable(cluster, args.spool_bytes, errors, stopped.set) as writable:
         _stop_on_signals(stopped)
@@ -67,7 +67,7 @@ def _after_each_second(status: Status) -> None:
 @contextmanager
 def _run_maintenance(location: ArchiveLocation, archive: Storage, retention: int, recorder: Recorder) -> Iterator[None]:
     maker = BaseMaker(location.name, location.key)
-    work = upkeep(archive, retention, maker, lambda: recorder.session.auth_of_source, recorder.troubles)
+    work = create_maintenance_thread(archive, retention, maker, lambda: recorder.session.source_auth, recorder.errors)
     work.start()
     try:
         yield
@@ -95,6 +95,6 @@ def _stop_on_signals(stopped: Event) -> None:
         signal.signal(number, signal.SIG_DFL)
         stopped.set()
 
-    for number in ENDING:
+    for number in SHUTDOWN_SIGNALS:
         if signal.getsignal(number) is not signal.SIG_IGN:  # An ignored signal stays ignored, as under nohup.
             signal.signal(number, stop)

@@ -11,16 +11,16 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from pyetcd.backup.archive import Archive, with_archive
-from pyetcd.backup.compressed_snapshots import unpacked
+from pyetcd.backup.compressed_snapshots import open_snapshot
 from pyetcd.backup.errors import BackupError
-from pyetcd.backup.kubernetes.api_server import PastAPIServer
-from pyetcd.backup.restore_point import past
-from pyetcd.cli.backup.archive import is_snapshot_file, storage_of
+from pyetcd.backup.kubernetes.api_server import IsolatedAPIServer
+from pyetcd.backup.restore_point import open_restore_point
+from pyetcd.cli.backup.archive import is_snapshot_file, open_storage
 from pyetcd.cli.backup.kubernetes import APIServerMonitor
-from pyetcd.cli.backup.restore_point import LATEST, dated_by, state_of
+from pyetcd.cli.backup.restore_point import LATEST, resolve_revision, to_server_state
 from pyetcd.cli.backup.serve_process import SERVING
-from pyetcd.cli.shutdown_signals import on_end
-from pyetcd.cli.startup_error import end_as
+from pyetcd.cli.shutdown_signals import on_shutdown
+from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.load import load_config
@@ -39,7 +39,7 @@ LOOPBACK = ("127.0.0.1", "::1", "localhost")
 FAILED, BAD_USAGE = 1, 2
 
 
-def serve_past(args: argparse.Namespace) -> int:
+def serve_restore_point(args: argparse.Namespace) -> int:
     """Serve until a signal arrives, and then exit the process. Raises BackupError, BrokenFile or OSError."""
     gc.disable()  # As in cli/serve.py, garbage collection is disabled until the database is loaded.
     try:
@@ -48,7 +48,7 @@ def serve_past(args: argparse.Namespace) -> int:
         print(f"Error: {error or 'to list the server flags, run pyetcd --help'}", file=sys.stderr)
         return BAD_USAGE
     except FatalExit as ending:
-        return end_as(ending)
+        return report_fatal_exit(ending)
     urls = args.listen_client_urls
     if not all(urlsplit(each).hostname in LOOPBACK for each in urls.split(",")):
         print(
@@ -65,7 +65,7 @@ def _build_server(
     args: argparse.Namespace, revision: int, backend: MemoryState, cleanup: ExitStack, process: Process
 ) -> PastServer:
     def serving() -> None:
-        on_end(lambda: None)  # Also shut down gracefully when the terminal closes.
+        on_shutdown(lambda: None)  # Also shut down gracefully when the terminal closes.
         if args.kube_apiserver:
             cleanup.callback(_api_server(args, process).close)
         print(
@@ -85,26 +85,26 @@ def _api_server(args: argparse.Namespace, process: Process) -> APIServerMonitor:
         process.exit_status = FAILED
         process.stop()
 
-    server = PastAPIServer(args.listen_client_urls, args.kube_apiserver, args.kube_flags)
+    server = IsolatedAPIServer(args.listen_client_urls, args.kube_apiserver, args.kube_flags)
     return APIServerMonitor(server, partial(process.reactor.callFromThread, fail))
 
 
 def _load_data(args: argparse.Namespace) -> tuple[int, MemoryState]:
     if not is_snapshot_file(args):
-        return with_archive(storage_of(args), lambda archive: _load(archive, args))
+        return with_archive(open_storage(args), lambda archive: _load(archive, args))
     if args.at != LATEST:
         raise BackupError(
             f"{args.archive} is a snapshot file, not an archive. To serve a snapshot file, use --at {LATEST}"
         )
-    with unpacked(Path(args.archive)) as path:
+    with open_snapshot(Path(args.archive)) as path:
         state = state_in(path)
         return state.revision, in_memory(state)
 
 
 def _load(archive: Archive, args: argparse.Namespace) -> tuple[int, MemoryState]:
-    resolved = dated_by(archive, args)
-    with past(archive, archive.timeline.way_to(*resolved)) as found:
-        return resolved.revision, in_memory(state_of(found))
+    resolved = resolve_revision(archive, args)
+    with open_restore_point(archive, archive.timeline.plan_restore(*resolved)) as found:
+        return resolved.revision, in_memory(to_server_state(found))
 
 
 def _config(args: argparse.Namespace) -> tuple[Config, Logger]:

@@ -12,7 +12,7 @@ SERVING = "serves revision"
 LOAD_SECONDS = 1800.0
 
 
-class ServedPast(Program):
+class BackupServeProcess(Program):
     """A temporary server on a free port of 127.0.0.1. ``argv`` select the archive and the restore point."""
 
     def __init__(self, argv: Sequence[str]) -> None:

@@ -12,7 +12,7 @@ from prometheus_client.registry import Collector
 
 from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.storage.spool import Spool
-from pyetcd.backup.times import shown
+from pyetcd.backup.times import format_time
 from pyetcd.cli.backup.log import PlainLog
 from pyetcd.go_compat.sizes import human_bytes
 
@@ -50,8 +50,10 @@ class Status(Collector):
             self.log.info(self._line())
             self._due, self._phase = time.monotonic() + LOG_INTERVAL_SECONDS, phase
 
-    def tell_end(self) -> None:
-        safe = f"is restorable up to {shown(self.safe_until)}" if self.safe_until else "has no new restorable data"
+    def report_shutdown(self) -> None:
+        safe = (
+            f"is restorable up to {format_time(self.safe_until)}" if self.safe_until else "has no new restorable data"
+        )
         self.log.info(f"backup stopped; the archive {self.recorder.storage} {safe}")
         if self.spool and self.waiting_bytes:
             self.log.warn(
@@ -64,13 +66,13 @@ class Status(Collector):
         if not session.has_base:
             done = human_bytes(session.progress.done)
             return (
-                f"downloading the base snapshot ({done} so far); received changes up to revision {session.draft.last}"
+                f"downloading the base snapshot ({done} so far); received changes up to revision {session.buffer.last}"
             )
-        safe = f"safe until {shown(self.safe_until)}" if self.safe_until else "no new restorable data yet"
+        safe = f"safe until {format_time(self.safe_until)}" if self.safe_until else "no new restorable data yet"
         if recorder.safe_until - self.safe_until > UPLOAD_LAG_MILLISECONDS:
             safe += f", {human_bytes(self.waiting_bytes)} to upload"
         gaps = f"{recorder.gaps or 'no'} gap{'' if recorder.gaps == 1 else 's'}"
-        return f"{safe}, revision {session.draft.last}, {human_bytes(recorder.writer.bytes)} written, {gaps}"
+        return f"{safe}, revision {session.buffer.last}, {human_bytes(recorder.writer.bytes)} written, {gaps}"
 
     def collect(self) -> Iterator[Metric]:
         recorder = self.recorder
@@ -80,7 +82,7 @@ class Status(Collector):
                 "Latest restorable time, as Unix time in seconds.",
                 self.safe_until / 1000,
             ),
-            ("revision", "Latest revision received from the source cluster.", recorder.session.draft.last),
+            ("revision", "Latest revision received from the source cluster.", recorder.session.buffer.last),
             (
                 "gaps",
                 "Number of gaps in the archive at startup, plus the gaps that have occurred since then.",
@@ -90,7 +92,7 @@ class Status(Collector):
             (
                 "standstills",
                 "Number of backup components that are currently stalled by an error.",
-                len(recorder.troubles.standing()),
+                len(recorder.errors.standing()),
             ),
         ):
             yield GaugeMetricFamily(f"pyetcd_backup_{name}", text, value)

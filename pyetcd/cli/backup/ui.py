@@ -8,13 +8,13 @@ import threading
 from contextlib import closing
 from pathlib import Path
 
-from pyetcd.backup.errors import BackupError, DamagedArchive
-from pyetcd.backup.storage.temp_snapshots import KeptOpen
-from pyetcd.backup.ui.api import Answers
+from pyetcd.backup.errors import BackupError, CorruptArchive
+from pyetcd.backup.storage.temp_snapshots import OpenFileCache
+from pyetcd.backup.ui.api import ArchiveAPI
 from pyetcd.backup.ui.index import Index
-from pyetcd.backup.ui.indexer import Reading
-from pyetcd.backup.ui.server import Site
-from pyetcd.cli.backup.archive import storage_of
+from pyetcd.backup.ui.indexer import Indexer
+from pyetcd.backup.ui.server import BackupUIServer
+from pyetcd.cli.backup.archive import open_storage
 from pyetcd.cli.backup.log import PlainLog
 from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
@@ -23,22 +23,22 @@ from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.webui.address import PageError
 
 
-def serve_page(args: argparse.Namespace) -> int:
+def serve_ui(args: argparse.Namespace) -> int:
     """Serve the web UI until SIGINT or SIGTERM. Raises BackupError or OSError."""
-    with closing(KeptOpen(storage_of(args))) as storage:
+    with closing(OpenFileCache(open_storage(args))) as storage:
         _serve(args, storage)
     return 0
 
 
-def _serve(args: argparse.Namespace, storage: KeptOpen) -> None:
+def _serve(args: argparse.Namespace, storage: OpenFileCache) -> None:
     stopped, log = threading.Event(), PlainLog()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: stopped.set())
     index = Index()
-    indexer = Reading(storage, index, key_rows, ErrorTracker(log, "backup"))
-    api = Answers(args.archive, indexer, index, _key_at)
+    indexer = Indexer(storage, index, key_rows, ErrorTracker(log, "backup"))
+    api = ArchiveAPI(args.archive, indexer, index, _key_at)
     try:
-        server = Site(args.ui, api, lambda problem: log.error("a web UI request failed", problem=problem))
+        server = BackupUIServer(args.ui, api, lambda problem: log.error("a web UI request failed", problem=problem))
     except PageError as error:
         raise BackupError(str(error)) from None
     indexer.start()
@@ -54,4 +54,4 @@ def _key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
     try:
         return key_at(snapshot, revision, key)
     except BrokenFile as damage:
-        raise DamagedArchive(str(damage)) from None
+        raise CorruptArchive(str(damage)) from None

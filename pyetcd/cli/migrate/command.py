@@ -13,11 +13,11 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pyetcd.cli.argv_secrets import start_again
+from pyetcd.cli.argv_secrets import reexecute
 from pyetcd.cli.migrate.export import export
 from pyetcd.cli.migrate.flags import access_of, endpoints_in, parser_of_verbs, with_login
 from pyetcd.cli.migrate.replace_flags import parser_of_replace
-from pyetcd.cli.startup_error import end_as
+from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.command_line.redact_args import without_secrets
 
@@ -105,7 +105,7 @@ def _plan(given: argparse.Namespace, rest: list[str]) -> int:
     try:
         config, _ = member_config("plan", given.data_dir, rest, quiet=True)
     except FatalExit as ending:
-        return end_as(ending)
+        return report_fatal_exit(ending)
     source = ClusterClient(endpoints_in(given.source), access_of(given))
     plan = make_plan(source, Path(given.data_dir), config.quota_backend_bytes, "auth", obstacle(given.data_dir))
     print(json.dumps(plan.as_dict(), indent=1) if given.json else plan.text())
@@ -194,7 +194,7 @@ def _print(result: dict[str, Any], as_json: bool) -> None:
 
 def _start(given: argparse.Namespace, rest: list[str]) -> int:
     from pyetcd.cli.migrate.config import claim_for, member_config
-    from pyetcd.cli.shutdown_signals import end_at_once_from_now_on
+    from pyetcd.cli.shutdown_signals import exit_on_next_signal
     from pyetcd.migrate.cutover.fence_recovery import left_closed
     from pyetcd.operations.config.settings import FatalExit
     from pyetcd.server.datadir.contents import MIGRATED
@@ -205,15 +205,15 @@ def _start(given: argparse.Namespace, rest: list[str]) -> int:
     try:
         config, log = member_config("start", given.data_dir, rest)
     except FatalExit as ending:
-        return end_as(ending)
+        return report_fatal_exit(ending)
     lock_fd = claim_for(given.data_dir, MIGRATED)
     migration = _migration(given, config, rest, log)
     status = _run(migration, config, log)
-    end_at_once_from_now_on()
+    exit_on_next_signal()
     if migration.restart_needed and not migration.told_to_end and status == 0:
         log.info("mirror: restarting to load the new copy")
         pass_on_lock(lock_fd)
-        start_again(["migrate", *with_login(given.words, migration.options.access)])
+        reexecute(["migrate", *with_login(given.words, migration.options.access)])
     if closed := left_closed(migration.journal):
         log.error(f"mirror: {closed}; run 'pyetcd migrate status' on this data directory to remove the fence")
     end_process(status)
@@ -229,7 +229,7 @@ def _migration(given: argparse.Namespace, config: Config, flags: Sequence[str], 
 
 def _run(migration: Migration, config: Config, log: Logger) -> int:
     """Copy the source, and then serve until a signal arrives or a new copy requires a restart."""
-    from pyetcd.cli.shutdown_signals import end_copying
+    from pyetcd.cli.shutdown_signals import terminate_after_close
     from pyetcd.migrate.control_socket import Control, Verb
     from pyetcd.migrate.states import TAKES_WRITES
     from pyetcd.migrate.status import status_of
@@ -246,7 +246,7 @@ def _run(migration: Migration, config: Config, log: Logger) -> int:
     with ExitStack() as closing:
         control = Control(m.options.data_dir, handlers, m.troubles)
         closing.callback(control.close)
-        m.end_copying = partial(end_copying, control.close)
+        m.end_copying = partial(terminate_after_close, control.close)
         show_page: Callable[[], object] = _no_page
         if m.options.ui:
             from pyetcd.migrate.ui.server import Site
@@ -272,11 +272,11 @@ def _no_page() -> None:
 
 
 def _build(migration: Migration, show_page: Callable[[], object], takes_writes: bool, process: Process) -> ServerLike:
-    from pyetcd.cli.shutdown_signals import on_end
+    from pyetcd.cli.shutdown_signals import on_shutdown
     from pyetcd.server.mirror.server import MirrorServer
 
     def serving(control: MirrorControl) -> None:
-        on_end(migration.is_told_to_end)
+        on_shutdown(migration.is_told_to_end)
         migration.begin(control)
         process.reactor.callLater(SETTLED_SECONDS, show_page)  # Repeat the URL after the startup log lines.
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.command_line.passwords import NoLogin, add_login_flags, login_of
+from pyetcd.command_line.passwords import CredentialsError, add_credential_flags, read_credentials
 from pyetcd.command_line.redact_args import without_url_passwords
 
 if TYPE_CHECKING:
@@ -246,7 +246,7 @@ def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> 
         prefix: Text that is prepended to the option names, such as ``to-``.
         cluster: What the help calls the cluster, such as "the source".
     """
-    add_login_flags(parser, prefix, f"User with the root role, if {cluster} requires authentication")
+    add_credential_flags(parser, prefix, f"User with the root role, if {cluster} requires authentication")
     add = parser.add_argument
     add(f"--{prefix}cacert", default="", metavar="FILE", help=f"CA certificates that are used to verify {cluster}.")
     add(f"--{prefix}cert", default="", metavar="FILE", help=f"Client certificate for mutual TLS with {cluster}.")
@@ -259,8 +259,8 @@ def access_of(given: argparse.Namespace, prefix: str = "") -> Access:
     from pyetcd.remote_cluster.client import Access
 
     try:
-        user, password = login_of(given, prefix)
-    except NoLogin as problem:
+        user, password = read_credentials(given, prefix)
+    except CredentialsError as problem:
         raise MigrateError(str(problem)) from None
     ca, certificate, key = (getattr(given, f"{prefix}{name}".replace("-", "_")) for name in ("cacert", "cert", "key"))
     return Access(user=user, password=password, ca=ca, certificate=certificate, key=key)

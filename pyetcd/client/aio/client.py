@@ -7,16 +7,16 @@ from typing import Any, Self, TypeVar, overload
 
 from pyetcd.client.channels import Places, Tls
 from pyetcd.client.core.arguments import seconds, text
-from pyetcd.client.core.auth import login_of
+from pyetcd.client.core.auth import build_credentials
 from pyetcd.client.core.items import Item
-from pyetcd.client.core.key_codec import Names, Text, encoded
+from pyetcd.client.core.key_codec import KeyCodec, Text, to_bytes
 from pyetcd.client.core.pages import Order, Pages, Selection
 from pyetcd.client.core.prefix_cache import OnChange, ignore
-from pyetcd.client.core.registrations import Instance, instance_of
+from pyetcd.client.core.registrations import Instance, parse_instance
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.store import Store, commit
-from pyetcd.client.core.transactions import Outcome, RequestDraft
-from pyetcd.client.core.watching import Watching
+from pyetcd.client.core.transactions import Outcome, TxnBuilder
+from pyetcd.client.core.watching import ResumingWatch
 
 from .resources import (
     AsyncLease,
@@ -33,14 +33,14 @@ from .transport import AsyncTransport
 L = TypeVar("L")
 
 
-async def each_of(pages: Pages) -> AsyncIterator[Item]:
+async def iter_items(pages: Pages) -> AsyncIterator[Item]:
     """Yield items as they are read, one page at a time."""
     while page := await pages.next_page():
         for item in page:
             yield item
 
 
-class AsyncTxn(RequestDraft):
+class AsyncTxn(TxnBuilder):
     """A transaction builder. Add conditions and operations, and then call ``commit``."""
 
     def __init__(self, space: Namespace) -> None:
@@ -95,8 +95,13 @@ class AsyncClient(Store):
         self._transport = AsyncTransport(endpoint_set)
         super().__init__(
             Namespace(
-                Session(self._transport, endpoint_set.targets, login_of(user, password), seconds(timeout, "timeout")),
-                Names(prefix),
+                Session(
+                    self._transport,
+                    endpoint_set.targets,
+                    build_credentials(user, password),
+                    seconds(timeout, "timeout"),
+                ),
+                KeyCodec(prefix),
             )
         )
 
@@ -145,7 +150,7 @@ class AsyncClient(Store):
             Compacted: During the iteration, if the revision is compacted before the last page is read.
             FutureRevision: During the iteration, if ``revision`` does not exist yet.
         """
-        return each_of(Pages(self._space, prefix, revision, keys_only, Selection(limit, order)))
+        return iter_items(Pages(self._space, prefix, revision, keys_only, Selection(limit, order)))
 
     def txn(self) -> AsyncTxn:
         """Start building a transaction.
@@ -176,7 +181,9 @@ class AsyncClient(Store):
             Compacted: When the watch starts or during the iteration, if undelivered changes were compacted. The error's
                 ``revision`` is the oldest revision that is still available.
         """
-        return AsyncWatch(Watching(self._space, self._space.names.asked(prefix, exact), after=after, previous=previous))
+        return AsyncWatch(
+            ResumingWatch(self._space, self._space.names.key_range(prefix, exact), after=after, previous=previous)
+        )
 
     def lease(self, ttl: int) -> AsyncNewLease:
         """Create a lease, which is granted when it is awaited or entered.
@@ -272,7 +279,7 @@ class AsyncClient(Store):
             A mapping from address to ``Instance`` that a background task keeps up to date. Await the mapping or enter
                 it with ``async with`` before you read it.
         """
-        return AsyncLiveMapping(self._space, encoded(service) + b"/", instance_of, ignore)
+        return AsyncLiveMapping(self._space, to_bytes(service) + b"/", parse_instance, ignore)
 
     @overload
     def mapping(self, prefix: Text, *, on_change: OnChange[str] = ignore) -> AsyncLiveMapping[str]: ...

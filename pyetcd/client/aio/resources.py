@@ -11,18 +11,18 @@ from functools import partial
 from types import TracebackType
 from typing import Protocol, Self, TypeVar
 
-from pyetcd.client.core.callbacks import ordinary
+from pyetcd.client.core.callbacks import require_sync_function
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
 from pyetcd.client.core.items import Change, Item
 from pyetcd.client.core.key_codec import Text
-from pyetcd.client.core.leader_watch import Observing
-from pyetcd.client.core.leases import Grant, begun
-from pyetcd.client.core.locks import Locking, waiting
+from pyetcd.client.core.leader_watch import LeaderWatch
+from pyetcd.client.core.leases import Grant, require_granted
+from pyetcd.client.core.locks import ReusableLock, resolve_timeout
 from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
-from pyetcd.client.core.registrations import Instance, Registered
+from pyetcd.client.core.registrations import Instance, RegisteredKey
 from pyetcd.client.core.session import Namespace
 from pyetcd.client.core.transactions import Condition
-from pyetcd.client.core.watching import Watching
+from pyetcd.client.core.watching import ResumingWatch
 
 from .bodies import Body
 from .local_mutex import TaskGate
@@ -126,7 +126,7 @@ class AsyncWatch(AsyncResource):
     The watch starts when it is awaited, entered or iterated over.
     """
 
-    def __init__(self, watching: Watching) -> None:
+    def __init__(self, watching: ResumingWatch) -> None:
         self._watching = watching
 
     async def _open(self) -> None:
@@ -212,7 +212,7 @@ class AsyncLease(AsyncReusable):
     @property
     def _grant(self) -> Grant:
         self._session.check_process()
-        return begun(self._latest)
+        return require_granted(self._latest)
 
     @property
     def lost(self) -> asyncio.Event:
@@ -278,7 +278,7 @@ class AsyncLock:
     """
 
     def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
-        self._locking = Locking(space, name, value, ttl, TaskGate(), asyncio.Event, self._cancel)
+        self._locking = ReusableLock(space, name, value, ttl, TaskGate(), asyncio.Event, self._cancel)
         self._wait = wait
         self._body: Body | None = None  # the ``async with`` block that holds the lock
         self._bodies: dict[asyncio.Task[object] | None, Body] = {}
@@ -309,7 +309,7 @@ class AsyncLock:
             ValueError: If ``timeout`` is set although ``blocking`` is false, or if it is negative and not -1.
         """
         try:
-            await self._locking.take(waiting(blocking, timeout, self._wait))
+            await self._locking.take(resolve_timeout(blocking, timeout, self._wait))
         except NotAcquired:
             return False
         self._acquiring_task = None
@@ -378,7 +378,7 @@ class AsyncLock:
         try:
             await self._bodies.pop(asyncio.current_task()).leave(kind, error, trace)
         finally:
-            await self._locking.give_back()
+            await self._locking.release_if_held()
 
     def _cancel(self) -> None:
         if self._body is not None:
@@ -408,7 +408,7 @@ class AsyncObservation(AsyncResource):
     """An asynchronous iterator over the leaders of an election, returned by ``AsyncClient.observe``."""
 
     def __init__(self, space: Namespace, name: Text) -> None:
-        self._observing = Observing(space, name)
+        self._observing = LeaderWatch(space, name)
 
     async def _open(self) -> None:
         await self._observing.open()
@@ -434,7 +434,7 @@ class AsyncRegistration(AsyncReusable):
 
     def __init__(self, space: Namespace, service: Text, instance: Instance, ttl: int) -> None:
         super().__init__(space)
-        self._make = partial(Registered, space, service, instance, ttl)
+        self._make = partial(RegisteredKey, space, service, instance, ttl)
         self._registered = self._make()
 
     async def _start(self) -> None:
@@ -458,7 +458,9 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
     def __init__(self, space: Namespace, prefix: Text, load: Callable[[bytes], V], on_change: OnChange[V]) -> None:
         self._changed = asyncio.Event()
         super().__init__(space)
-        self._make = partial(PrefixCache[V], space, prefix, ordinary(load, "load"), on_change, self._notify)
+        self._make = partial(
+            PrefixCache[V], space, prefix, require_sync_function(load, "load"), on_change, self._notify
+        )
 
     async def _start(self) -> None:
         copy = self._make()
@@ -487,7 +489,7 @@ class AsyncLiveMapping(Readable[V], AsyncReusable):
         Raises:
             TypeError: If ``predicate`` is an ``async def`` function.
         """
-        ordinary(predicate, "predicate")
+        require_sync_function(predicate, "predicate")
         self._session.check_process()
         try:
             async with asyncio.timeout(timeout):

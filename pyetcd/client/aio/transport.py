@@ -13,7 +13,7 @@ from typing import Any, Protocol, TypeVar
 import grpc
 import grpc.aio
 
-from pyetcd.client.channels import Places, closed, failure_of, metadata
+from pyetcd.client.channels import Places, client_closed_error, metadata, to_call_failed
 from pyetcd.client.core.failures import ClientClosed
 from pyetcd.client.core.transport import CANCELLED, UNAVAILABLE, CallFailed, Target, limit
 
@@ -51,7 +51,7 @@ class AsyncStream:
                 raise
             raise CallFailed(CANCELLED, "the stream was canceled") from None
         except grpc.RpcError as error:
-            raise failure_of(error, self._target) from None
+            raise to_call_failed(error, self._target) from None
         if not isinstance(response, bytes):
             raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream")
         return response
@@ -72,7 +72,7 @@ class AsyncTransport:
 
     def _channel(self, endpoint: str) -> grpc.aio.Channel:
         if self._closed:
-            raise closed()
+            raise client_closed_error()
         if endpoint not in self._channels:
             self._channels[endpoint] = self._places.connect(endpoint, grpc.aio)
         return self._channels[endpoint]
@@ -82,10 +82,10 @@ class AsyncTransport:
         try:
             response: bytes = await method(request, timeout=limit(target.timeout), metadata=metadata(target))
         except grpc.RpcError as error:
-            raise failure_of(error, target) from None
+            raise to_call_failed(error, target) from None
         except asyncio.CancelledError:
             if self._closed and not is_cancelled():
-                raise closed() from None
+                raise client_closed_error() from None
             raise
         return response
 
@@ -107,7 +107,7 @@ class AsyncTransport:
 
     async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
         if self._closed:
-            raise closed()
+            raise client_closed_error()
         if key not in self._shared:
             self._shared[key] = task = asyncio.create_task(work())
             self._tasks.add(task)
@@ -117,7 +117,7 @@ class AsyncTransport:
         if not done:
             raise TimeoutError
         if task.cancelled():  # cancelled by ``close``
-            raise closed()
+            raise client_closed_error()
         result: A = task.result()
         return result
 

@@ -11,7 +11,7 @@ from typing import SupportsIndex
 INT64 = range(-(2**63), 2**63)
 
 
-def whole(value: SupportsIndex, name: str, least: int = INT64.start) -> int:
+def validate_int(value: SupportsIndex, name: str, least: int = INT64.start) -> int:
     """Return the argument ``name`` as a 64-bit integer of at least ``least``. Raises TypeError or ValueError."""
     try:
         number = operator.index(value)
@@ -30,9 +30,9 @@ def whole(value: SupportsIndex, name: str, least: int = INT64.start) -> int:
     return number
 
 
-def past(revision: SupportsIndex | None) -> int:
+def validate_revision(revision: SupportsIndex | None) -> int:
     """Return the revision to read at. Both 0 and None select the current revision. Raises TypeError or ValueError."""
-    return 0 if revision is None else whole(revision, "revision")
+    return 0 if revision is None else validate_int(revision, "revision")
 
 
 def seconds(value: object, name: str) -> float:

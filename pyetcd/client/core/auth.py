@@ -9,7 +9,7 @@ from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .arguments import text
-from .failures import KNOWN, NO_ANSWER
+from .failures import KNOWN, NO_RESPONSE
 from .methods import AUTHENTICATE
 from .transport import DEADLINE_EXCEEDED, CallFailed, NotSent, Target, Transport
 
@@ -22,7 +22,7 @@ class Login:
     password: str
 
 
-def login_of(user: str | None, password: str | None) -> Login | None:
+def build_credentials(user: str | None, password: str | None) -> Login | None:
     """Return the credentials, or None if there is no user. Raises TypeError or ValueError."""
     return Login(text(user, "user"), text(password or "", "password")) if user else None
 
@@ -73,6 +73,6 @@ class Tokens:
         except CallFailed as failure:
             if KNOWN.get(failure.text) is errors.AuthNotEnabled:
                 return ""
-            if failure.code in NO_ANSWER:  # the user's own request has not been sent yet
+            if failure.code in NO_RESPONSE:  # the user's own request has not been sent yet
                 raise NotSent(failure.code, failure.text) from None
             raise

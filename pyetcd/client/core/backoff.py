@@ -10,7 +10,7 @@ from .transport import Transport
 FIRST, LONGEST = 0.1, 1.0  # seconds
 
 
-def pauses(chance: Callable[[], float], longest: float = LONGEST) -> Iterator[float]:
+def backoff_delays(chance: Callable[[], float], longest: float = LONGEST) -> Iterator[float]:
     """Yield exponentially growing delays in seconds.
 
     ``chance`` adds jitter, so that clients that fail together do not retry together.
@@ -25,24 +25,24 @@ class Outage:
     """A period in which no member responds. ``answers`` probes the members and returns whether any is usable."""
 
     def __init__(self, transport: Transport, answers: Callable[[], Awaitable[bool]]) -> None:
-        self.lasts = False  # true from a failure on every member until the next success
+        self.is_active = False  # true from a failure on every member until the next success
         self._transport, self._probe = transport, answers
         self._deadline = 0.0  # the latest deadline of any waiting request
 
     async def over(self, until: float) -> None:
         """Wait until a member responds or the deadline ``until`` passes."""
-        self.lasts = True
+        self.is_active = True
         self._deadline = max(self._deadline, until)
         with suppress(TimeoutError):
             await self._transport.share("outage", self._probe_until_available, max(0.0, until - self._transport.now()))
 
     async def _probe_until_available(self) -> None:
         """Probe the members until one responds or no request is waiting."""
-        for pause in pauses(self._transport.chance):
+        for pause in backoff_delays(self._transport.chance):
             left = self._deadline - self._transport.now()
             if left <= 0:
                 return
             await self._transport.pause(min(pause, left))
             if await self._probe():
-                self.lasts = False
+                self.is_active = False
                 return

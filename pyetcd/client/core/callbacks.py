@@ -10,7 +10,7 @@ A = TypeVar("A")
 F = TypeVar("F", bound=Callable[..., object])
 
 
-def ordinary(function: F, name: str) -> F:
+def require_sync_function(function: F, name: str) -> F:
     """Return ``function``. Raises TypeError if it is an ``async def`` function."""
     if iscoroutinefunction(function) or iscoroutinefunction(type(function).__call__):
         raise TypeError(
@@ -19,7 +19,7 @@ def ordinary(function: F, name: str) -> F:
     return function
 
 
-def answered(on_change: Callable[[str, A], object]) -> Callable[[str, A], None]:
+def wrap_sync_callback(on_change: Callable[[str, A], object]) -> Callable[[str, A], None]:
     """Wrap a callback for the synchronous client, which cannot await its result.
 
     Raises TypeError for an ``async def`` function. The wrapper raises TypeError if the callback returns an awaitable.
@@ -34,5 +34,5 @@ def answered(on_change: Callable[[str, A], object]) -> Callable[[str, A], None]:
                 "on_change returned an awaitable, which the synchronous Client cannot await. Use AsyncClient"
             )
 
-    ordinary(on_change, "on_change")
+    require_sync_function(on_change, "on_change")
     return call

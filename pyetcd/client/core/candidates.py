@@ -13,12 +13,12 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .arguments import seconds
 from .failures import LeaseLost, NotAcquired
-from .key_codec import Range, Text, encoded
+from .key_codec import Range, Text, to_bytes
 from .leases import Grant
 from .methods import READING_TXN, TXN
 from .session import Namespace
 from .transactions import Condition, create_revision
-from .watching import Watching
+from .watching import ResumingWatch
 
 
 class Candidate:
@@ -29,13 +29,13 @@ class Candidate:
         self.token = 0
         self._space, self._on_lost = space, on_lost
         self._session, self._names = space
-        self._name, self._value = encoded(name) + b"/", encoded(value)
+        self._name, self._value = to_bytes(name) + b"/", to_bytes(value)
         self._grant = Grant(space.session)
-        self._watching: Watching | None = None
+        self._watching: ResumingWatch | None = None
         self._closed = False
 
     @property
-    def leads_now(self) -> bool:
+    def holds_lock(self) -> bool:
         """Whether the acquired lock has been neither lost nor released."""
         return not self._closed and not self._grant.lost and self._grant.left > 0
 
@@ -90,7 +90,7 @@ class Candidate:
 
         Raises EtcdError, such as LeaseLost if the candidate is no longer the leader.
         """
-        put = rpc.PutRequest(key=self._names.full(self.key), value=encoded(value), lease=self._grant.id)
+        put = rpc.PutRequest(key=self._names.full(self.key), value=to_bytes(value), lease=self._grant.id)
         request = rpc.TxnRequest(compare=[self.leads()(self._names)], success=[rpc.RequestOp(request_put=put)])
         if not (await self._session.call(TXN, request, repeatable=True)).succeeded:
             raise LeaseLost("election: not leader")
@@ -133,7 +133,7 @@ class Candidate:
     async def _wait_for_deletion(self, older: rpc.RangeResponse, until: float | None) -> None:
         """Wait until the given key is deleted, or may have been deleted. Raises NotAcquired or another EtcdError."""
         key, revision = Range(older.kvs[0].key), older.header.revision
-        self._watching = watching = Watching(self._space, key, after=revision, until=until)
+        self._watching = watching = ResumingWatch(self._space, key, after=revision, until=until)
         try:
             self._check_open()  # a concurrent ``close`` may have closed only the previous watch
             while change := await watching.next():

@@ -79,39 +79,39 @@ SIMILAR: dict[str, type[errors.EtcdError]] = {
     "auth: authentication failed, password was given for no password user": errors.AuthFailed,
 }
 """Prefixes of messages from other components that mean the same to the user as a message in KNOWN."""
-LOGIN_RAN_OUT = "etcdserver: invalid auth token"
-LOGIN_ENDED = {errors.InvalidAuthToken, errors.AuthOldRevision, errors.UserEmpty}
-NOTHING_DONE = (
+TOKEN_EXPIRED = "etcdserver: invalid auth token"
+TOKEN_ERRORS = {errors.InvalidAuthToken, errors.AuthOldRevision, errors.UserEmpty}
+NOT_APPLIED = (
     "etcdserver: no leader",
     "etcdserver: leader changed",
     "etcdserver: not capable",
     "etcdserver: rpc not supported for learner",
     "raft proposal dropped",
 )
-NO_ANSWER = (CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE)
+NO_RESPONSE = (CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE)
 WRAPPED = re.compile(r"^rpc error: code = \w+ desc = ")  # etcd wraps the reason for a rejected watch in this
 
 
-def judge(failure: CallFailed, repeatable: bool) -> RetryAction:
+def classify_failure(failure: CallFailed, repeatable: bool) -> RetryAction:
     """Return the action to take after ``failure``. ``repeatable`` is true if the request is idempotent."""
-    if KNOWN.get(failure.text) in LOGIN_ENDED:
+    if KNOWN.get(failure.text) in TOKEN_ERRORS:
         return RetryAction.LOG_IN
-    if isinstance(failure, NotSent) or failure.text in NOTHING_DONE:
+    if isinstance(failure, NotSent) or failure.text in NOT_APPLIED:
         return RetryAction.GO_ON
-    return RetryAction.GO_ON if repeatable and failure.code in NO_ANSWER else RetryAction.RAISE
+    return RetryAction.GO_ON if repeatable and failure.code in NO_RESPONSE else RetryAction.RAISE
 
 
-def may_be_done(failure: CallFailed) -> bool:
+def may_have_been_applied(failure: CallFailed) -> bool:
     """Return whether the server may have applied the request without acknowledging it."""
-    return failure.code in NO_ANSWER and judge(failure, repeatable=False) is RetryAction.RAISE
+    return failure.code in NO_RESPONSE and classify_failure(failure, repeatable=False) is RetryAction.RAISE
 
 
-def error_of(failure: CallFailed, writes: bool = False) -> errors.EtcdError:
+def to_client_error(failure: CallFailed, writes: bool = False) -> errors.EtcdError:
     """Return the exception for the user, with the server's message. ``writes`` is true for a write request."""
     known = KNOWN.get(failure.text) or _similar(failure.text)
-    if failure.code not in NO_ANSWER:
+    if failure.code not in NO_RESPONSE:
         return (known or errors.EtcdError)(failure.text)
-    if writes and may_be_done(failure):
+    if writes and may_have_been_applied(failure):
         return Unanswered(failure.text)
     return (known or errors.Unavailable)(failure.text)
 
@@ -120,6 +120,6 @@ def _similar(text: str) -> type[errors.EtcdError] | None:
     return next((kind for beginning, kind in SIMILAR.items() if text.startswith(beginning)), None)
 
 
-def refusal(reason: str) -> CallFailed:
+def watch_rejection(reason: str) -> CallFailed:
     """Convert the reason for a rejected watch to a CallFailed, so that it is handled like a failed request."""
     return CallFailed(0, WRAPPED.sub("", reason))

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from pyetcd.pb import kv_pb2 as kv
 
-from .key_codec import Names
+from .key_codec import KeyCodec
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,13 +84,13 @@ class Change:
         return self.item.mod_revision
 
 
-def item_of(pair: kv.KeyValue, names: Names) -> Item:
+def to_item(pair: kv.KeyValue, names: KeyCodec) -> Item:
     """Convert a protobuf KeyValue to an Item."""
     key = names.short(pair.key)
     return Item(key, pair.value, pair.version, pair.create_revision, pair.mod_revision, pair.lease)
 
 
-def change_of(event: kv.Event, names: Names) -> Change:
+def to_change(event: kv.Event, names: KeyCodec) -> Change:
     """Convert a protobuf Event to a Change."""
-    before = item_of(event.prev_kv, names) if event.HasField("prev_kv") else None
-    return Change(item_of(event.kv, names), before)
+    before = to_item(event.prev_kv, names) if event.HasField("prev_kv") else None
+    return Change(to_item(event.kv, names), before)

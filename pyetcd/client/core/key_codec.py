@@ -11,7 +11,7 @@ Text = str | bytes | bytearray | memoryview
 LAST = b"\0"  # as a range end, this means that the range has no upper bound
 
 
-def encoded(text: Text) -> bytes:
+def to_bytes(text: Text) -> bytes:
     """Return a string as UTF-8, or a bytes-like object as bytes. Keys that are not valid UTF-8 round-trip unchanged.
 
     Raises TypeError or UnicodeEncodeError.
@@ -44,7 +44,7 @@ def _copy_buffer(argument: object) -> bytes:
 
 def one_key(key: Text | None) -> bytes:
     """Return the key as bytes. None becomes an empty key, which etcd rejects."""
-    return b"" if key is None else encoded(key)
+    return b"" if key is None else to_bytes(key)
 
 
 class Range(NamedTuple):
@@ -54,11 +54,11 @@ class Range(NamedTuple):
     end: bytes = b""
 
 
-class Names:
+class KeyCodec:
     """The namespace of one client. Every key is stored under ``prefix``, which is hidden from the user."""
 
     def __init__(self, prefix: Text) -> None:
-        self.prefix = encoded(prefix)
+        self.prefix = to_bytes(prefix)
 
     def full(self, key: Text) -> bytes:
         """Return the key with the client's prefix. Raises EmptyKey."""
@@ -73,15 +73,15 @@ class Names:
 
     def under(self, prefix: Text) -> Range:
         """Return the range of all keys with ``prefix``. An empty prefix selects the entire namespace."""
-        first = self.prefix + encoded(prefix)
-        return Range(first or b"\0", after_all(first))
+        first = self.prefix + to_bytes(prefix)
+        return Range(first or b"\0", prefix_range_end(first))
 
-    def asked(self, key: Text, exact: bool) -> Range:
+    def key_range(self, key: Text, exact: bool) -> Range:
         """Return the range of exactly ``key``, or of all keys that have ``key`` as a prefix."""
         return Range(self.full(key)) if exact else self.under(key)
 
 
-def after_all(prefix: bytes) -> bytes:
+def prefix_range_end(prefix: bytes) -> bytes:
     """Return the end of the range of all keys with this prefix."""
     stem = prefix.rstrip(b"\xff")
     return stem[:-1] + bytes([stem[-1] + 1]) if stem else LAST

@@ -5,24 +5,24 @@ from __future__ import annotations
 from pyetcd import errors
 
 from .items import Item
-from .key_codec import Text, encoded
+from .key_codec import Text, to_bytes
 from .pages import Pages
 from .session import Namespace
-from .watching import Watching
+from .watching import ResumingWatch
 
 
-class Observing:
+class LeaderWatch:
     """Reports the current leader, and then each change of the leader or its value.
 
     None means that there is no leader.
     """
 
     def __init__(self, space: Namespace, name: Text) -> None:
-        self._space, self._prefix = space, encoded(name) + b"/"
+        self._space, self._prefix = space, to_bytes(name) + b"/"
         self._candidates: dict[str, Item] = {}
         self._last_reported: Item | None = None
         self._is_first = True
-        self._watching: Watching | None = None
+        self._watching: ResumingWatch | None = None
         self._closed = False
 
     async def open(self) -> None:
@@ -49,7 +49,7 @@ class Observing:
                 self._last_reported = leader
                 return (leader,)
 
-    async def _wait_for_change(self, watching: Watching) -> Item | None:
+    async def _wait_for_change(self, watching: ResumingWatch) -> Item | None:
         """Wait for a change to any candidate, and then return the leader."""
         try:
             change = await watching.next()
@@ -68,7 +68,7 @@ class Observing:
         self._candidates = {}
         while page := await pages.next_page():
             self._candidates.update({item.key: item for item in page})
-        self._watching = Watching(self._space, self._space.names.under(self._prefix), after=pages.revision)
+        self._watching = ResumingWatch(self._space, self._space.names.under(self._prefix), after=pages.revision)
         if self._closed:  # another thread called ``close`` and closed only the previous watch
             self._watching.close()
         return self._leader()

@@ -9,8 +9,8 @@ from pyetcd import errors
 from pyetcd.lease_expiry_hooks import ended
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .arguments import whole
-from .backoff import pauses
+from .arguments import validate_int
+from .backoff import backoff_delays
 from .failures import ClientClosed, LeaseLost, NotHeld
 from .methods import GRANT, KEEP_ALIVE, REVOKE
 from .session import Session
@@ -20,7 +20,7 @@ MIN_RENEWAL_TIMEOUT = 0.2  # minimum timeout in seconds for renewing a lease tha
 REVOKE_TIMEOUT = 2.0  # timeout in seconds for revoking a lease, which otherwise expires
 
 
-def begun(grant: Grant | None) -> Grant:
+def require_granted(grant: Grant | None) -> Grant:
     """Return ``grant``. Raises NotHeld if the lease has not been granted yet."""
     if grant is None:
         raise NotHeld(
@@ -48,7 +48,7 @@ class Grant:
     async def open(self, ttl: int, *, patient: bool = False) -> None:
         """Grant the lease. The server may grant a longer TTL than requested. Raises EtcdError."""
         sent_at = self._session.transport.now()
-        request = rpc.LeaseGrantRequest(TTL=whole(ttl, "ttl"))
+        request = rpc.LeaseGrantRequest(TTL=validate_int(ttl, "ttl"))
         response = await self._session.call(GRANT, request, patient=patient)
         self.id, self.ttl, self._expires_at = response.ID, response.TTL, sent_at + response.TTL
 
@@ -72,9 +72,9 @@ class Grant:
     def keep(self) -> None:
         """Renew the lease in the background, each time a third of its remaining TTL has passed."""
         if self._task is None:
-            self._task = self._session.transport.start(self.keeping())
+            self._task = self._session.transport.start(self.renew_until_lost())
 
-    async def keeping(self) -> None:
+    async def renew_until_lost(self) -> None:
         """Renew the lease until it is lost."""
         try:
             with suppress(errors.LeaseNotFound, ClientClosed):
@@ -97,7 +97,7 @@ class Grant:
     async def _renew_in_time(self) -> None:
         """Retry the renewal after any other error until the lease expires. Raises LeaseNotFound or ClientClosed."""
         transport = self._session.transport
-        for pause in pauses(transport.chance):
+        for pause in backoff_delays(transport.chance):
             try:
                 return await self.renew(max(self.left / 2, MIN_RENEWAL_TIMEOUT))
             except (errors.LeaseNotFound, ClientClosed):

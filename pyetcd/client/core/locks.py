@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Generic, Protocol, TypeVar
 from warnings import warn
 
-from .arguments import seconds, whole
+from .arguments import seconds, validate_int
 from .candidates import Candidate
 from .failures import LeaseLost, NotAcquired, NotHeld
 from .key_codec import Text
@@ -32,7 +32,7 @@ E = TypeVar("E", bound=Event)
 NEVER_TAKEN = "this lock was never taken. Acquire it first in a `with` or `async with` statement, or call `acquire`"
 
 
-def waiting(blocking: bool, timeout: float | None, default: float | None) -> float | None:
+def resolve_timeout(blocking: bool, timeout: float | None, default: float | None) -> float | None:
     """Return the timeout for ``acquire``, whose arguments match those of ``threading.Lock``. Raises ValueError."""
     if not blocking and timeout is not None and timeout != -1:
         raise ValueError("cannot specify a timeout when blocking=False")
@@ -43,7 +43,7 @@ def waiting(blocking: bool, timeout: float | None, default: float | None) -> flo
     return default if timeout is None else None if timeout == -1 else timeout
 
 
-class Locking(Generic[E]):
+class ReusableLock(Generic[E]):
     """A lock that can be acquired repeatedly.
 
     If the lock is lost while it is held, the ``lost`` event is set and then ``on_lost`` is called. The event is
@@ -61,7 +61,7 @@ class Locking(Generic[E]):
         on_lost: Callable[[], None] = lambda: None,
     ) -> None:
         self._lost = new_event()
-        self._space, self._name, self._value, self._ttl = space, name, value, whole(ttl, "ttl")
+        self._space, self._name, self._value, self._ttl = space, name, value, validate_int(ttl, "ttl")
         self._gate, self._new_event, self._on_lost = gate, new_event, on_lost
         self._waiting_candidate: Candidate | None = None  # the candidate that is currently waiting
         self._latest: Candidate | None = None  # the last candidate that acquired the lock
@@ -92,7 +92,7 @@ class Locking(Generic[E]):
     def is_held(self) -> bool:
         """Whether this object acquired the lock and has neither released nor lost it."""
         self._space.session.check_process()
-        return self.is_taken and self._latest is not None and self._latest.leads_now
+        return self.is_taken and self._latest is not None and self._latest.holds_lock
 
     async def take(self, wait: float | None, *, inside: bool = False) -> None:
         """Acquire the lock. Raises EtcdError, such as NotAcquired after ``wait`` seconds or after ``close``."""
@@ -125,7 +125,7 @@ class Locking(Generic[E]):
         finally:
             self._waiting_candidate = None
 
-    async def give_back(self) -> None:
+    async def release_if_held(self) -> None:
         """Release the lock if it is held."""
         if self._latest is None or not self.is_taken:
             return
@@ -140,8 +140,8 @@ class Locking(Generic[E]):
         leader = self.leader
         if not self.is_taken:
             raise NotHeld("cannot release a lock that is not held")
-        was_lost = not leader.leads_now
-        await self.give_back()
+        was_lost = not leader.holds_lock
+        await self.release_if_held()
         if was_lost:
             raise LeaseLost("the lock was lost before it was released")
 
@@ -153,6 +153,6 @@ class Locking(Generic[E]):
         if self._waiting_candidate is not None:
             await self._waiting_candidate.close()
         if not self.inside:
-            await self.give_back()
+            await self.release_if_held()
         elif self._latest is not None:
             await self._latest.close()  # the ``with`` block releases the local mutex on exit

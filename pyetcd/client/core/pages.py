@@ -9,9 +9,9 @@ from typing import Literal, NamedTuple, get_args
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .arguments import past, whole
-from .items import Item, item_of
-from .key_codec import Names, Text
+from .arguments import validate_int, validate_revision
+from .items import Item, to_item
+from .key_codec import KeyCodec, Text
 from .methods import RANGE
 from .session import Namespace
 
@@ -46,14 +46,14 @@ class Selection(NamedTuple):
     def is_descending(self) -> bool:
         return self.order.startswith("-")
 
-    def request(self, names: Names, prefix: Text) -> rpc.RangeRequest:
+    def request(self, names: KeyCodec, prefix: Text) -> rpc.RangeRequest:
         """Return the Range request for a prefix. Raises TypeError or ValueError."""
         if self.order not in get_args(Order):
             raise ValueError(
                 f"invalid argument: a valid value for order is one of {', '.join(get_args(Order))}, not {self.order!r}"
             )
         key, end = names.under(prefix)
-        limit = 0 if self.limit is None else whole(self.limit, "limit", least=1)
+        limit = 0 if self.limit is None else validate_int(self.limit, "limit", least=1)
         request = rpc.RangeRequest(key=key, range_end=end, limit=limit)
         if self.order != "key":  # etcd returns keys in ascending order by default
             request.sort_target = TARGETS[self.field]
@@ -75,7 +75,7 @@ class Pages:
         keys_only: bool = False,
         selection: Selection = Selection(),  # noqa: B008  # Selection is immutable
     ) -> None:
-        self.revision = past(revision)
+        self.revision = validate_revision(revision)
         self._session, self._names = space
         self._selection = selection
         self._request = selection.request(space.names, prefix)
@@ -97,7 +97,7 @@ class Pages:
             response = await self._session.call(RANGE, self._request)
             self.revision = self.revision or response.header.revision
             pairs = self._consume_page(response)
-        return [item_of(pair, self._names) for pair in pairs]
+        return [to_item(pair, self._names) for pair in pairs]
 
     def _consume_page(self, response: rpc.RangeResponse) -> Sequence[kv.KeyValue]:
         """Return the items of a response, except those that the next response will repeat."""

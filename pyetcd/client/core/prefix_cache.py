@@ -9,14 +9,14 @@ from typing import Generic, TypeVar
 
 from pyetcd import errors
 
-from .backoff import pauses
+from .backoff import backoff_delays
 from .failures import NotHeld
 from .items import Item
-from .key_codec import Text, encoded
+from .key_codec import Text, to_bytes
 from .pages import Pages
 from .session import Namespace
 from .transport import Task
-from .watching import Watching
+from .watching import ResumingWatch
 
 V = TypeVar("V")
 OnChange = Callable[[str, V | None], object]
@@ -51,13 +51,13 @@ class PrefixCache(Generic[V]):
         changed: Callable[[], None],
     ) -> None:
         self.data: dict[str, V] = {}
-        self._space, self._prefix = space, encoded(prefix)
+        self._space, self._prefix = space, to_bytes(prefix)
         self._load, self._on_change, self._changed = load, on_change, changed
         self._revisions: dict[str, int] = {}  # the mod revision of each key
-        self._watching: Watching | None = None
+        self._watching: ResumingWatch | None = None
         self._task: Task | None = None
         self._closed = False
-        self._retries = pauses(space.session.transport.chance, MAX_BACKOFF_SECONDS)
+        self._retries = backoff_delays(space.session.transport.chance, MAX_BACKOFF_SECONDS)
 
     async def open(self) -> None:
         """Read all keys. Raises EtcdError, or any exception from ``load``."""
@@ -90,7 +90,7 @@ class PrefixCache(Generic[V]):
             self._task.cancel()
 
     def _watch(self, revision: int) -> None:
-        self._watching = Watching(self._space, self._space.names.under(self._prefix), after=revision)
+        self._watching = ResumingWatch(self._space, self._space.names.under(self._prefix), after=revision)
         if self._closed:  # another thread called ``close`` and closed only the previous watch
             self._watching.close()
 
@@ -103,7 +103,7 @@ class PrefixCache(Generic[V]):
         return found, pages.revision
 
     def _short(self, item: Item) -> str:
-        return encoded(item.key)[len(self._prefix) :].decode("utf-8", "surrogateescape")
+        return to_bytes(item.key)[len(self._prefix) :].decode("utf-8", "surrogateescape")
 
     async def _follow(self) -> None:
         """Apply changes until ``close`` is called."""
@@ -134,7 +134,7 @@ class PrefixCache(Generic[V]):
 
     async def _apply(self, changes: Iterable[tuple[str, Item]]) -> None:
         """Apply the changes atomically, and then call the callbacks."""
-        self._retries = pauses(self._space.session.transport.chance, MAX_BACKOFF_SECONDS)
+        self._retries = backoff_delays(self._space.session.transport.chance, MAX_BACKOFF_SECONDS)
         data = dict(self.data)
         notifications: list[tuple[str, V | None]] = []
         for key, item in changes:

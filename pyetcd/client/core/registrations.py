@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .backoff import pauses
+from .backoff import backoff_delays
 from .failures import ClientClosed
-from .key_codec import Text, encoded
+from .key_codec import Text, to_bytes
 from .leases import Grant
 from .methods import PUT
 from .prefix_cache import SkipValue
@@ -36,7 +36,7 @@ class Instance:
         return json.dumps({"Op": 0, "Addr": self.address, "Metadata": self.metadata}).encode()
 
 
-def instance_of(value: bytes) -> Instance:
+def parse_instance(value: bytes) -> Instance:
     """Parse a stored instance. Raises SkipValue for a value that no etcd client would recognize as an instance."""
     try:
         fields = json.loads(value)
@@ -47,12 +47,12 @@ def instance_of(value: bytes) -> Instance:
     return Instance(fields["Addr"], fields.get("Metadata"))
 
 
-class Registered:
+class RegisteredKey:
     """A key that exists while this process runs. If its lease expires during an outage, the key is put again."""
 
     def __init__(self, space: Namespace, service: Text, instance: Instance, ttl: int) -> None:
         self._session, self._value, self._ttl = space.session, instance.stored(), ttl
-        self._key = space.names.full(encoded(service) + b"/" + encoded(instance.address))
+        self._key = space.names.full(to_bytes(service) + b"/" + to_bytes(instance.address))
         self._grant = Grant(space.session)
         self._task: Task | None = None
         self._closed = False
@@ -88,14 +88,14 @@ class Registered:
     async def _keep_registered(self) -> None:
         """Keep the key registered until ``close``, which another thread may call at any time."""
         transport = self._session.transport
-        retries = pauses(transport.chance, MAX_BACKOFF_SECONDS)
+        retries = backoff_delays(transport.chance, MAX_BACKOFF_SECONDS)
         while True:
-            await self._grant.keeping()
+            await self._grant.renew_until_lost()
             if self._closed:
                 return
             try:
                 await self._put(patient=True)
-                retries = pauses(transport.chance, MAX_BACKOFF_SECONDS)
+                retries = backoff_delays(transport.chance, MAX_BACKOFF_SECONDS)
             except ClientClosed:
                 return
             except errors.EtcdError:

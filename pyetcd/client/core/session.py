@@ -10,8 +10,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .auth import Login, Tokens
 from .backoff import Outage
-from .failures import NO_ANSWER, ClientClosed, RetryAction, error_of, judge, may_be_done
-from .key_codec import Names
+from .failures import NO_RESPONSE, ClientClosed, RetryAction, classify_failure, may_have_been_applied, to_client_error
+from .key_codec import KeyCodec
 from .methods import RANGE, Message, Method
 from .transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Transport
 
@@ -42,7 +42,7 @@ class Session:
         return self.endpoints[self._current]
 
     @property
-    def logs_in(self) -> bool:
+    def has_credentials(self) -> bool:
         """Whether the client has credentials."""
         return self._tokens.has_user
 
@@ -148,32 +148,32 @@ class Session:
         token: str | None = None
         rejected_token: str | None = None
         while True:
-            if patient and self._outage.lasts:
+            if patient and self._outage.is_active:
                 await self._wait_for_recovery(end)
             endpoint = self.endpoint
             try:
                 token = await self._tokens.token(endpoint, self._attempt_timeout(end, True), rejected_token)
                 response = await attempt(Target(endpoint, token, self._attempt_timeout(end, repeatable)))
-                self._outage.lasts = False
+                self._outage.is_active = False
                 return response
             except CallFailed as failure:
                 attempts += 1
                 rejected_token = (
                     token if self._handle_failure(failure, endpoint, repeatable) is RetryAction.LOG_IN else None
                 )
-                self._outage.lasts |= patient and rejected_token is None
-                if writes and may_be_done(failure):
+                self._outage.is_active |= patient and rejected_token is None
+                if writes and may_have_been_applied(failure):
                     ambiguous_failure = failure
                 if self.transport.now() + PAUSE > end:
-                    raise error_of(ambiguous_failure or failure, writes) from None
+                    raise to_client_error(ambiguous_failure or failure, writes) from None
             if attempts > 1 and attempts % len(self.endpoints) == 0:
                 await self._outage.over(end - PAUSE / 2)  # leave time for one last attempt
 
     async def _wait_for_recovery(self, end: float) -> None:
         """Wait for the shared probe. Raises Unavailable if no member has responded by ``end``."""
         await self._outage.over(end)
-        if self._outage.lasts:
-            raise error_of(NotSent(UNAVAILABLE, f"{self.endpoint} cannot be reached"))
+        if self._outage.is_active:
+            raise to_client_error(NotSent(UNAVAILABLE, f"{self.endpoint} cannot be reached"))
 
     async def _probe_members(self) -> bool:
         """Return whether any member is usable, and select that member as the current endpoint."""
@@ -182,7 +182,7 @@ class Session:
             try:
                 await self.transport.call(Target(endpoint, "", min(PROBE_TIMEOUT, self.timeout)), RANGE.path, ANY_KEY)
             except CallFailed as failure:  # rejecting the unauthenticated probe also counts as a response
-                if judge(failure, repeatable=True) is RetryAction.GO_ON:
+                if classify_failure(failure, repeatable=True) is RetryAction.GO_ON:
                     self._fail_over(endpoint)
                     continue
             return True
@@ -195,13 +195,13 @@ class Session:
 
     def _handle_failure(self, failure: CallFailed, endpoint: str, repeatable: bool) -> RetryAction:
         """Prepare the next attempt and return the action that it needs. Raises EtcdError if there is no retry."""
-        action = judge(failure, repeatable)
-        if action is RetryAction.LOG_IN and self.logs_in:
+        action = classify_failure(failure, repeatable)
+        if action is RetryAction.LOG_IN and self.has_credentials:
             return action
-        if action is RetryAction.GO_ON or failure.code in NO_ANSWER:
+        if action is RetryAction.GO_ON or failure.code in NO_RESPONSE:
             self._fail_over(endpoint)
         if action is not RetryAction.GO_ON:
-            raise error_of(failure, writes=not repeatable) from None
+            raise to_client_error(failure, writes=not repeatable) from None
         return action
 
     def _fail_over(self, endpoint: str) -> None:
@@ -214,4 +214,4 @@ class Namespace(NamedTuple):
     """The scope of one client: a session with a cluster, and a key namespace."""
 
     session: Session
-    names: Names
+    names: KeyCodec

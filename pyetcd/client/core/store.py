@@ -8,13 +8,13 @@ from typing import TypeVar
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .arguments import past, whole
-from .items import Item, item_of
-from .key_codec import Range, Text, encoded
+from .arguments import validate_int, validate_revision
+from .items import Item, to_item
+from .key_codec import Range, Text, to_bytes
 from .leases import Grant
 from .methods import DELETE, PUT, RANGE, READING_TXN, TXN
 from .session import Namespace
-from .transactions import LeaseOrId, Outcome, RequestDraft, counting, lease_id, only_reads, outcome_of
+from .transactions import LeaseOrId, Outcome, TxnBuilder, count_request, lease_id, only_reads, to_outcome
 
 A = TypeVar("A")
 V = TypeVar("V", str, bytes, str | None, bytes | None)
@@ -41,9 +41,9 @@ class Store:
             Compacted: If ``revision`` has been compacted.
             FutureRevision: If ``revision`` does not exist yet.
         """
-        request = rpc.RangeRequest(key=self._names.full(key), revision=past(revision))
+        request = rpc.RangeRequest(key=self._names.full(key), revision=validate_revision(revision))
         found = (await self._session.call(RANGE, request)).kvs
-        return item_of(found[0], self._names) if found else None
+        return to_item(found[0], self._names) if found else None
 
     async def count(self, prefix: Text = "", *, revision: int = 0) -> int:
         """Count the keys with a prefix.
@@ -59,8 +59,8 @@ class Store:
             Compacted: If ``revision`` has been compacted.
             FutureRevision: If ``revision`` does not exist yet.
         """
-        request = counting(self._names, prefix)
-        request.revision = past(revision)
+        request = count_request(self._names, prefix)
+        request.revision = validate_revision(revision)
         return (await self._session.call(RANGE, request)).count
 
     async def put(self, key: Text, value: Text, *, lease: LeaseOrId = None, ttl: int | None = None) -> int:
@@ -80,7 +80,7 @@ class Store:
             LeaseNotFound: If the lease has expired or does not exist.
             OutcomeUnknown: If the request was sent and no response arrived.
         """
-        put = rpc.PutRequest(key=self._names.full(key), value=encoded(value), lease=lease_id(lease))
+        put = rpc.PutRequest(key=self._names.full(key), value=to_bytes(value), lease=lease_id(lease))
 
         async def write(within: float | None) -> int:
             return (await self._session.call(PUT, put, within=within)).header.revision
@@ -108,7 +108,7 @@ class Store:
 
     async def put_new(self, key: Text, value: Text, *, lease: LeaseOrId = None, ttl: int | None = None) -> bool:
         """Create a key if it does not exist. This is the original name of ``put_if_absent``."""
-        request = exchange(self._names.full(key), encoded(value), 0)
+        request = compare_and_swap_request(self._names.full(key), to_bytes(value), 0)
         request.ClearField("failure")
         put = request.success[0].request_put
         put.lease = lease_id(lease)
@@ -130,7 +130,7 @@ class Store:
         now = self._session.transport.now
         end = now() + self._session.timeout
         grant = Grant(self._session)
-        await grant.open(whole(ttl, "ttl", least=1))
+        await grant.open(validate_int(ttl, "ttl", least=1))
         put.lease = grant.id
         try:
             written = await write(end - now())
@@ -204,7 +204,7 @@ class Store:
             if new is None:
                 return new
             revision = current[0].mod_revision if current else 0
-            response = await self._session.call(TXN, exchange(full, encoded(new), revision))
+            response = await self._session.call(TXN, compare_and_swap_request(full, to_bytes(new), revision))
             if response.succeeded:
                 return new
             current = response.responses[0].response_range.kvs
@@ -226,23 +226,23 @@ class Store:
         Returns:
             The leader's item, whose value is the proclaimed value, or None if there is no leader.
         """
-        first, end = self._names.under(encoded(name) + b"/")
+        first, end = self._names.under(to_bytes(name) + b"/")
         oldest = rpc.RangeRequest(
             key=first, range_end=end, limit=1,
             sort_order=rpc.RangeRequest.ASCEND, sort_target=rpc.RangeRequest.CREATE,
         )  # fmt: skip
         found = (await self._session.call(RANGE, oldest)).kvs
-        return item_of(found[0], self._names) if found else None
+        return to_item(found[0], self._names) if found else None
 
 
-async def commit(space: Namespace, draft: RequestDraft) -> Outcome:
+async def commit(space: Namespace, draft: TxnBuilder) -> Outcome:
     """Execute a transaction."""
     request = draft.request(space.names)
     response = await space.session.call(READING_TXN if only_reads(request) else TXN, request)
-    return outcome_of(response, space.names)
+    return to_outcome(response, space.names)
 
 
-def exchange(key: bytes, value: bytes, revision: int) -> rpc.TxnRequest:
+def compare_and_swap_request(key: bytes, value: bytes, revision: int) -> rpc.TxnRequest:
     """Build a compare-and-swap: put the value if the key's mod revision is ``revision``, or else read the key.
 
     A ``revision`` of 0 requires that the key does not exist.

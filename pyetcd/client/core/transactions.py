@@ -14,10 +14,10 @@ from typing import Protocol, Self, TypeVar
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .arguments import whole
+from .arguments import validate_int
 from .failures import LeaseLost
-from .items import Item, item_of
-from .key_codec import Names, Text, encoded, one_key
+from .items import Item, to_item
+from .key_codec import KeyCodec, Text, one_key, to_bytes
 from .pages import Order, Selection
 
 
@@ -39,7 +39,7 @@ def lease_id(lease: LeaseOrId) -> int:
     Raises NotHeld if the lease is not granted yet, or LeaseLost if it has ended.
     """
     if lease is None or not hasattr(lease, "id"):
-        return 0 if lease is None else whole(lease, "the lease ID")
+        return 0 if lease is None else validate_int(lease, "the lease ID")
     if not getattr(lease, "left", True):  # an application's own lease class may not have ``left``
         raise LeaseLost(
             f"cannot attach a key to lease {lease.id:x}: the lease has ended (it expired or was revoked). "
@@ -50,7 +50,7 @@ def lease_id(lease: LeaseOrId) -> int:
 
 # -- conditions -----------------------------------------------------------------------------------------------------
 
-Condition = Callable[[Names], rpc.Compare]
+Condition = Callable[[KeyCodec], rpc.Compare]
 
 
 class Field:
@@ -62,9 +62,9 @@ class Field:
     def _compared(self, result: rpc.Compare.CompareResult, with_: Text | int) -> Condition:
         """Return a condition.  Raises TypeError, ValueError."""
         is_number = self._field != "value"
-        operand = whole(with_, self._field) if is_number else encoded(with_)  # type: ignore[arg-type]
+        operand = validate_int(with_, self._field) if is_number else to_bytes(with_)  # type: ignore[arg-type]
 
-        def condition(names: Names) -> rpc.Compare:
+        def condition(names: KeyCodec) -> rpc.Compare:
             compare = rpc.Compare(key=names.full(self._key), target=self._target, result=result)
             setattr(compare, self._field, operand)
             return compare
@@ -136,7 +136,7 @@ def value(key: Text) -> Field:
 
 # -- operations -----------------------------------------------------------------------------------------------------
 
-Operation = Callable[[Names], rpc.RequestOp]
+Operation = Callable[[KeyCodec], rpc.RequestOp]
 
 
 def get(key: Text) -> Operation:
@@ -166,8 +166,8 @@ def items(prefix: Text, *, limit: int | None = None, order: Order = "key") -> Op
     Raises:
         ValueError: If ``limit`` or ``order`` is invalid.
     """
-    argument, selection = encoded(prefix), Selection(limit, order)
-    selection.request(Names(""), argument)  # validate the arguments now instead of at commit
+    argument, selection = to_bytes(prefix), Selection(limit, order)
+    selection.request(KeyCodec(""), argument)  # validate the arguments now instead of at commit
     return lambda names: rpc.RequestOp(request_range=selection.request(names, argument))
 
 
@@ -180,11 +180,11 @@ def count(prefix: Text) -> Operation:
     Returns:
         An operation whose result is in ``Result.count``.
     """
-    argument = encoded(prefix)
-    return lambda names: rpc.RequestOp(request_range=counting(names, argument))
+    argument = to_bytes(prefix)
+    return lambda names: rpc.RequestOp(request_range=count_request(names, argument))
 
 
-def counting(names: Names, prefix: Text) -> rpc.RangeRequest:
+def count_request(names: KeyCodec, prefix: Text) -> rpc.RangeRequest:
     """Return a Range request that only counts the keys with ``prefix``."""
     first, end = names.under(prefix)
     return rpc.RangeRequest(key=first, range_end=end, count_only=True)
@@ -205,9 +205,9 @@ def put(key: Text, value: Text, *, lease: LeaseOrId = None) -> Operation:
         NotHeld: If the lease has not been granted yet.
         LeaseLost: If the lease has expired or was revoked.
     """
-    argument, stored, id_ = one_key(key), encoded(value), lease_id(lease)
+    argument, stored, id_ = one_key(key), to_bytes(value), lease_id(lease)
 
-    def operation(names: Names) -> rpc.RequestOp:
+    def operation(names: KeyCodec) -> rpc.RequestOp:
         return rpc.RequestOp(request_put=rpc.PutRequest(key=names.full(argument), value=stored, lease=id_))
 
     return operation
@@ -243,9 +243,9 @@ def delete_all(prefix: Text) -> Operation:
 
     This is the original name of ``delete_prefix``.
     """
-    argument = encoded(prefix)
+    argument = to_bytes(prefix)
 
-    def operation(names: Names) -> rpc.RequestOp:
+    def operation(names: KeyCodec) -> rpc.RequestOp:
         first, end = names.under(argument)
         return rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=first, range_end=end))
 
@@ -287,7 +287,7 @@ class Outcome:
         return self.succeeded
 
 
-F = TypeVar("F", bound=Callable[[Names], object])
+F = TypeVar("F", bound=Callable[[KeyCodec], object])
 OPERATION = (
     "invalid argument: an operation is made by the functions get, items, count, put, delete and delete_prefix of "
     "pyetcd.client. Pass the result of one of those functions"
@@ -302,7 +302,7 @@ def callables(given: Sequence[F], sentence: str) -> Sequence[F]:
     return given
 
 
-class RequestDraft:
+class TxnBuilder:
     """A transaction that is being built. All of its operations are applied at one revision."""
 
     def __init__(self) -> None:
@@ -360,7 +360,7 @@ class RequestDraft:
         self._otherwise += callables(operations, OPERATION)
         return self
 
-    def request(self, names: Names) -> rpc.TxnRequest:
+    def request(self, names: KeyCodec) -> rpc.TxnRequest:
         """Build the protobuf request that ``commit`` sends. Raises EmptyKey."""
 
         def made(operations: Iterable[Operation]) -> list[rpc.RequestOp]:
@@ -375,12 +375,12 @@ def only_reads(request: rpc.TxnRequest) -> bool:
     return all(operation.HasField("request_range") for operation in [*request.success, *request.failure])
 
 
-def outcome_of(response: rpc.TxnResponse, names: Names) -> Outcome:
+def to_outcome(response: rpc.TxnResponse, names: KeyCodec) -> Outcome:
     """Convert a protobuf TxnResponse to an Outcome."""
     results = tuple(_result_of(each, names) for each in response.responses)
     return Outcome(response.succeeded, response.header.revision, results)
 
 
-def _result_of(response: rpc.ResponseOp, names: Names) -> Result:
-    found = tuple(item_of(pair, names) for pair in response.response_range.kvs)
+def _result_of(response: rpc.ResponseOp, names: KeyCodec) -> Result:
+    found = tuple(to_item(pair, names) for pair in response.response_range.kvs)
     return Result(found, response.response_delete_range.deleted, response.response_range.count)

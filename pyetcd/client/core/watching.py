@@ -8,16 +8,16 @@ from contextlib import suppress
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .arguments import seconds, whole
-from .failures import KNOWN, LOGIN_RAN_OUT, ClientClosed, error_of, refusal
-from .items import Change, change_of
+from .arguments import seconds, validate_int
+from .failures import KNOWN, TOKEN_EXPIRED, ClientClosed, to_client_error, watch_rejection
+from .items import Change, to_change
 from .key_codec import Range
 from .methods import WATCH
 from .session import PAUSE, Namespace
 from .transport import CallFailed, Stream
 
 
-class Watching:
+class ResumingWatch:
     """Delivers each change in a key range exactly once and in order.
 
     The watch starts after revision ``after``, or now if ``after`` is None. ``until`` is a deadline on the transport's
@@ -36,7 +36,7 @@ class Watching:
         self._session, self._names = space
         self._keys, self._previous, self._until = keys, bool(previous), until
         # The first revision that has not been delivered yet. 0 means the store's next revision.
-        self._next = 0 if after is None else whole(whole(after, "after") + 1, "after")
+        self._next = 0 if after is None else validate_int(validate_int(after, "after") + 1, "after")
         self._stream: Stream | None = None
         self._unread: deque[Change] = deque()
         self._closed = False
@@ -45,7 +45,7 @@ class Watching:
 
     async def open(self) -> None:
         """Create the watch on the server. No later change is missed. Raises EtcdError."""
-        self._token_may_be_expired = self._session.logs_in
+        self._token_may_be_expired = self._session.has_credentials
         self._stream = await self._session.open(WATCH, self._request(), self._accept, until=self._until)
         if self._closed:
             self._stream.cancel()
@@ -127,22 +127,26 @@ class Watching:
 
     def _refusal(self, reason: str) -> CallFailed:
         """Treat the first "permission denied" as an expired token, so that it is renewed. Then trust the server."""
-        failure = refusal(reason)
+        failure = watch_rejection(reason)
         if self._token_may_be_expired and KNOWN.get(failure.text) is errors.PermissionDenied:
             self._token_may_be_expired = False
-            return refusal(LOGIN_RAN_OUT)
+            return watch_rejection(TOKEN_EXPIRED)
         return failure
 
     def _changes(self, response: rpc.WatchResponse) -> list[Change]:
         """Return the changes of a response after the first. Raises EtcdError."""
         if response.canceled:
             self._stream = None
-            raise compacted(response) if response.compact_revision else error_of(refusal(response.cancel_reason))
+            raise (
+                compacted(response)
+                if response.compact_revision
+                else to_client_error(watch_rejection(response.cancel_reason))
+            )
         if response.events:
             self._next = response.events[-1].kv.mod_revision + 1
         else:  # a progress notification: resume after its revision, because older revisions may be compacted
             self._next = max(self._next, response.header.revision + 1)
-        return [change_of(event, self._names) for event in response.events]
+        return [to_change(event, self._names) for event in response.events]
 
 
 def compacted(response: rpc.WatchResponse) -> errors.Compacted:

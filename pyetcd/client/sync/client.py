@@ -7,17 +7,17 @@ from typing import Any, Self, TypeVar, overload
 
 from pyetcd.client.channels import Places, Tls
 from pyetcd.client.core.arguments import seconds, text
-from pyetcd.client.core.auth import login_of
-from pyetcd.client.core.callbacks import ordinary
+from pyetcd.client.core.auth import build_credentials
+from pyetcd.client.core.callbacks import require_sync_function
 from pyetcd.client.core.items import Item
-from pyetcd.client.core.key_codec import Names, Text, encoded
+from pyetcd.client.core.key_codec import KeyCodec, Text, to_bytes
 from pyetcd.client.core.pages import Order, Pages, Selection
 from pyetcd.client.core.prefix_cache import OnChange, ignore
-from pyetcd.client.core.registrations import Instance, instance_of
+from pyetcd.client.core.registrations import Instance, parse_instance
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.store import Store, V, commit
-from pyetcd.client.core.transactions import LeaseOrId, Outcome, RequestDraft
-from pyetcd.client.core.watching import Watching
+from pyetcd.client.core.transactions import LeaseOrId, Outcome, TxnBuilder
+from pyetcd.client.core.watching import ResumingWatch
 
 from .resources import Lease, LiveMapping, Lock, Observation, Office, Registration, Watch
 from .running import run
@@ -26,13 +26,13 @@ from .transport import SyncTransport
 L = TypeVar("L")
 
 
-def each_of(pages: Pages) -> Iterator[Item]:
+def iter_items(pages: Pages) -> Iterator[Item]:
     """Yield items as they are read, one page at a time."""
     while page := run(pages.next_page()):
         yield from page
 
 
-class Txn(RequestDraft):
+class Txn(TxnBuilder):
     """A transaction builder. Add conditions and operations, and then call ``commit``."""
 
     def __init__(self, space: Namespace) -> None:
@@ -91,8 +91,10 @@ class Client:
         endpoint_set = Places(endpoints, tls or None)
         self._transport = SyncTransport(endpoint_set)
         self._space = Namespace(
-            Session(self._transport, endpoint_set.targets, login_of(user, password), seconds(timeout, "timeout")),
-            Names(prefix),
+            Session(
+                self._transport, endpoint_set.targets, build_credentials(user, password), seconds(timeout, "timeout")
+            ),
+            KeyCodec(prefix),
         )
         self._store = Store(self._space)
 
@@ -157,7 +159,7 @@ class Client:
             Compacted: During the iteration, if the revision is compacted before the last page is read.
             FutureRevision: During the iteration, if ``revision`` does not exist yet.
         """
-        return each_of(Pages(self._space, prefix, revision, keys_only, Selection(limit, order)))
+        return iter_items(Pages(self._space, prefix, revision, keys_only, Selection(limit, order)))
 
     def count(self, prefix: Text = "", *, revision: int = 0) -> int:
         """Count the keys with a prefix.
@@ -274,7 +276,7 @@ class Client:
             TypeError: If ``function`` is an ``async def`` function.
             OutcomeUnknown: If the write was sent and no response arrived.
         """
-        return run(self._store.change(key, ordinary(function, "function")))
+        return run(self._store.change(key, require_sync_function(function, "function")))
 
     def revision(self) -> int:
         """Return the current revision of the store.
@@ -303,7 +305,9 @@ class Client:
             Compacted: Here or during the iteration, if undelivered changes were compacted. The error's ``revision`` is
                 the oldest revision that is still available.
         """
-        return Watch(Watching(self._space, self._space.names.asked(prefix, exact), after=after, previous=previous))
+        return Watch(
+            ResumingWatch(self._space, self._space.names.key_range(prefix, exact), after=after, previous=previous)
+        )
 
     def lease(self, ttl: int) -> Lease:
         """Grant a lease.
@@ -407,7 +411,7 @@ class Client:
         Returns:
             A mapping from address to ``Instance`` that a background thread keeps up to date.
         """
-        return LiveMapping(self._space, encoded(service) + b"/", instance_of, ignore)
+        return LiveMapping(self._space, to_bytes(service) + b"/", parse_instance, ignore)
 
     @overload
     def mapping(self, prefix: Text, *, on_change: OnChange[str] = ignore) -> LiveMapping[str]: ...

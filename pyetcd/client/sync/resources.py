@@ -7,18 +7,18 @@ from collections.abc import Callable
 from functools import partial
 from typing import Self, TypeVar
 
-from pyetcd.client.core.callbacks import answered, ordinary
+from pyetcd.client.core.callbacks import require_sync_function, wrap_sync_callback
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
 from pyetcd.client.core.items import Change, Item
 from pyetcd.client.core.key_codec import Text
-from pyetcd.client.core.leader_watch import Observing
-from pyetcd.client.core.leases import Grant, begun
-from pyetcd.client.core.locks import Locking, waiting
+from pyetcd.client.core.leader_watch import LeaderWatch
+from pyetcd.client.core.leases import Grant, require_granted
+from pyetcd.client.core.locks import ReusableLock, resolve_timeout
 from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
-from pyetcd.client.core.registrations import Instance, Registered
+from pyetcd.client.core.registrations import Instance, RegisteredKey
 from pyetcd.client.core.session import Namespace
 from pyetcd.client.core.transactions import Condition
-from pyetcd.client.core.watching import Watching
+from pyetcd.client.core.watching import ResumingWatch
 
 from .local_mutex import ThreadGate
 from .running import run
@@ -105,7 +105,7 @@ class Watch(Resource):
     Calling ``close`` from any thread ends the iteration.
     """
 
-    def __init__(self, watching: Watching) -> None:
+    def __init__(self, watching: ResumingWatch) -> None:
         self._watching = watching
         run(watching.open())
 
@@ -174,7 +174,7 @@ class Lease(Reusable):
     @property
     def _grant(self) -> Grant:
         self._session.check_process()
-        return begun(self._latest)
+        return require_granted(self._latest)
 
     @property
     def lost(self) -> threading.Event:
@@ -238,7 +238,7 @@ class Lock(Resource):
     """
 
     def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
-        self._locking = Locking(space, name, value, ttl, ThreadGate(), threading.Event)
+        self._locking = ReusableLock(space, name, value, ttl, ThreadGate(), threading.Event)
         self._wait = wait
 
     @property
@@ -268,7 +268,7 @@ class Lock(Resource):
             ValueError: If ``timeout`` is set although ``blocking`` is false, or if it is negative and not -1.
         """
         try:
-            run(self._locking.take(waiting(blocking, timeout, self._wait)))
+            run(self._locking.take(resolve_timeout(blocking, timeout, self._wait)))
         except NotAcquired:
             return False
         return True
@@ -315,7 +315,7 @@ class Lock(Resource):
         return self
 
     def __exit__(self, *_: object) -> None:
-        run(self._locking.give_back())
+        run(self._locking.release_if_held())
 
 
 class Office(Lock):
@@ -344,7 +344,7 @@ class Observation(Resource):
     """
 
     def __init__(self, space: Namespace, name: Text) -> None:
-        self._observing = Observing(space, name)
+        self._observing = LeaderWatch(space, name)
         run(self._observing.open())
 
     def close(self) -> None:
@@ -367,7 +367,7 @@ class Registration(Reusable):
 
     def __init__(self, space: Namespace, service: Text, instance: Instance, ttl: int) -> None:
         super().__init__(space)
-        self._make = partial(Registered, space, service, instance, ttl)
+        self._make = partial(RegisteredKey, space, service, instance, ttl)
         self._registered = self._make()
         self.open()
 
@@ -392,7 +392,14 @@ class LiveMapping(Readable[V], Reusable):
     def __init__(self, space: Namespace, prefix: Text, load: Callable[[bytes], V], on_change: OnChange[V]) -> None:
         self._changed = threading.Condition()
         super().__init__(space)
-        self._make = partial(PrefixCache[V], space, prefix, ordinary(load, "load"), answered(on_change), self._notify)
+        self._make = partial(
+            PrefixCache[V],
+            space,
+            prefix,
+            require_sync_function(load, "load"),
+            wrap_sync_callback(on_change),
+            self._notify,
+        )
         self.open()
 
     def _start(self) -> None:
@@ -422,7 +429,7 @@ class LiveMapping(Readable[V], Reusable):
         Raises:
             TypeError: If ``predicate`` is an ``async def`` function.
         """
-        ordinary(predicate, "predicate")
+        require_sync_function(predicate, "predicate")
         self._session.check_process()
         with self._changed:
             return self._changed.wait_for(predicate, timeout)

@@ -12,7 +12,7 @@ from typing import Any, Protocol, TypeVar
 
 import grpc
 
-from pyetcd.client.channels import Places, closed, failure_of, metadata
+from pyetcd.client.channels import Places, client_closed_error, metadata, to_call_failed
 from pyetcd.client.core.transport import LONGEST, UNAVAILABLE, CallFailed, Target, limit
 
 from .tasks import Cancelled, SyncTask, pause
@@ -40,7 +40,7 @@ class SyncStream:
         except StopIteration:
             raise CallFailed(UNAVAILABLE, f"{self._target.endpoint} closed the stream") from None
         except grpc.RpcError as error:
-            raise failure_of(error, self._target) from None
+            raise to_call_failed(error, self._target) from None
 
     def cancel(self) -> None:
         self._responses.cancel()
@@ -61,7 +61,7 @@ class SyncTransport:
     def _channel(self, endpoint: str) -> grpc.Channel:
         with self._lock:
             if self._closed:
-                raise closed()
+                raise client_closed_error()
             if endpoint not in self._channels:
                 self._channels[endpoint] = self._places.connect(endpoint)
             return self._channels[endpoint]
@@ -74,17 +74,17 @@ class SyncTransport:
             return method(request, timeout=limit(target.timeout), metadata=metadata(target))
         except grpc.RpcError as error:
             if self._closed:
-                raise closed() from None
-            raise failure_of(error, target) from None
+                raise client_closed_error() from None
+            raise to_call_failed(error, target) from None
         except ValueError:  # grpcio raises this for a closed channel
-            raise closed() from None
+            raise client_closed_error() from None
 
     async def open(self, target: Target, path: str, request: bytes) -> SyncStream:
         method = self._channel(target.endpoint).unary_stream(path)
         try:
             return SyncStream(method(request, timeout=limit(target.timeout), metadata=metadata(target)), target)
         except ValueError:  # grpcio raises this for a closed channel
-            raise closed() from None
+            raise client_closed_error() from None
 
     async def pause(self, seconds: float) -> None:
         pause(min(seconds, LONGEST))
@@ -101,7 +101,7 @@ class SyncTransport:
     async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
         with self._lock:
             if self._closed:
-                raise closed()
+                raise client_closed_error()
             if key not in self._shared:
                 result: Future[A] = Future()
                 self.start(self._finish(key, work(), result))
@@ -114,7 +114,7 @@ class SyncTransport:
         try:
             done = partial(result.set_result, await work)
         except Cancelled:  # cancelled by ``close``
-            done = partial(result.set_exception, closed())
+            done = partial(result.set_exception, client_closed_error())
         except BaseException as error:
             done = partial(result.set_exception, error)
         with self._lock:

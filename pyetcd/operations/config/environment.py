@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pyetcd.command_line.redact_args import shown_value
+from pyetcd.command_line.redact_args import redact_value
 from pyetcd.errors import ConfigError
 from pyetcd.go_compat.flag_values import ValueSyntaxError, quote
 from pyetcd.operations.config.flags import FLAGS
@@ -52,7 +52,7 @@ def _read_variables(
         else:
             log.info(
                 "recognized and used environment variable",
-                {"variable-name": flag.variable, "variable-value": shown_value(name, value)},
+                {"variable-name": flag.variable, "variable-value": redact_value(name, value)},
             )
     return used, error_text
 
@@ -65,4 +65,4 @@ def _check_others(environ: Mapping[str, str], used: set[str], on_command_line: s
             log.fatal(SHADOWED, {"environment-variable": key})
             raise FatalExit("", reason=f"both the environment variable {key} and its flag are set. Remove one of them")
         if key.startswith("ETCD_"):
-            log.warn("unrecognized environment variable", {"environment-variable": f"{key}={shown_value(key, value)}"})
+            log.warn("unrecognized environment variable", {"environment-variable": f"{key}={redact_value(key, value)}"})

@@ -18,7 +18,7 @@ from pyetcd.errors import ConfigError
 from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.grpc_client.channel import open_channel
 from pyetcd.grpc_client.credentials import channel_credentials
-from pyetcd.grpc_client.endpoints import Endpoint, endpoints_of
+from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import format_id
 from pyetcd.operations.config.urls import split_host_port
@@ -56,7 +56,7 @@ class DiscoveryService:
         self._tunnels: list[TLSTunnel] = []
         try:
             credentials = _credentials(config)
-            endpoints = endpoints_of(config.discovery_endpoints, certificates=_uses_tls(config))
+            endpoints = parse_endpoints(config.discovery_endpoints, certificates=_uses_tls(config))
         except (TLSError, ValueError) as problem:
             raise ConfigError(f"failed to join discovery cluster ({problem})") from None
         self._channels = [self._channel(each, credentials) for each in endpoints]

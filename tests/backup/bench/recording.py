@@ -14,7 +14,7 @@ from subprocess import DEVNULL
 from typing import NamedTuple
 
 from pyetcd.launch.etcd_process import EtcdProcess
-from tests.backup.archiver import KEY, Archiver
+from tests.backup.archiver import KEY, BackupProcess
 from tests.backup.storage.object_store import ObjectStore
 from tests.bench.measure import cpu_seconds
 from tests.migrate.workload import Client
@@ -65,14 +65,14 @@ def peak_memory(pid: int) -> str:
     return f"{int(kibibytes) >> 10} MiB"
 
 
-def _recordings(folder: Path) -> Iterator[tuple[str, EtcdProcess, Archiver]]:
-    with EtcdProcess(OFFICIAL) as source, Archiver(source.url, folder / "plain") as archiver:
+def _recordings(folder: Path) -> Iterator[tuple[str, EtcdProcess, BackupProcess]]:
+    with EtcdProcess(OFFICIAL) as source, BackupProcess(source.url, folder / "plain") as archiver:
         yield "directory", source, archiver
     with (
         ObjectStore() as store,
         store.in_environment(),
         EtcdProcess(OFFICIAL) as source,
-        Archiver(source.url, folder / "distant", place=store.new_url(), key=KEY) as archiver,
+        BackupProcess(source.url, folder / "distant", place=store.new_url(), key=KEY) as archiver,
     ):
         yield "encrypted bucket", source, archiver
 
@@ -92,7 +92,9 @@ def steady(folder: Path, puts: Puts) -> Iterator[str]:
         )
 
 
-def _measure_archive_delay(puts: Puts, source: EtcdProcess, archiver: Archiver) -> tuple[list[Reached], list[Reached]]:
+def _measure_archive_delay(
+    puts: Puts, source: EtcdProcess, archiver: BackupProcess
+) -> tuple[list[Reached], list[Reached]]:
     """Return when revisions were written, and when they were seen in the archive."""
     with ThreadPoolExecutor() as beside:
         sending, seen = beside.submit(puts.send, source.endpoint), [Reached(0, 0)]
@@ -102,7 +104,7 @@ def _measure_archive_delay(puts: Puts, source: EtcdProcess, archiver: Archiver) 
     return sending.result(), seen
 
 
-def _lost_seconds(puts: Puts, source: EtcdProcess, archiver: Archiver) -> float:
+def _lost_seconds(puts: Puts, source: EtcdProcess, archiver: BackupProcess) -> float:
     done = puts._replace(writes=puts.writes // 7).send(source.endpoint)
     archiver.kill()
     source.kill()
@@ -119,7 +121,7 @@ def source_cpu(folder: Path, puts: Puts) -> Iterator[str]:
         with (
             EtcdProcess(OFFICIAL) as one,
             EtcdProcess(OFFICIAL) as other,
-            Archiver(one.url, folder / str(number)),
+            BackupProcess(one.url, folder / str(number)),
             ThreadPoolExecutor() as together,
         ):
             (beside, rate), (alone, _) = together.map(_cpu_for, (one, other), (puts, puts))

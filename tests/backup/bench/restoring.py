@@ -9,22 +9,22 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from pyetcd.backup.file_names import Base
-from pyetcd.backup.recording.buffer import Draft
+from pyetcd.backup.file_names import BaseSnapshot
+from pyetcd.backup.recording.buffer import ChangeBuffer
 from pyetcd.backup.recording.writer import Writer
-from pyetcd.backup.storage.directory import Folder
-from pyetcd.backup.storage.ownership import owned
+from pyetcd.backup.storage.directory import DirectoryStorage
+from pyetcd.backup.storage.ownership import lock_archive
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 
-from pyetcd.cli.backup.check.archive import hash_of
-from pyetcd.cli.backup.serve_process import ServedPast
+from pyetcd.cli.backup.check.archive import restored_hash
+from pyetcd.cli.backup.serve_process import BackupServeProcess
 from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.server.datadir.from_source import write_snapshot
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.revision import main_key
-from tests.backup.archiver import Archiver
+from tests.backup.archiver import BackupProcess
 from tests.backup.bench.recording import peak_memory
 from tests.backup.load import Load
 from tests.backup.recorded import CLUSTER, NOON
@@ -36,18 +36,18 @@ MOMENTS, KEYS, PER_SECOND = 100, 1_000_000, 1000
 
 
 def hashes(folder: Path) -> Iterator[str]:
-    with EtcdProcess(OFFICIAL) as source, Archiver(source.url, folder / "archive") as archiver:
+    with EtcdProcess(OFFICIAL) as source, BackupProcess(source.url, folder / "archive") as archiver:
         load = Load(source.endpoint, 1, archiver.last_revision)
         load.start()
         load.write_more(15 * MOMENTS)
         load.stop()
         archiver.wait_for(load.client.revision())
     chosen = random.sample(sorted(set(load.hashes)), MOMENTS)
-    yield f"{sum(hash_of(archiver.read(), each.answer) == each.hash for each in chosen)} of {MOMENTS} match"
+    yield f"{sum(restored_hash(archiver.read(), each.answer) == each.hash for each in chosen)} of {MOMENTS} match"
 
 
 def million(folder: Path) -> Iterator[str]:
-    _write_archive(Folder(folder / "archive"))
+    _write_archive(DirectoryStorage(folder / "archive"))
     argv = [str(folder / "archive"), f"--revision={2 * KEYS + 1}"]
     yield _time_restore([*argv, f"--output={folder}/restored.db"])
     yield _time_serve(argv)
@@ -61,17 +61,17 @@ def _time_restore(argv: list[str]) -> str:
 
 def _time_serve(argv: list[str]) -> str:
     started = time.monotonic()
-    with ServedPast(argv) as served:
+    with BackupServeProcess(argv) as served:
         assert Client(served.endpoint).revision() == 2 * KEYS + 1
         cost = f"{cpu_seconds(served.pid):.0f} s of CPU, {peak_memory(served.pid)}"
         return f"served the first response after {time.monotonic() - started:.0f} s, {cost}"
 
 
-def _write_archive(storage: Folder) -> None:
+def _write_archive(storage: DirectoryStorage) -> None:
     """Write an archive with a base snapshot of all keys, followed by one update of each key."""
-    with owned(storage, CLUSTER):
-        write_snapshot(storage.path / Base(1, KEYS + 1, 0, 0, NOON).name, _rows)
-        draft, writer = Draft(1, KEYS + 1, RevisionTimestamp(NOON, KEYS + 1)), Writer(storage, print)
+    with lock_archive(storage, CLUSTER):
+        write_snapshot(storage.path / BaseSnapshot(1, KEYS + 1, 0, 0, NOON).name, _rows)
+        draft, writer = ChangeBuffer(1, KEYS + 1, RevisionTimestamp(NOON, KEYS + 1)), Writer(storage, print)
         for end in range(PER_SECOND, KEYS + 1, PER_SECOND):
             events = [Event(kv=_key(number, 2)) for number in range(end - PER_SECOND, end)]
             draft.add(NOON + end, KEYS + end + 1, rpc.WatchResponse(events=events).SerializeToString())

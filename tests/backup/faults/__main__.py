@@ -17,9 +17,9 @@ import traceback
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.backup.faults.environment import World
+from tests.backup.faults.environment import FaultEnvironment
 from tests.backup.faults.events import ANYWHERE, OF_BUCKETS
-from tests.backup.faults.invariants import judge
+from tests.backup.faults.invariants import check_invariants
 from tests.backup.storage.object_store import ObjectStore
 
 EVENTS = 4
@@ -27,13 +27,13 @@ EVENTS = 4
 
 def run(seed: int, folder: Path) -> str:
     with ObjectStore(folder / "store") as store, store.in_environment(), ExitStack() as stack:
-        world = World(seed, folder, store, stack)
+        world = FaultEnvironment(seed, folder, store, stack)
         events = world.random.sample(ANYWHERE + OF_BUCKETS * bool(world.bucket), EVENTS)
         print(f"seed {seed}: {world}: {', '.join(each.__name__ for each in events)}", flush=True)
         for event in events:
             world.load.write_more(20)
             event(world)
-        return judge(world)
+        return check_invariants(world)
 
 
 def passes(seed: int) -> bool:

@@ -12,7 +12,7 @@ from pyetcd.backup.storage.bucket.objects import Objects
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.remote_cluster.client import ClusterClient
-from tests.backup.archiver import KEY, PATIENCE, Archiver
+from tests.backup.archiver import KEY, PATIENCE, BackupProcess
 from tests.backup.load import Load
 from tests.backup.programs import source_program
 from tests.backup.storage.bad_gateway import BadGateway
@@ -27,7 +27,7 @@ PROGRAMS = ("pyetcd", "etcd", "etcd-3.6", "etcd-3.5", "etcd-3.4")
 UNRELATED_OBJECT = "changes_0001_000000000002_000000000003_20200101T000000.000Z_20200101T000001.000Z"
 
 
-class World:
+class FaultEnvironment:
     """The test environment that a seed selects. Closing ``stack`` stops all of its processes.
 
     ``may_be_lost`` holds the revisions that the test deliberately compacted before the backup received them.
@@ -50,11 +50,11 @@ class World:
             [self.program, "to", *["encrypted"] * bool(self.key), "bucket" if self.bucket else "directory", *self.flags]
         )
 
-    def new_archiver(self) -> Archiver:
+    def new_archiver(self) -> BackupProcess:
         """Return a backup process that has not been started. It has its own spool, as if it ran on another machine."""
         home = Path(mkdtemp(dir=self.folder))
         endpoints = ",".join(each.endpoint for each in self.proxies)
-        archiver = Archiver(
+        archiver = BackupProcess(
             endpoints, home / "recorder", self.flags, self.bucket or str(self.folder / "archive"), self.key
         )
         archiver.environment |= {"AWS_ENDPOINT_URL": self.gateway.url, "TMPDIR": str(home)}

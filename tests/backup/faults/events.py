@@ -10,15 +10,15 @@ from contextlib import suppress
 import grpc
 
 from tests.backup.archiver import PATIENCE
-from tests.backup.faults.environment import World
+from tests.backup.faults.environment import FaultEnvironment
 from tests.backup.storage.bad_gateway import DOWN, FLAKY, GOOD
 
 
-def _sleep_randomly(world: World) -> None:
+def _sleep_randomly(world: FaultEnvironment) -> None:
     time.sleep(world.random.uniform(0.5, 4))
 
 
-def recorder_killed(world: World) -> None:
+def recorder_killed(world: FaultEnvironment) -> None:
     world.archiver.kill()
     world.archiver.launch()
     time.sleep(world.random.uniform(0, 2))  # kill the process a second time, during its startup
@@ -26,13 +26,13 @@ def recorder_killed(world: World) -> None:
     _start(world)
 
 
-def _start(world: World) -> None:
+def _start(world: FaultEnvironment) -> None:
     world.gateway.faults = GOOD  # the process exits if it cannot read the archive at startup
     world.archiver.start()
     world.gateway.faults = FLAKY
 
 
-def leader_killed(world: World) -> None:
+def leader_killed(world: FaultEnvironment) -> None:
     world.source.to_the_leader()
     leader = next(each for each in world.members if each.endpoint == world.source.endpoint)
     leader.kill()
@@ -40,7 +40,7 @@ def leader_killed(world: World) -> None:
     leader.start()
 
 
-def source_partitioned(world: World) -> None:
+def source_partitioned(world: FaultEnvironment) -> None:
     for proxy in world.proxies:
         proxy.cut()
     _sleep_randomly(world)
@@ -48,7 +48,7 @@ def source_partitioned(world: World) -> None:
         proxy.mend()
 
 
-def redirected_to_other_cluster(world: World) -> None:
+def redirected_to_other_cluster(world: FaultEnvironment) -> None:
     for proxy in world.proxies:
         proxy.lead(world.other.endpoint)
     _sleep_randomly(world)
@@ -56,7 +56,7 @@ def redirected_to_other_cluster(world: World) -> None:
         proxy.lead(member.endpoint)
 
 
-def compacted_while_down(world: World) -> None:
+def compacted_while_down(world: FaultEnvironment) -> None:
     world.catch_up()
     known = world.archiver.last_revision()
     world.archiver.kill()
@@ -69,13 +69,13 @@ def compacted_while_down(world: World) -> None:
     world.may_be_lost.update(range(known + 1, max(revision, world.archiver.read().timeline.bases[-1].compacted)))
 
 
-def second_recorder(world: World) -> None:
+def second_recorder(world: FaultEnvironment) -> None:
     rival, world.gateway.faults = world.new_archiver(), GOOD
     rival.launch()
     assert rival.process.wait(PATIENCE) == 1 and "is locked by" in rival.log_text(), rival.log_text()
 
 
-def bucket_unavailable(world: World) -> None:
+def bucket_unavailable(world: FaultEnvironment) -> None:
     world.gateway.faults = DOWN
     _sleep_randomly(world)
     _sleep_randomly(world)
@@ -84,7 +84,7 @@ def bucket_unavailable(world: World) -> None:
     world.gateway.faults = FLAKY
 
 
-def replaced_while_paused(world: World) -> None:
+def replaced_while_paused(world: FaultEnvironment) -> None:
     frozen, world.archiver = world.archiver, world.new_archiver()
     os.kill(frozen.pid, signal.SIGSTOP)
     time.sleep(3)  # wait for the paused process's delayed requests to arrive

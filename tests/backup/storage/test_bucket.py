@@ -11,15 +11,15 @@ from pathlib import Path
 from unittest.mock import patch
 
 import pytest
-from pyetcd.backup.errors import ArchiveInUse, BackupError, ForeignArchive
+from pyetcd.backup.errors import ArchiveInUse, ArchiveMismatch, BackupError
 from pyetcd.backup.storage.bucket import lock as locks
 from pyetcd.backup.storage.bucket.lock import BucketLock
-from pyetcd.backup.storage.bucket.objects import PIECE_BYTES, Objects
+from pyetcd.backup.storage.bucket.objects import CHUNK_BYTES, Objects
 from pyetcd.backup.storage.location import ArchiveLocation
 
 from pyetcd.launch.etcd_process import EtcdProcess
-from tests.backup.archiver import KEY, PATIENCE, Archiver, backup
-from tests.backup.restored_data import restored
+from tests.backup.archiver import KEY, PATIENCE, BackupProcess, backup
+from tests.backup.restored_data import restored_keys
 from tests.backup.storage.bad_gateway import DOWN, FLAKY, GOOD, BadGateway
 from tests.backup.storage.object_store import ObjectStore
 from tests.migrate.workload import Client, until
@@ -56,7 +56,10 @@ def test_no_revision_is_lost_after_storage_outage_kill_and_compaction(
     objects: Objects, gateway: BadGateway, tmp_path: Path
 ) -> None:
     with EtcdProcess(str(need("etcd"))) as source:
-        client, archiver = Client(source.endpoint), Archiver(source.url, tmp_path / "a", place=objects.url, key=KEY)
+        client, archiver = (
+            Client(source.endpoint),
+            BackupProcess(source.url, tmp_path / "a", place=objects.url, key=KEY),
+        )
         archiver.environment["AWS_ENDPOINT_URL"] = gateway.url
         with archiver:
             gateway.faults = DOWN
@@ -71,12 +74,15 @@ def test_no_revision_is_lost_after_storage_outage_kill_and_compaction(
             archiver.start()
             gateway.faults = FLAKY
             assert until(lambda: archiver.metric("safe_until_timestamp_seconds") > moment)
-    assert {revision: restored(archiver.read(), revision)[b"k"].value for revision in written} == written
+    assert {revision: restored_keys(archiver.read(), revision)[b"k"].value for revision in written} == written
     assert backup("check", *archiver.words).returncode == 0
 
 
 def test_backup_process_exits_when_it_loses_the_lock(objects: Objects, tmp_path: Path) -> None:
-    with EtcdProcess(str(need("etcd"))) as source, Archiver(source.url, tmp_path / "a", place=objects.url) as archiver:
+    with (
+        EtcdProcess(str(need("etcd"))) as source,
+        BackupProcess(source.url, tmp_path / "a", place=objects.url) as archiver,
+    ):
         acquired(objects, json.loads(objects.get("lock")[0])["writer"])
         assert archiver.process.wait(PATIENCE) == 1
         assert "has taken over the lock" in archiver.log_text().splitlines()[-1]
@@ -127,17 +133,17 @@ def test_store_without_conditional_writes_is_rejected(objects: Objects, monkeypa
 @pytest.mark.parametrize("name", ["letter.txt", "photos/cat.png", "lock"])
 def test_bucket_with_unrelated_objects_is_rejected_and_unchanged(objects: Objects, name: str) -> None:
     objects.put(name, b"mine")
-    with pytest.raises(ForeignArchive, match=name.partition("/")[0]):
-        ArchiveLocation(objects.url).refuse_other()
+    with pytest.raises(ArchiveMismatch, match=name.partition("/")[0]):
+        ArchiveLocation(objects.url).check_matches()
         acquired(objects, "first")
     assert objects.get(name)[0] == b"mine" and len(objects.sizes()) == 1
 
 
 def test_large_file_round_trips_through_object_storage(objects: Objects, tmp_path: Path) -> None:
-    data = random.randbytes(2 * PIECE_BYTES + 1)
+    data = random.randbytes(2 * CHUNK_BYTES + 1)
     (tmp_path / "large").write_bytes(data)
     objects.put("large", tmp_path / "large")
-    assert b"".join(objects.pieces("large")) == data
+    assert b"".join(objects.read_chunks("large")) == data
 
 
 @pytest.mark.parametrize(

@@ -8,48 +8,48 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.errors import DamagedArchive, WrongKey
-from pyetcd.backup.recording.retention import thin_out
+from pyetcd.backup.errors import CorruptArchive, EncryptionKeyError
+from pyetcd.backup.recording.retention import apply_retention
 from pyetcd.backup.storage import cipher as ciphers
-from pyetcd.backup.storage.cipher import HEADING, PIECE_BYTES, Cipher
+from pyetcd.backup.storage.cipher import CHUNK_BYTES, FILE_HEADER, Cipher
 from pyetcd.backup.storage.key_file import read_key
-from pyetcd.backup.storage.temp_snapshots import KeptOpen
+from pyetcd.backup.storage.temp_snapshots import OpenFileCache
 
 from pyetcd.cli.backup.base_snapshot import BaseMaker
 from pyetcd.cli.main import main
 from tests.backup.archiver import KEY, key_flags
 from tests.backup.recorded import NOON, Recording, Source
-from tests.backup.restored_data import restored
+from tests.backup.restored_data import restored_keys
 
 CIPHER = Cipher(KEY, "archive")
 HEX = KEY.hex()
 
 
 def decrypted(data: bytes, name: str = "file", cipher: Cipher = CIPHER) -> bytes:
-    return b"".join(cipher.decrypted(name, BytesIO(data), "here"))
+    return b"".join(cipher.decrypt(name, BytesIO(data), "here"))
 
 
-@pytest.mark.parametrize("size", [0, 1, PIECE_BYTES - 1, PIECE_BYTES, 2 * PIECE_BYTES + 1])
+@pytest.mark.parametrize("size", [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, 2 * CHUNK_BYTES + 1])
 def test_encryption_round_trips_any_size_with_different_ciphertexts(size: int) -> None:
-    one, other = (b"".join(CIPHER.encrypted("file", BytesIO(bytes(size)))) for _ in range(2))
+    one, other = (b"".join(CIPHER.encrypt("file", BytesIO(bytes(size)))) for _ in range(2))
     assert one[-16:] != other[-16:] and decrypted(one) == bytes(size)
 
 
 def test_any_modification_of_encrypted_file_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ciphers, "PIECE_BYTES", 4)
-    heading, first, second, last = CIPHER.encrypted("file", BytesIO(b"0123456789"))
+    monkeypatch.setattr(ciphers, "CHUNK_BYTES", 4)
+    heading, first, second, last = CIPHER.encrypt("file", BytesIO(b"0123456789"))
     whole = heading + first + second + last
     cut = [whole[:at] for at in range(len(whole))]
     changed = [whole[:at] + bytes([byte ^ 1]) + whole[at + 1 :] for at, byte in enumerate(whole)]
     for data in (*cut, *changed, whole + b"x", heading + second + first + last):
-        with pytest.raises(DamagedArchive, match="here/file"):
+        with pytest.raises(CorruptArchive, match="here/file"):
             decrypted(data)
 
 
 @pytest.mark.parametrize(("name", "archive"), [("other", "archive"), ("file", "other")])
 def test_file_does_not_decrypt_under_another_name_or_archive(name: str, archive: str) -> None:
-    with pytest.raises(DamagedArchive):
-        decrypted(b"".join(CIPHER.encrypted("file", BytesIO(b"x"))), name, Cipher(KEY, archive))
+    with pytest.raises(CorruptArchive):
+        decrypted(b"".join(CIPHER.encrypt("file", BytesIO(b"x"))), name, Cipher(KEY, archive))
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_encryption_key_is_read_from_any_supported_encoding(saved: bytes, tmp_pa
 @pytest.mark.parametrize("saved", ["", "my password", HEX[:32], HEX[:-1], f"{HEX}\n{HEX}"])
 def test_invalid_encryption_key_file_is_rejected(saved: str, tmp_path: Path) -> None:
     (tmp_path / "key").write_text(saved)
-    with pytest.raises(WrongKey, match="openssl rand -hex 32"):
+    with pytest.raises(EncryptionKeyError, match="openssl rand -hex 32"):
         read_key(str(tmp_path / "key"))
 
 
@@ -89,16 +89,16 @@ def test_archive_stays_encrypted_after_retention_cleanup(tmp_path: Path) -> None
     recording = Recording(Source(), tmp_path / "archive", KEY)
     for number in range(6):
         recording.second((b"k%d" % number, b"hush-hush"))
-    thin_out(recording.storage, NOON + 4000, 0, BaseMaker(str(recording.storage), KEY))
+    apply_retention(recording.storage, NOON + 4000, 0, BaseMaker(str(recording.storage), KEY))
     files = {path.name: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
-    assert {name for name, data in files.items() if not data.startswith(HEADING)} == {"archive.json", "lock"}
+    assert {name for name, data in files.items() if not data.startswith(FILE_HEADER)} == {"archive.json", "lock"}
     archive = Archive(recording.storage)
     assert [base.revision for base in archive.timeline.bases] == [5]
-    assert restored(archive, 7) == recording.source.states[7] and b"hush-hush" not in b"".join(files.values())
+    assert restored_keys(archive, 7) == recording.source.states[7] and b"hush-hush" not in b"".join(files.values())
 
 
 def test_decrypted_snapshot_is_private_and_created_once(tmp_path: Path) -> None:
-    storage = KeptOpen(Recording(Source(), tmp_path / "archive", KEY).storage)
+    storage = OpenFileCache(Recording(Source(), tmp_path / "archive", KEY).storage)
     (base,) = Archive(storage).timeline.bases
     with storage.opened(base.name) as first, storage.opened(base.name) as second:
         assert first == second and first.parent.stat().st_mode & 0o777 == 0o700

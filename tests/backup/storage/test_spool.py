@@ -6,24 +6,24 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from pyetcd.backup.errors import BackupError, ForeignArchive
-from pyetcd.backup.file_names import Base, Changes
-from pyetcd.backup.storage.directory import Folder
+from pyetcd.backup.errors import ArchiveMismatch, BackupError
+from pyetcd.backup.file_names import BaseSnapshot, ChangeFile
+from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.storage.location import ArchiveLocation
-from pyetcd.backup.storage.ownership import Record
+from pyetcd.backup.storage.ownership import ArchiveMetadata
 from pyetcd.backup.storage.spool import Spool
-from pyetcd.backup.storage.spool_directory import SpoolFolder
+from pyetcd.backup.storage.spool_directory import SpoolDirectory
 
-NAMES = [Changes(1, number, number, number, number + 1, late=number == 2).name for number in (2, 3, 4)]
+NAMES = [ChangeFile(1, number, number, number, number + 1, late=number == 2).name for number in (2, 3, 4)]
 
 
 @pytest.fixture
 def spool(tmp_path: Path) -> Iterator[Spool]:
     """Yield a full spool whose archive directory does not exist yet."""
-    local = SpoolFolder(tmp_path / "spool")
-    with local.claimed():
-        local.dedicate(Record(1, "first", ""))
-        made = Spool(Folder(tmp_path / "archive"), local, limit=20)
+    local = SpoolDirectory(tmp_path / "spool")
+    with local.locked():
+        local.assign_to(ArchiveMetadata(1, "first", ""))
+        made = Spool(DirectoryStorage(tmp_path / "archive"), local, limit=20)
         for name in NAMES[:2]:
             made.write(name, bytes(10))
         made.note("latest.json", b"{}")
@@ -36,7 +36,7 @@ def test_safe_until_advances_only_after_changes_and_snapshot_are_uploaded(spool:
         spool.send_changes()
     (tmp_path / "archive").mkdir()
     spool.incoming("base").write_bytes(b"snapshot")
-    spool.take(spool.incoming("base"), Base(1, 1, 0, 0, 1).name)
+    spool.take(spool.incoming("base"), BaseSnapshot(1, 1, 0, 0, 1).name)
     spool.send_changes()
     assert spool.safe_until == 0
     spool.send_bases()
@@ -58,13 +58,13 @@ def test_next_run_uploads_remaining_files_in_order(spool: Spool, monkeypatch: py
 
 
 def test_spooled_files_are_never_uploaded_to_another_archive(spool: Spool) -> None:
-    with pytest.raises(ForeignArchive, match="queued for a different archive"):
-        spool.local.dedicate(Record(1, "second", ""))
+    with pytest.raises(ArchiveMismatch, match="queued for a different archive"):
+        spool.local.assign_to(ArchiveMetadata(1, "second", ""))
 
 
 def test_spool_directory_with_unrelated_files_is_rejected_and_unchanged(tmp_path: Path) -> None:
     (tmp_path / "incoming-mail").write_text("mine")
-    with pytest.raises(ForeignArchive, match="incoming-mail"), SpoolFolder(tmp_path).claimed():
+    with pytest.raises(ArchiveMismatch, match="incoming-mail"), SpoolDirectory(tmp_path).locked():
         pass
     assert [path.name for path in tmp_path.iterdir()] == ["incoming-mail"]
 

@@ -7,11 +7,11 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.blocks import changes_of
-from pyetcd.backup.errors import DamagedArchive, NotArchived
-from pyetcd.backup.restore_point import past
+from pyetcd.backup.blocks import iter_changes
+from pyetcd.backup.errors import CorruptArchive, NotRestorable
+from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.cli.backup.check.findings import Findings
-from pyetcd.cli.backup.restore_point import state_of
+from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.pb.backup_pb2 import SourceHash
 from pyetcd.server.restored_member import in_memory
 from pyetcd.state.mvcc.store import Store
@@ -36,28 +36,30 @@ def check_archive(archive: Archive, findings: Findings) -> None:
     """
     hashes: list[RecordedHash] = []
     timeline = archive.timeline
-    findings.judge(f"{len(timeline.bases)} snapshots", _check_snapshots(archive))
-    findings.judge(f"{len(timeline.changes)} change files", _check_change_files(archive, hashes.append))
+    findings.report_step(f"{len(timeline.bases)} snapshots", _check_snapshots(archive))
+    findings.report_step(f"{len(timeline.changes)} change files", _check_change_files(archive, hashes.append))
     if not findings.problems:
         _compare(archive, [each for each in hashes if is_comparable(archive, each.answer, each.history)], findings)
     for gap in timeline.gaps():
-        findings.say("gap", gap.cause)
+        findings.print_result("gap", gap.cause)
 
 
 def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> bool:
     """Return whether the archive's timeline includes all revisions that the hash covers."""
     try:
-        return archive.timeline.way_to(answer.revision, history).base.compacted <= answer.compacted
-    except NotArchived:
+        return archive.timeline.plan_restore(answer.revision, history).base.compacted <= answer.compacted
+    except NotRestorable:
         return False
 
 
 def _compare(archive: Archive, hashes: list[RecordedHash], findings: Findings) -> None:
     if not hashes:
-        findings.say("-", "skipped the hash comparison: the archive does not contain a hash from the cluster yet")
+        findings.print_result(
+            "-", "skipped the hash comparison: the archive does not contain a hash from the cluster yet"
+        )
         return
     chosen = hashes[:: -len(hashes) // MAX_HASHES]  # Evenly spaced, starting with the newest hash.
-    findings.judge(
+    findings.report_step(
         f"{len(chosen)} restored revisions match the hashes that the cluster reported", _check_hashes(archive, chosen)
     )
 
@@ -68,7 +70,7 @@ def _check_snapshots(archive: Archive) -> Iterator[str]:
             with archive.storage.opened(base.name) as path:
                 check_digest(str(path))
                 read_status(str(path))
-        except (BrokenFile, DamagedArchive) as damage:
+        except (BrokenFile, CorruptArchive) as damage:
             yield str(damage)
 
 
@@ -79,9 +81,9 @@ def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], obje
             for path, block in archive.blocks(changes):
                 for answer in block.hashes:
                     on_hash(RecordedHash(changes.history, answer))
-                for _ in changes_of(block, path):
+                for _ in iter_changes(block, path):
                     pass
-        except DamagedArchive as damage:
+        except CorruptArchive as damage:
             yield str(damage)
 
 
@@ -89,8 +91,8 @@ def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]
     """Restore the revision of each hash with the source's compaction revision, and yield each error or mismatch."""
     for history, answer in hashes:
         try:
-            restored = hash_of(archive, answer, history)
-        except (DamagedArchive, BrokenFile) as problem:
+            restored = restored_hash(archive, answer, history)
+        except (CorruptArchive, BrokenFile) as problem:
             yield f"cannot restore revision {answer.revision}: {problem}"
             continue
         if restored != answer.hash:
@@ -100,9 +102,9 @@ def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]
             )
 
 
-def hash_of(archive: Archive, answer: SourceHash, history: int = 0) -> int:
+def restored_hash(archive: Archive, answer: SourceHash, history: int = 0) -> int:
     """Restore the revision of ``answer``, and return its HashKV value. Raises BackupError, BrokenFile or OSError."""
-    with past(archive, archive.timeline.way_to(answer.revision, history)) as found:
-        store = Store(in_memory(state_of(dataclasses.replace(found, compacted=answer.compacted))))
+    with open_restore_point(archive, archive.timeline.plan_restore(answer.revision, history)) as found:
+        store = Store(in_memory(to_server_state(dataclasses.replace(found, compacted=answer.compacted))))
     store.load()
     return store.hash_kv(answer.revision).hash

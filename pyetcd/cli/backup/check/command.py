@@ -7,17 +7,17 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from pyetcd.backup.archive import Archive, with_archive
-from pyetcd.backup.compressed_snapshots import unpacked
-from pyetcd.backup.errors import BackupError, DamagedArchive, NotArchived
-from pyetcd.backup.kubernetes.api_server import PastAPIServer
+from pyetcd.backup.compressed_snapshots import open_snapshot
+from pyetcd.backup.errors import BackupError, CorruptArchive, NotRestorable
+from pyetcd.backup.kubernetes.api_server import IsolatedAPIServer
 from pyetcd.backup.kubernetes.list_objects import count_objects
-from pyetcd.backup.restore_point import past
-from pyetcd.cli.backup.archive import is_snapshot_file, storage_of
+from pyetcd.backup.restore_point import open_restore_point
+from pyetcd.cli.backup.archive import is_snapshot_file, open_storage
 from pyetcd.cli.backup.check.archive import check_archive
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.cli.backup.check.snapshot import check_snapshot, count_keys
-from pyetcd.cli.backup.restore_point import state_of
-from pyetcd.cli.backup.serve_process import ServedPast
+from pyetcd.cli.backup.restore_point import to_server_state
+from pyetcd.cli.backup.serve_process import BackupServeProcess
 from pyetcd.launch.program import NotReady
 from pyetcd.server.datadir.state_at_revision import write_past
 from pyetcd.storage.bbolt.reader import BrokenFile
@@ -30,7 +30,7 @@ def check(args: argparse.Namespace) -> int:
     findings = Findings()
     try:
         _check(args, findings)
-    except (BrokenFile, DamagedArchive, NotArchived) as problem:
+    except (BrokenFile, CorruptArchive, NotRestorable) as problem:
         findings.fail(problem)
     print("NOT whole" if findings.problems else "whole")
     return CORRUPT if findings.problems else INTACT
@@ -38,10 +38,10 @@ def check(args: argparse.Namespace) -> int:
 
 def _check(args: argparse.Namespace, findings: Findings) -> None:
     if is_snapshot_file(args):
-        with unpacked(Path(args.archive)) as path:
+        with open_snapshot(Path(args.archive)) as path:
             _test_restore(path, args, findings)
     else:
-        with_archive(storage_of(args), lambda archive: _check_archive(archive, args, findings))
+        with_archive(open_storage(args), lambda archive: _check_archive(archive, args, findings))
 
 
 def _check_archive(archive: Archive, args: argparse.Namespace, findings: Findings) -> None:
@@ -55,8 +55,8 @@ def _newest_state(archive: Archive, target: Path) -> Path:
     timeline = archive.timeline
     ends = [(each.history, each.last) for each in timeline.changes] + [each[:2] for each in timeline.bases]
     history, revision = max(ends, default=(0, 1))
-    with past(archive, timeline.way_to(revision, history)) as found:
-        write_past(state_of(found), target)
+    with open_restore_point(archive, timeline.plan_restore(revision, history)) as found:
+        write_past(to_server_state(found), target)
     return target
 
 
@@ -74,10 +74,10 @@ def _test_restore(snapshot: Path, args: argparse.Namespace, findings: Findings) 
 def _check_with_api_server(snapshot: Path, args: argparse.Namespace, findings: Findings) -> None:
     try:
         with (
-            ServedPast([str(snapshot), "--at=latest"]) as etcd,
-            PastAPIServer(etcd.url, args.kube_apiserver, args.kube_flags) as server,
+            BackupServeProcess([str(snapshot), "--at=latest"]) as etcd,
+            IsolatedAPIServer(etcd.url, args.kube_apiserver, args.kube_flags) as server,
         ):
-            findings.say(
+            findings.print_result(
                 "ok",
                 f"the Kubernetes API server started on the restored data and lists {count_objects(server)} objects",
             )

@@ -11,17 +11,17 @@ class Findings:
     def __init__(self) -> None:
         self.problems = 0
 
-    def say(self, verdict: str, text: object) -> None:
+    def print_result(self, verdict: str, text: object) -> None:
         print(f"{verdict:<8}{text}", flush=True)
 
     def fail(self, problem: object) -> None:
         self.problems += 1
-        self.say("FAILED", problem)
+        self.print_result("FAILED", problem)
 
-    def judge(self, part: str, problems: Iterable[str]) -> None:
+    def report_step(self, part: str, problems: Iterable[str]) -> None:
         """Print each problem as a failure. If there are no problems, print ``part`` as passed."""
         before = self.problems
         for problem in problems:
             self.fail(problem)
         if self.problems == before:
-            self.say("ok", part)
+            self.print_result("ok", part)

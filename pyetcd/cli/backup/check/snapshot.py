@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from pathlib import Path
 
-from pyetcd.backup.prefixes import place_of
+from pyetcd.backup.prefixes import prefix_for_key
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.server.datadir.state_at_revision import key_rows, state_in
@@ -24,7 +24,7 @@ def check_snapshot(path: Path, findings: Findings) -> None:
     state = state_in(path)
     store = Store(in_memory(state))
     store.load()
-    findings.say("ok", f"restored revision {state.revision} (HashKV {store.hash_kv(0).hash})")
+    findings.print_result("ok", f"restored revision {state.revision} (HashKV {store.hash_kv(0).hash})")
 
 
 def _check_file(path: str, findings: Findings) -> None:
@@ -34,7 +34,7 @@ def _check_file(path: str, findings: Findings) -> None:
     if has_digest(path):
         check_digest(path)
     else:
-        findings.say("-", "the file has no SHA-256 checksum, so corrupt values cannot be detected")
+        findings.print_result("-", "the file has no SHA-256 checksum, so corrupt values cannot be detected")
     read_status(path)
 
 
@@ -43,16 +43,16 @@ def count_keys(path: Path, findings: Findings) -> Counter[str]:
     keys, sizes = _by_prefix(path)
     largest = [(name, count, sizes[name]) for name, count in keys.most_common(LINES)]
     for name, count, size in [("all", keys.total(), sizes.total()), *largest]:
-        findings.say("", f"{count:>9} keys {human_bytes(size):>8}  {name}")
+        findings.print_result("", f"{count:>9} keys {human_bytes(size):>8}  {name}")
     if len(keys) > LINES:
-        findings.say("", f"and {len(keys) - LINES} more prefixes with fewer keys")
+        findings.print_result("", f"and {len(keys) - LINES} more prefixes with fewer keys")
     return keys
 
 
 def _by_prefix(path: Path) -> tuple[Counter[str], Counter[str]]:
     last = {kv.key: 0 if is_delete else len(kv.key) + len(kv.value) for is_delete, kv in key_rows(path)}
     keys, sizes = Counter[str](), Counter[str]()
-    for prefix, size in ((place_of(key), size) for key, size in last.items() if size):
+    for prefix, size in ((prefix_for_key(key), size) for key, size in last.items() if size):
         keys[prefix] += 1
         sizes[prefix] += size
     return keys, sizes
