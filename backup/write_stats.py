@@ -15,7 +15,7 @@ from prometheus_client.registry import Collector
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
 from pyetcd.remote_cluster.client import WATCH, ClusterClient
-from pyetcd.remote_cluster.error_tracker import described
+from pyetcd.remote_cluster.error_tracker import describe_error
 from pyetcd.remote_cluster.errors import SourceError, SourceLost
 
 from .prefixes import prefix_for_key
@@ -107,8 +107,8 @@ class WriteCounter:
         try:
             self._watch()
         except (grpc.RpcError, SourceError, OSError) as error:
-            self.problem = f"{endpoint}: {described(error)}"
-        self.source.forget_login()
+            self.problem = f"{endpoint}: {describe_error(error)}"
+        self.source.discard_tokens()
         self.source.next_endpoint(endpoint)
 
     def _watch(self) -> None:

@@ -15,26 +15,26 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from pyetcd.remote_cluster.error_tracker import ErrorTracker, described
+from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from .errors import MigrateError
-from .journal import FOLDER
+from .journal import STATE_DIR
 
-Verb = Callable[[dict[str, Any]], dict[str, Any]]
+CommandHandler = Callable[[dict[str, Any]], dict[str, Any]]
 NAME = "control"
-LAST_SECONDS = 2.0
+DRAIN_SECONDS = 2.0
 REQUEST_SECONDS = 0.5  # how long ``handle_request`` waits for a connection
-ANSWER_SECONDS = 30
-END_SECONDS = 60
+RESPONSE_TIMEOUT_SECONDS = 30
+EXIT_TIMEOUT_SECONDS = 60
 CLOSED = {"ok": False, "error": "the migration is shutting down, so the command was not run", "closed": True}
 
 
-class Control:
+class ControlSocket:
     """Serves the commands in ``handlers`` until ``close``. Only the owner of the data directory can connect."""
 
-    def __init__(self, data_dir: Path, handlers: dict[str, Verb], troubles: ErrorTracker) -> None:
-        directory = data_dir / FOLDER
+    def __init__(self, data_dir: Path, handlers: dict[str, CommandHandler], troubles: ErrorTracker) -> None:
+        directory = data_dir / STATE_DIR
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._in_flight = answering = _InFlightCounter()
         self._path = directory / NAME
@@ -44,7 +44,7 @@ class Control:
             def handle(self) -> None:
                 line = self.rfile.readline()
                 with answering as accepting:
-                    response = answer(handlers, line) if accepting else CLOSED
+                    response = handle_line(handlers, line) if accepting else CLOSED
                     self.wfile.write(json.dumps(response).encode() + b"\n")
 
         with _ShortPath(directory) as short_path:
@@ -59,7 +59,7 @@ class Control:
         with suppress(FileNotFoundError):
             if os.path.samestat(self._path.lstat(), self._file):  # otherwise the directory has been replaced
                 self._path.unlink()
-        self._in_flight.close(LAST_SECONDS)
+        self._in_flight.close(DRAIN_SECONDS)
 
 
 class _InFlightCounter:
@@ -113,7 +113,7 @@ class _ShortPath:
         os.close(self._descriptor)
 
 
-def answer(handlers: dict[str, Verb], line: bytes) -> dict[str, Any]:
+def handle_line(handlers: dict[str, CommandHandler], line: bytes) -> dict[str, Any]:
     """Handle one request line. Errors are returned in the response instead of being raised."""
     try:
         request = json.loads(line)
@@ -122,7 +122,7 @@ def answer(handlers: dict[str, Verb], line: bytes) -> dict[str, Any]:
             raise MigrateError(f"the running migration does not support the command {request.get('verb')!r}")
         return {"ok": True, **verb(request)}
     except Exception as error:  # a failed request must not stop the process
-        return {"ok": False, "error": described(error)}
+        return {"ok": False, "error": describe_error(error)}
 
 
 def ask(data_dir: Path, verb: str, timeout: float | None = None, **arguments: Any) -> dict[str, Any]:
@@ -134,17 +134,17 @@ def ask(data_dir: Path, verb: str, timeout: float | None = None, **arguments: An
         return _send_request(connection, {"verb": verb, **arguments})
 
 
-def end(data_dir: Path) -> dict[str, Any]:
+def stop_process(data_dir: Path) -> dict[str, Any]:
     """Stop the process that runs on ``data_dir``, wait until it has exited, and return its response.
 
     Raises the same errors as ``ask``. If the process is not visible, for example because it is in another container,
     this function does not wait for it.
     """
-    with _connect(data_dir, ANSWER_SECONDS) as connection, _peer_pidfd(connection) as process:
+    with _connect(data_dir, RESPONSE_TIMEOUT_SECONDS) as connection, _peer_pidfd(connection) as process:
         reply = _send_request(connection, {"verb": "stop"})
-        if process and not _has_exited(process, END_SECONDS):
+        if process and not _has_exited(process, EXIT_TIMEOUT_SECONDS):
             raise MigrateError(
-                f"the process on {data_dir} did not exit within {END_SECONDS} seconds of the stop request"
+                f"the process on {data_dir} did not exit within {EXIT_TIMEOUT_SECONDS} seconds of the stop request"
             )
     return reply
 
@@ -160,7 +160,7 @@ def _has_exited(process: int, timeout: float) -> bool:
 def _connect(data_dir: Path, timeout: float | None) -> Iterator[socket.socket]:
     """Connect to the migration in ``data_dir``. Raises NotRunning if the connection fails, now or later."""
     try:
-        with _ShortPath(data_dir / FOLDER) as short_path, socket.socket(socket.AF_UNIX) as connection:
+        with _ShortPath(data_dir / STATE_DIR) as short_path, socket.socket(socket.AF_UNIX) as connection:
             connection.settimeout(timeout)
             connection.connect(f"{short_path}/{NAME}")
             yield connection

@@ -25,9 +25,9 @@ from pyetcd.durable_files import replace, sync_directory, write_atomically
 from pyetcd.errors import naming
 
 from .errors import MigrateError
-from .states import TAKES_WRITES, State, check_step
+from .states import PRIMARY_STATES, State, check_transition
 
-FOLDER = "migrate"
+STATE_DIR = "migrate"
 FENCED = "fenced"
 VERIFIED = "verify.json"
 
@@ -41,7 +41,7 @@ class Journal:
 
     def __init__(self, data_dir: Path) -> None:
         self.data_dir = data_dir
-        self.folder = data_dir / FOLDER
+        self.folder = data_dir / STATE_DIR
         self.path = self.folder / "state.json"
         self._directory_fd: int | None = None
         self._lock = RLock()  # for writers only, so that readers never wait for the disk
@@ -57,7 +57,7 @@ class Journal:
     def enter(self, state: State, **values: Any) -> None:
         """Change the state. Raises MigrateError for an invalid transition, and OSError as ``note`` does."""
         with self._lock:
-            check_step(self.state, state)
+            check_transition(self.state, state)
             self.note(state=state.value, **values)
 
     def decide(self, state: State, **values: Any) -> None:
@@ -80,7 +80,7 @@ class Journal:
         with self._lock:
             self._check_same_directory()
             record = {name: value for name, value in {**self._record, **values}.items() if value is not None}
-            fenced, takes_writes = self.folder / FENCED, State(record["state"]) in TAKES_WRITES
+            fenced, takes_writes = self.folder / FENCED, State(record["state"]) in PRIMARY_STATES
             if not takes_writes and not fenced.exists():  # create the marker before the state that needs it
                 write_atomically(fenced, "")
             with naming(self.path):

@@ -15,8 +15,8 @@ from functools import partial
 from typing import Any
 
 import grpc
-from pyetcd.remote_cluster.client import PATIENCE, ClusterClient, details
-from pyetcd.remote_cluster.error_tracker import FORESEEN, ErrorTracker, Log
+from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient, details
+from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, Log
 from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.supervised_thread import Supervised, until_done
 
@@ -24,11 +24,11 @@ from .compare.verify import Verification
 from .components import FENCE
 from .copy.auth import AuthReader
 from .copy.preparation import Preparation
-from .copy.recopy import Renewal
-from .cutover.active_fence import StandingFence
-from .cutover.coordinator import MAX_LAG, Switches
-from .cutover.fence_recovery import PATIENCE_SECONDS, left_closed
-from .cutover.operation_lock import LAST_PATIENCE, SwitchLock
+from .copy.recopy import Recopy
+from .cutover.active_fence import ActiveFence
+from .cutover.coordinator import MAX_LAG, CutoverCoordinator
+from .cutover.fence_recovery import UNFENCE_TIMEOUT_SECONDS, leftover_fence_message
+from .cutover.operation_lock import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.options import CutoverOptions
 from .cutover.primary_lease import RENEW_SECONDS
 from .errors import MigrateError
@@ -41,7 +41,7 @@ from .journal import Journal
 from .member import Builder, FencedMember
 from .options import Options
 from .replication import Replication
-from .states import TAKES_WRITES, State
+from .states import PRIMARY_STATES, State
 
 LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0
@@ -52,14 +52,14 @@ BEGINNING = "the beginning of the mirror"
 BEGIN_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
 FENCE_SECONDS = 1.0  # interval for lowering the fence of an aborted cutover
 END_SECONDS = 14.0  # less than the shutdown timeout of the process
-FOLLOWS = frozenset((State.FOLLOWING,))
+WHILE_FOLLOWING = frozenset((State.FOLLOWING,))
 
 
 class Migration:
     """One migration.
 
-    ``restart_needed`` means that the process must restart after the member stops, unless ``told_to_end`` is set.
-    ``end_copying`` stops the process while the member is not serving yet. ``replication`` and ``verification`` are None
+    ``restart_needed`` means that the process must restart after the member stops, unless ``shutdown_requested`` is set.
+    ``abort_copy`` stops the process while the member is not serving yet. ``replication`` and ``verification`` are None
     until the member serves.
     """
 
@@ -72,12 +72,12 @@ class Migration:
         self.identity = ClusterIdentity(self.source, journal, "cluster", self._shares_history, self._advice)
         self.preparation = Preparation(options, journal, builder, self.identity, self.troubles)
         self.progress = self.preparation.progress
-        self.restart_needed = self.told_to_end = False
-        self.end_copying: Callable[[], object] = lambda: None
+        self.restart_needed = self.shutdown_requested = False
+        self.abort_copy: Callable[[], object] = lambda: None
         self._auth = AuthReader(self.source, journal, builder, options.max_rate)
-        self._lock = SwitchLock(self.troubles)
-        self.fence = StandingFence(options, self.source, journal, self.troubles, self._lock.ending)
-        self.switches = Switches(journal, self.fence, self._lock, self.troubles)
+        self._lock = OperationLock(self.troubles)
+        self.fence = ActiveFence(options, self.source, journal, self.troubles, self._lock.ending)
+        self.switches = CutoverCoordinator(journal, self.fence, self._lock, self.troubles)
         self._tasks: list[Supervised] = []
         self._has_begun = threading.Event()
 
@@ -93,7 +93,7 @@ class Migration:
         return None if self.replication is None else self.replication.shares_history(cluster)
 
     def _advice(self) -> str:
-        if self.journal.state in TAKES_WRITES:
+        if self.journal.state in PRIMARY_STATES:
             effect = "replace its keys with the keys of this member"
         else:
             effect = "replace the mirror with a copy of it"
@@ -112,11 +112,11 @@ class Migration:
 
         If this fails, a periodic task retries it once the member serves.
         """
-        if closed := left_closed(self.journal):
+        if closed := leftover_fence_message(self.journal):
             self.troubles.record("unfencing the source", closed)
-            self.source.patience = PATIENCE_SECONDS
-            self.fence.lower_soon()
-            self.source.patience = PATIENCE
+            self.source.patience = UNFENCE_TIMEOUT_SECONDS
+            self.fence.try_lower()
+            self.source.patience = RETRY_SECONDS
 
     def begin(self, member: FencedMember) -> None:
         """Start replicating to the member, which is now serving. Called on the member's reactor thread."""
@@ -132,18 +132,18 @@ class Migration:
             self.verification.stop()
         if self.replication is not None:
             self.replication.follower.end()
-        self.fence.presence.end(LAST_PATIENCE)
+        self.fence.presence.end(SHUTDOWN_TIMEOUT_SECONDS)
 
     def _run(self, member: FencedMember) -> None:
-        self.source.has_our_history = self.journal.get("base") != "range"
+        self.source.has_comparable_history = self.journal.get("base") != "range"
         replication = self.switches.replication = self._replicate(member)
         self.identity.doubt()  # verify again, now that there is a history to compare
         member.forward_to(Forward(self.source))
-        if self.journal.state not in TAKES_WRITES:
+        if self.journal.state not in PRIMARY_STATES:
             replication.fence_member()
             try:
                 member.clear_alarms()
-            except FORESEEN as error:
+            except EXPECTED_ERRORS as error:
                 self.troubles.record("failed to clear the alarms that were copied from the source", error)
         if self.journal.state is State.CUTTING_OVER:
             self.troubles.record("undoing an interrupted cutover", "the previous process exited during the cutover")
@@ -158,7 +158,7 @@ class Migration:
     def _replicate(self, member: FencedMember) -> Replication:
         leases, users = Leases(self.source, member), Users(self.source, member, self._auth.read)
         self.switches.verification = Verification(self.journal, leases, users, self.troubles)
-        renewal = Renewal(self.preparation.copy, partial(self._request_restart, member), self.troubles)
+        renewal = Recopy(self.preparation.copy, partial(self._request_restart, member), self.troubles)
         follower = Follower(leases, users, self.journal, renewal, self.troubles)
         return Replication(follower, self.fence, self._lock, forwards=self.options.forward_writes)
 
@@ -173,10 +173,15 @@ class Migration:
         follower = replication.follower
         compactions = partial(follow_compaction, self.source, replication.member)
         tasks: list[tuple[str, float, Callable[[], object], Container[State]]] = [
-            ("leases of the source", LEASE_SECONDS, follower.leases.refresh, FOLLOWS),
-            ("compactions of the source", COMPACTION_SECONDS, compactions, FOLLOWS),
-            ("users and roles of the source", AUTH_SECONDS, partial(self._refresh_users, follower.users), FOLLOWS),
-            ("what is known of the source", REFRESH_SECONDS, self.identity.refresh, FOLLOWS),
+            ("leases of the source", LEASE_SECONDS, follower.leases.refresh, WHILE_FOLLOWING),
+            ("compactions of the source", COMPACTION_SECONDS, compactions, WHILE_FOLLOWING),
+            (
+                "users and roles of the source",
+                AUTH_SECONDS,
+                partial(self._refresh_users, follower.users),
+                WHILE_FOLLOWING,
+            ),
+            ("what is known of the source", REFRESH_SECONDS, self.identity.refresh, WHILE_FOLLOWING),
             (FENCE, FENCE_SECONDS, self.fence.lower_unless_needed, frozenset(State)),
         ]
         for name, period, task, states in tasks:
@@ -196,8 +201,8 @@ class Migration:
         """Run a periodic task if the migration is in one of ``states``, and never during a cutover or rollback."""
         with self._lock.mutex:
             if self.journal.state in states:
-                if states is FOLLOWS:  # these tasks copy data from the source
-                    self.identity.make_sure()
+                if states is WHILE_FOLLOWING:  # these tasks copy data from the source
+                    self.identity.check_still_same()
                 task()
 
     def _refresh_users(self, users: Users) -> None:
@@ -248,13 +253,13 @@ class Migration:
         if request.get("complete"):
             self._wait_until_serving()
             return self.switches.complete(bool(request.get("unfence")))
-        self.is_told_to_end()
+        self.request_shutdown()
         if self.replication is None:
-            self.end_copying()
+            self.abort_copy()
         else:
             self.replication.member.stop()
         return {"state": self.journal.state.value}
 
-    def is_told_to_end(self) -> None:
+    def request_shutdown(self) -> None:
         """Prevent the process from restarting, even if a restart is pending."""
-        self.told_to_end = True
+        self.shutdown_requested = True

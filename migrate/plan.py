@@ -14,7 +14,7 @@ from typing import Any
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.auth import AUTH, auth_status
-from pyetcd.remote_cluster.client import ALARM, LOGIN_ADVICE, ClusterClient, details, is_missing
+from pyetcd.remote_cluster.client import ALARM, AUTH_ADVICE, ClusterClient, details, is_unimplemented
 from pyetcd.remote_cluster.errors import SourceLost
 from pyetcd.remote_cluster.leases import LEASES, describe_leases
 from pyetcd.remote_cluster.snapshot import SNAPSHOT
@@ -26,16 +26,16 @@ RELIABLE_PROGRESS = (3, 5, 13)
 OLDEST = (3, 4, 0)
 COPIES = 3  # disk space as a multiple of the source's size: the snapshot, the new data directory and the old one
 SHORT_TTL = 10
-PATIENCE = 5.0  # short, because a user is waiting for the plan
-SILENT, REFUSES = "does not respond: ", "rejected the status request: "
+TIMEOUT_SECONDS = 5.0  # short, because a user is waiting for the plan
+NO_RESPONSE, REJECTED = "does not respond: ", "rejected the status request: "
 DEFAULT_QUOTA = 2 << 30
-KEPT = (
+PRESERVED = (
     "all keys, with their values, create and mod revisions, versions and lease IDs",
     "the revision history since the last compaction, so that watches can resume",
     "leases, with their IDs, granted TTLs and remaining TTLs",
     "users, roles, permissions and password hashes",
 )
-NOT_KEPT = (
+NOT_PRESERVED = (
     "cluster and member IDs (the new member has its own IDs)",
     "auth tokens (clients authenticate again)",
     "alarms (they belong to the old members)",
@@ -59,7 +59,7 @@ class Finding:
     text: str
 
 
-class Verdict:
+class PlanResult:
     """The findings of a plan, and whether they allow the migration."""
 
     __slots__ = ()
@@ -74,7 +74,7 @@ class Verdict:
         result = [{"what": each.what, "level": each.level, "text": each.text} for each in self.findings]
         return {"possible": self.possible, "findings": result}
 
-    def text_around(self, lines: Iterable[str]) -> str:
+    def format_with_findings(self, lines: Iterable[str]) -> str:
         """Format the findings, then ``lines``, and then the overall result."""
         found = [f"{each.level:8} {each.what}: {each.text}" for each in self.findings]
         end = "possible" if self.possible else "not possible: fix the blockers listed above"
@@ -82,23 +82,28 @@ class Verdict:
 
 
 @dataclass(frozen=True, slots=True)
-class Plan(Verdict):
+class Plan(PlanResult):
     findings: Sequence[Finding]
     fence: str
 
     def as_dict(self) -> dict[str, Any]:
         return {
             **self.verdict(),
-            "kept": list(KEPT),
-            "not_kept": list(NOT_KEPT),
+            "kept": list(PRESERVED),
+            "not_kept": list(NOT_PRESERVED),
             "cutover": cutover_steps(self.fence),
         }
 
     def text(self) -> str:
-        lines = ["preserved:", *(f"  {each}" for each in KEPT), "not preserved:", *(f"  {each}" for each in NOT_KEPT)]
+        lines = [
+            "preserved:",
+            *(f"  {each}" for each in PRESERVED),
+            "not preserved:",
+            *(f"  {each}" for each in NOT_PRESERVED),
+        ]
         lines += ["cutover steps:"]
         lines += [f"  {n}. {step}" for n, step in enumerate(cutover_steps(self.fence), 1)]
-        return self.text_around(lines)
+        return self.format_with_findings(lines)
 
 
 def cutover_steps(fence: str) -> list[str]:
@@ -122,7 +127,7 @@ def make_plan(source: ClusterClient, data_dir: Path, quota_bytes: int, fence: st
     unusable, if there is one.
     """
     findings = [Finding("directory", BLOCKER, obstacle)] if obstacle else []
-    source.patience = PATIENCE
+    source.patience = TIMEOUT_SECONDS
     members = _members(source)
     findings += members
     if reason := _unreachable_reason(members):
@@ -132,9 +137,9 @@ def make_plan(source: ClusterClient, data_dir: Path, quota_bytes: int, fence: st
 
 def _unreachable_reason(members: Sequence[Finding]) -> str:
     """Return the reason why the source cannot be inspected, or "" if any member has reported its status."""
-    if not all(each.text.startswith((SILENT, REFUSES)) for each in members):
+    if not all(each.text.startswith((NO_RESPONSE, REJECTED)) for each in members):
         return ""
-    refusals = (each.text.removeprefix(REFUSES) for each in members if each.text.startswith(REFUSES))
+    refusals = (each.text.removeprefix(REJECTED) for each in members if each.text.startswith(REJECTED))
     return next(refusals, "no endpoint responds; check --from, and use https:// if the source requires TLS")
 
 
@@ -165,9 +170,9 @@ def _member(source: ClusterClient, endpoint: str) -> Finding:
     try:
         status = source.status(endpoint)
     except grpc.RpcError as error:
-        return Finding(what, WARNING, REFUSES + details(error))
+        return Finding(what, WARNING, REJECTED + details(error))
     except MigrateError as error:
-        return Finding(what, WARNING, f"{SILENT}{error}")
+        return Finding(what, WARNING, f"{NO_RESPONSE}{error}")
     version = parse_version(status.version)
     text = f"etcd {status.version}, {status.dbSize} bytes, revision {status.header.revision}"
     if version is None:
@@ -191,7 +196,7 @@ def _snapshot(source: ClusterClient) -> Iterator[Finding]:
     try:
         first = next(iter(map(rpc.SnapshotResponse.FromString, stream)))
     except grpc.RpcError as error:
-        if is_missing(error):
+        if is_unimplemented(error):
             text = (
                 "the source does not support snapshots, so it is copied with range requests, without its revision "
                 "history, the order of keys within transactions, or password hashes"
@@ -205,14 +210,14 @@ def _snapshot(source: ClusterClient) -> Iterator[Finding]:
     yield Finding("base copy", OK, f"uses a snapshot of about {len(first.blob) + first.remaining_bytes} bytes")
 
 
-def raised_alarms(client: ClusterClient) -> list[str]:
+def active_alarms(client: ClusterClient) -> list[str]:
     """Return the distinct names of the active alarms."""
     response = client.call(ALARM, rpc.AlarmRequest(), rpc.AlarmResponse.FromString)
     return sorted({rpc.AlarmType.Name(each.alarm) for each in response.alarms})
 
 
 def _alarms(source: ClusterClient) -> Iterator[Finding]:
-    raised = raised_alarms(source)
+    raised = active_alarms(source)
     if "CORRUPT" in raised:
         yield Finding(
             "alarms",
@@ -238,7 +243,7 @@ def _auth(source: ClusterClient) -> Iterator[Finding]:
     elif not status[0]:
         yield Finding("auth", OK, "disabled")
     elif not source.access.user:
-        yield Finding("auth", BLOCKER, f"enabled; {LOGIN_ADVICE}")
+        yield Finding("auth", BLOCKER, f"enabled; {AUTH_ADVICE}")
     else:
         has_root = is_root(source)
         text = f"enabled; the user {source.access.user} {'has' if has_root else 'needs'} the root role"

@@ -10,11 +10,11 @@ from pyetcd.remote_cluster.supervised_thread import until_done
 
 from .compare.hashes import same_history
 from .components import JOURNAL
-from .cutover.active_fence import StandingFence
+from .cutover.active_fence import ActiveFence
 from .cutover.health import Health
-from .cutover.operation_lock import SwitchLock
+from .cutover.operation_lock import OperationLock
 from .follow.follower import Follower
-from .reverse.mirror import Reverse
+from .reverse.mirror import ReverseReplicator
 from .states import State
 
 
@@ -25,7 +25,7 @@ class Replication:
     ``reverse`` replicates to the old cluster after the cutover, and is None before it.
     """
 
-    def __init__(self, follower: Follower, fence: StandingFence, lock: SwitchLock, *, forwards: bool) -> None:
+    def __init__(self, follower: Follower, fence: ActiveFence, lock: OperationLock, *, forwards: bool) -> None:
         self.follower = follower
         self.fence = fence
         self.lock = lock
@@ -36,7 +36,7 @@ class Replication:
         self.troubles = follower.troubles
         self.log = follower.troubles.log
         self.health = Health(self.source, self.member, fence.claim)
-        self.reverse: Reverse | None = None
+        self.reverse: ReverseReplicator | None = None
 
     def fence_member(self) -> None:
         """Make the member reject or forward client writes while it mirrors the source."""
@@ -47,7 +47,7 @@ class Replication:
         self.lock.finish(self._undo_cutover)
 
     def _undo_cutover(self) -> None:
-        self.fence.lower_soon()
+        self.fence.try_lower()
         self.fence_member()
         self.follower.start()
         if self.journal.state is not State.FOLLOWING:
@@ -55,8 +55,8 @@ class Replication:
 
     def start_reverse(self) -> None:
         """Start replicating to the old cluster, now that this member accepts writes."""
-        self.reverse = Reverse(self.source, self.member, self.journal, self.troubles)
-        self.fence.lower_soon()
+        self.reverse = ReverseReplicator(self.source, self.member, self.journal, self.troubles)
+        self.fence.try_lower()
         self.reverse.start()
 
     def keep(self, **values: Any) -> None:

@@ -24,7 +24,7 @@ class State(Enum):
     FAILED = "failed"  # stopped until the migration is started again
 
 
-FOLLOWS: dict[State, frozenset[State]] = {
+TRANSITIONS: dict[State, frozenset[State]] = {
     State.PLANNED: frozenset((State.COPYING, State.FAILED)),
     State.COPYING: frozenset((State.FOLLOWING, State.COPYING, State.FAILED)),
     State.FOLLOWING: frozenset((State.COPYING, State.CUTTING_OVER, State.FAILED)),
@@ -33,11 +33,11 @@ FOLLOWS: dict[State, frozenset[State]] = {
     State.DONE: frozenset(),
     State.FAILED: frozenset((State.COPYING, State.FOLLOWING)),
 }
-TAKES_WRITES = frozenset((State.REVERSING, State.DONE))
+PRIMARY_STATES = frozenset((State.REVERSING, State.DONE))
 """States in which clients write to the member, and not to the source."""
 
 
-def check_step(old: State, new: State) -> None:
+def check_transition(old: State, new: State) -> None:
     """Check that ``new`` may follow ``old``.  Raises MigrateError."""
-    if new not in FOLLOWS[old]:
+    if new not in TRANSITIONS[old]:
         raise MigrateError(f"invalid migration state transition from '{old.value}' to '{new.value}'")

@@ -8,16 +8,16 @@ from typing import TYPE_CHECKING, Any
 
 from .errors import MigrateError
 from .journal import Journal
-from .states import TAKES_WRITES, State
+from .states import PRIMARY_STATES, State
 
 if TYPE_CHECKING:
     from .migration import Migration
     from .replication import Replication
 
-KEPT = ("cutover", "rollback", "failure")
+SAVED_FIELDS = ("cutover", "rollback", "failure")
 
 
-def status_of(migration: Migration) -> dict[str, Any]:
+def build_status(migration: Migration) -> dict[str, Any]:
     """Return the status of a running migration for JSON output. Fields without a value are omitted."""
     return {name: value for name, value in _fields(migration) if value is not None}
 
@@ -32,16 +32,16 @@ def _fields(m: Migration) -> Iterator[tuple[str, Any]]:
     if m.replication is not None:
         yield from _replication_fields(m.replication, state)
     yield "verify", None if m.verification is None else m.verification.status()
-    yield "old_cluster", m.fence.way_in() if state in TAKES_WRITES else None
+    yield "old_cluster", m.fence.describe_access() if state in PRIMARY_STATES else None
     yield "stands_still", m.troubles.standing() or None
     yield "last_error", m.troubles.last or None
     yield "last_error_at", m.troubles.last_at
-    yield from ((name, m.journal.get(name)) for name in KEPT)
+    yield from ((name, m.journal.get(name)) for name in SAVED_FIELDS)
 
 
 def _replication_fields(replication: Replication, state: State) -> Iterator[tuple[str, Any]]:
     lag, reverse = replication.follower.lag, replication.reverse
-    if lag is not None and state not in TAKES_WRITES:
+    if lag is not None and state not in PRIMARY_STATES:
         yield "revision", lag.mirrored
         yield "source_revision", lag.source
         yield "lag_revisions", lag.revisions

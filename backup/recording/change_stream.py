@@ -11,7 +11,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RANGE, WATCH, ClusterClient, details, is_compacted
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError, SourceLost, WrongCluster
-from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from .buffer import ChangeBuffer
 
@@ -74,8 +74,8 @@ class ChangeStream:
                 self._call.cancel()
 
     def _prepare_retry(self, problem: Exception) -> float:
-        self.source.forget_login()  # the auth token may be the cause
-        return AGAIN_SECONDS
+        self.source.discard_tokens()  # the auth token may be the cause
+        return RETRY_INTERVAL_SECONDS
 
     def _watch(self, endpoint: str) -> None:
         """Process the responses of one watch.
@@ -168,7 +168,7 @@ class ChangeStream:
             raise WatchCompacted(response.compact_revision)
         if response.canceled:
             raise SourceError(f"{endpoint} canceled the watch: {response.cancel_reason or 'no reason was reported'}")
-        self._work.goes_on()
+        self._work.mark_recovered()
 
 
 def _with_endpoint(problem: Exception, endpoint: str) -> SourceLost:

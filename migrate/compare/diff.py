@@ -16,7 +16,7 @@ from ..member import FencedMember
 
 PAGE = 2000  # maximum number of keys per page
 PAGE_BYTES = 4 << 20  # approximate size of a page
-SAMPLES = 10  # number of samples kept for each kind of difference
+MAX_SAMPLES = 10  # number of samples kept for each kind of difference
 
 
 @dataclass
@@ -102,8 +102,15 @@ def _compare(diff: Diff, key: bytes, there: Any, here: Any) -> None:
         return
     kind = "missing" if here is None else "extra" if there is None else "different"
     setattr(diff, kind, getattr(diff, kind) + 1)
-    if sum(sample["kind"] == kind for sample in diff.samples) < SAMPLES:
-        diff.samples.append({"kind": kind, "key": readable(key), "source": shown(there), "mirror": shown(here)})
+    if sum(sample["kind"] == kind for sample in diff.samples) < MAX_SAMPLES:
+        diff.samples.append(
+            {
+                "kind": kind,
+                "key": format_key(key),
+                "source": describe_key_value(there),
+                "mirror": describe_key_value(here),
+            }
+        )
 
 
 def _advance(diff: Diff, bound: bytes | None) -> None:
@@ -112,7 +119,7 @@ def _advance(diff: Diff, bound: bytes | None) -> None:
         diff.next_key = (bound + b"\0").hex()
 
 
-def shown(kv: Any) -> dict[str, Any] | None:
+def describe_key_value(kv: Any) -> dict[str, Any] | None:
     """Describe a KeyValue for display, with the size of the value in place of the value."""
     if kv is None:
         return None
@@ -125,7 +132,7 @@ def shown(kv: Any) -> dict[str, Any] | None:
     }
 
 
-def readable(key: bytes) -> str:
+def format_key(key: bytes) -> str:
     """Return a key as text, or in hex if it is not printable."""
     text = key.decode("utf-8", "backslashreplace")
     return text if text.isprintable() else key.hex()

@@ -11,15 +11,15 @@ import grpc
 from pyetcd.errors import Compacted
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
-from pyetcd.remote_cluster.client import RANGE, ClusterClient, details, is_compacted, is_missing
+from pyetcd.remote_cluster.client import RANGE, ClusterClient, details, is_compacted, is_unimplemented
 
 from ..follow.compaction import follow_compaction
 from ..member import FencedMember, Replica
 from .diff import PAGE, Diff, compare_pages
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"
-TRIES = 8
-FIRST = 100  # number of keys that are compared individually
+MAX_ATTEMPTS = 8
+SAMPLE_KEYS = 100  # number of keys that are compared individually
 
 
 def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *, compact: bool) -> bool | None:
@@ -41,7 +41,7 @@ def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *,
 
 def _same_page(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
     """Compare the first keys. Return None if either side has compacted the revision, or if there are no keys."""
-    diff, request = Diff(), rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=FIRST, revision=revision)
+    diff, request = Diff(), rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=SAMPLE_KEYS, revision=revision)
     try:
         compare_pages(diff, without_header(cluster.call(RANGE, request, bytes)), member.range(request))
     except Compacted:
@@ -62,7 +62,7 @@ def _same_unmodified_keys(cluster: ClusterClient, member: FencedMember, revision
         page = cluster.range(rpc.RangeRequest(key=start, range_end=b"\0", limit=PAGE))
         old = [kv for kv in page.kvs if kv.mod_revision <= revision]
         if old:
-            return _member_has_keys(member, old[:FIRST], revision)
+            return _member_has_keys(member, old[:SAMPLE_KEYS], revision)
         start = page.kvs[-1].key + b"\0" if page.more else None
     return None
 
@@ -85,7 +85,7 @@ def equal_hashes(one: ClusterClient, other: ClusterClient, revision: int) -> boo
     try:
         found = [each.call(HASH_KV, request, rpc.HashKVResponse.FromString, timeout=60.0) for each in (one, other)]
     except grpc.RpcError as error:
-        if is_missing(error) or is_compacted(error) or "future revision" in details(error):
+        if is_unimplemented(error) or is_compacted(error) or "future revision" in details(error):
             return None
         raise
     if found[0].compact_revision != found[1].compact_revision:
@@ -100,7 +100,7 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
     comparable only at the same compact revision. After a concurrent compaction, the comparison is retried, and the
     mirror is also compacted unless ``compact`` is false.
     """
-    if not source.has_our_history:
+    if not source.has_comparable_history:
         return {
             "equal": None,
             "revision": revision,
@@ -111,13 +111,13 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
         "revision": revision,
         "reason": "the source compacts too often for a comparison",
     }
-    for _ in range(TRIES):
+    for _ in range(MAX_ATTEMPTS):
         try:
             result = _compare_once(source, replica, revision)
         except Compacted:
             return {"equal": None, "revision": revision, "reason": "the mirror has compacted this revision"}
         except grpc.RpcError as error:
-            if is_missing(error) or is_compacted(error):
+            if is_unimplemented(error) or is_compacted(error):
                 return {"equal": None, "revision": revision, "reason": details(error)}
             if "future revision" not in details(error):
                 raise

@@ -15,7 +15,7 @@ from pyetcd.remote_cluster.auth import auth_status
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceLost
 from pyetcd.remote_cluster.leases import lease_ids
-from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised, until_done
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised, until_done
 
 from ..errors import MigrateError
 from ..follow.leases import Leases
@@ -24,11 +24,11 @@ from ..journal import VERIFIED, Journal
 from .diff import Diff, run_diff
 from .hashes import compare_hashes
 
-KEEP_SECONDS = 1.0  # interval for saving the progress
-LEASE_LOOKS = 3
+SAVE_INTERVAL_SECONDS = 1.0  # interval for saving the progress
+LEASE_ATTEMPTS = 3
 SETTLE_SECONDS = 0.3
-PATIENCE_SECONDS = 60.0  # after this long without progress, the command fails with the last error
-NOTES = "the notes of the verification"
+NO_PROGRESS_TIMEOUT_SECONDS = 60.0  # after this long without progress, the command fails with the last error
+RESULT_FILE_COMPONENT = "the notes of the verification"
 
 
 class Verification:
@@ -111,10 +111,10 @@ class Verification:
 
         def on_failure(problem: Exception) -> float:
             refused = isinstance(problem, MigrateError) and not isinstance(problem, SourceLost)
-            if refused or time.monotonic() - self._progress_at > PATIENCE_SECONDS:
+            if refused or time.monotonic() - self._progress_at > NO_PROGRESS_TIMEOUT_SECONDS:
                 fatal_errors.append(problem)
                 self._work.stop()
-            return AGAIN_SECONDS
+            return RETRY_INTERVAL_SECONDS
 
         self._work = Supervised("the verification", step, self.troubles, on_failure=on_failure)
         self._work.run()
@@ -141,22 +141,24 @@ class Verification:
         if self._stop:
             raise MigrateError("the verification was stopped; run 'pyetcd migrate verify' again to resume it")
         self._progress_at = time.monotonic()
-        self._work.goes_on()
-        if time.monotonic() - self._saved_at > KEEP_SECONDS:
+        self._work.mark_recovered()
+        if time.monotonic() - self._saved_at > SAVE_INTERVAL_SECONDS:
             self._saved_at = time.monotonic()
             progress = json.dumps({"progress": diff.as_dict()})
-            self.troubles.attempt(NOTES, partial(write_atomically, self.path, progress))
+            self.troubles.attempt(RESULT_FILE_COMPONENT, partial(write_atomically, self.path, progress))
 
     def _save(self, found: dict[str, Any]) -> None:
         """Save the result or progress. If the write fails, retry it in the background."""
         self._last = found
-        until_done(NOTES, lambda: write_atomically(self.path, json.dumps(self._last, indent=1)), self.troubles)
+        until_done(
+            RESULT_FILE_COMPONENT, lambda: write_atomically(self.path, json.dumps(self._last, indent=1)), self.troubles
+        )
 
     def _leases(self) -> dict[str, Any]:
         """Compare the leases several times. Leases change constantly, so only a persistent difference counts."""
         missing: set[int] | None = None
         extra: set[int] | None = None
-        for _ in range(LEASE_LOOKS):
+        for _ in range(LEASE_ATTEMPTS):
             self.leases.refresh()
             local, remote = self.member.leases(), set(lease_ids(self.leases.source))
             missing = remote - local.keys() if missing is None else missing & (remote - local.keys())

@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 import grpc
 from pyetcd.durable_files import sync_directory
-from pyetcd.remote_cluster.client import ELSEWHERE, ClusterClient, details
+from pyetcd.remote_cluster.client import RETRYABLE_CODES, ClusterClient, details
 from pyetcd.remote_cluster.errors import SourceLost
 from pyetcd.remote_cluster.leases import granted_seconds
 from pyetcd.remote_cluster.progress import Progress
@@ -22,14 +22,14 @@ from pyetcd.remote_cluster.snapshot import NoSnapshot, download
 from ..errors import MigrateError
 from ..journal import VERIFIED, Journal
 from ..member import Builder
-from ..states import TAKES_WRITES
+from ..states import PRIMARY_STATES
 from .range_copy import Pages
 
 PAGES = "pages.sqlite"
 
 
 def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Progress, method: str) -> None:
-    """Build a complete data directory next to the current one, ready for ``move_in``.
+    """Build a complete data directory next to the current one, ready for ``install_copy``.
 
     ``method`` is ``snapshot``, ``range`` or ``auto``, which uses Range requests if the source has no Snapshot RPC.
     Raises the same errors as ``download``.
@@ -46,7 +46,7 @@ def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Pr
                 raise
             _copy_pages(journal, source, builder, progress)
             journal.note(is_etcd=False)
-    source.identity.make_sure()  # check that all of the data came from the source
+    source.identity.check_still_same()  # check that all of the data came from the source
     journal.note(next_ready=True, endpoint=source.endpoint, **source.identity.record())
     for leftover in (journal.folder / "base.db", journal.folder / PAGES):
         leftover.unlink(missing_ok=True)
@@ -71,7 +71,7 @@ def _copy_pages(journal: Journal, source: ClusterClient, builder: Builder, progr
         leases = granted_seconds(source)
         source.identity.learn(builder.from_keys(pages.rows, pages.revision, leases, journal.folder / "next"))
     except grpc.RpcError as error:
-        if error.code() in ELSEWHERE:
+        if error.code() in RETRYABLE_CODES:
             raise SourceLost(details(error)) from None
         raise MigrateError(f"cannot read the keys of the source: {details(error)}") from None
     finally:
@@ -79,9 +79,9 @@ def _copy_pages(journal: Journal, source: ClusterClient, builder: Builder, progr
     journal.note(base="range")
 
 
-def move_in(journal: Journal) -> None:
+def install_copy(journal: Journal) -> None:
     """Replace the old data directory with the new one. If this is interrupted, calling it again finishes it."""
-    if not journal.get("next_ready") or journal.state in TAKES_WRITES:  # no copy has this member's own writes
+    if not journal.get("next_ready") or journal.state in PRIMARY_STATES:  # no copy has this member's own writes
         return
     fresh, old = journal.folder / "next" / "member", journal.folder / "old"
     member = journal.data_dir / "member"
@@ -97,14 +97,14 @@ def move_in(journal: Journal) -> None:
     shutil.rmtree(journal.folder / "next", ignore_errors=True)
 
 
-def forget_copy(journal: Journal) -> None:
+def discard_copy(journal: Journal) -> None:
     """Delete all copied data that has not been moved into place."""
     for file in (journal.folder / "base.db", journal.folder / PAGES):
         file.unlink(missing_ok=True)
     shutil.rmtree(journal.folder / "next", ignore_errors=True)
 
 
-def wait_for(attempt: Callable[[], None], patience: float, report: Callable[[str], object]) -> None:
+def retry_while_unreachable(attempt: Callable[[], None], patience: float, report: Callable[[str], object]) -> None:
     """Retry ``attempt`` for up to ``patience`` seconds while the source is unreachable."""
     deadline = time.monotonic() + patience
     while True:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from pyetcd.remote_cluster.error_tracker import ErrorTracker, described
+from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
 from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
 from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.progress import Progress
@@ -14,8 +14,8 @@ from ..errors import MigrateError
 from ..journal import Journal
 from ..member import Builder
 from ..options import Options
-from ..states import TAKES_WRITES, State
-from .initial_copy import copy, forget_copy, move_in, wait_for
+from ..states import PRIMARY_STATES, State
+from .initial_copy import copy, discard_copy, install_copy, retry_while_unreachable
 
 
 class Preparation:
@@ -43,13 +43,13 @@ class Preparation:
         if self.journal.get("cluster") is not None or self.journal.get("moved_in"):
             self._verify_source()
         state = self.journal.state
-        move_in(self.journal)
+        install_copy(self.journal)
         has_copy = self.journal.get("moved_in") and self._has_member()
-        if state not in TAKES_WRITES and not has_copy:
+        if state not in PRIMARY_STATES and not has_copy:
             if state is State.CUTTING_OVER:
                 self.journal.enter(State.FOLLOWING)  # the fence is lowered once replication resumes
             self._copy_once()
-            move_in(self.journal)
+            install_copy(self.journal)
         if self.journal.state in (State.COPYING, State.FAILED):
             self.journal.enter(State.FOLLOWING, moved_in=True, failure=None)
 
@@ -67,7 +67,7 @@ class Preparation:
             if self.journal.state is not State.COPYING:
                 raise
             self.troubles.attempt(JOURNAL, partial(self.journal.enter, State.FAILED, failure=str(error)))
-            raise MigrateError(f"the initial copy failed: {described(error)}") from error
+            raise MigrateError(f"the initial copy failed: {describe_error(error)}") from error
 
     def copy(self) -> None:
         """Copy the source's current data, ready to be moved into place. Wait for the source if it is unreachable."""
@@ -76,7 +76,7 @@ class Preparation:
                 f"{self.options.data_dir} already contains a member that is not a mirror; choose an empty directory"
             )
         self.journal.enter(State.COPYING, moved_in=None, source=list(self.options.endpoints))
-        wait_for(
+        retry_while_unreachable(
             self._copy_from_the_source,
             self.options.patience,
             lambda problem: self.troubles.record("waiting for the source", problem),
@@ -118,4 +118,4 @@ class Preparation:
         if self.journal.state is State.CUTTING_OVER:
             self.journal.enter(State.FOLLOWING)
         self.journal.enter(State.COPYING, moved_in=None, next_ready=None, **replaced)
-        forget_copy(self.journal)
+        discard_copy(self.journal)

@@ -87,7 +87,7 @@ class Pages:
     def _save_page(self, answer: rpc.RangeResponse) -> None:
         """Write one page and the resume position in one transaction."""
         number = int(self._read_position("count") or 0)
-        rows = [(each.mod_revision, number + n, whole(each)) for n, each in enumerate(answer.kvs)]
+        rows = [(each.mod_revision, number + n, serialize_with_defaults(each)) for n, each in enumerate(answer.kvs)]
         next_key = answer.kvs[-1].key + b"\0" if answer.more else b""
         position = {"revision": self.revision or answer.header.revision, "next": next_key, "count": number + len(rows)}
         with self._db:
@@ -95,7 +95,7 @@ class Pages:
             self._db.executemany("INSERT OR REPLACE INTO place VALUES (?, ?)", position.items())
 
 
-def whole(each: kv.KeyValue) -> bytes:
+def serialize_with_defaults(each: kv.KeyValue) -> bytes:
     """Serialize a KeyValue, and fill in the create revision and version that other implementations can omit."""
     if not (each.create_revision and each.version):
         each.create_revision = each.create_revision or each.mod_revision

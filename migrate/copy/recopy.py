@@ -9,10 +9,10 @@ from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ..errors import MigrateError
 
-AGAIN_SECONDS = 10.0  # retry delay, which is long because a copy puts load on the source
+RETRY_INTERVAL_SECONDS = 10.0  # retry delay, which is long because a copy puts load on the source
 
 
-class Renewal:
+class Recopy:
     """Replaces the data of a running member with a new copy.
 
     ``copy`` builds the copy. ``start_again`` stops the member, so that the process restarts with the new data.
@@ -29,7 +29,7 @@ class Renewal:
         self._errors.record("copying the source again", reason)
         if self._work is None or self._work.has_ended():
             work = "the new copy of the source", self._renew, self._errors
-            self._work = Supervised(*work, on_failure=lambda _: AGAIN_SECONDS)
+            self._work = Supervised(*work, on_failure=lambda _: RETRY_INTERVAL_SECONDS)
             self._work.start()
 
     def _renew(self) -> None:

@@ -15,13 +15,13 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from ..components import FENCE
 from ..journal import Journal
 from ..options import Options
-from ..states import TAKES_WRITES, State
-from .fences import ANSWER_SECONDS, PASSWORD, ROOT, CommandFence, Fence, make_fence
+from ..states import PRIMARY_STATES, State
+from .fences import PASSWORD, RESPONSE_TIMEOUT_SECONDS, ROOT, CommandFence, Fence, make_fence
 from .migration_lock import Claim
 from .primary_lease import PrimaryLease
 
 
-class StandingFence:
+class ActiveFence:
     """The fence and the claim of the last cutover, which an earlier process may have created.
 
     ``shutdown`` is set when this process is shutting down.
@@ -46,7 +46,7 @@ class StandingFence:
         if password := (journal.get("fence") or {}).get("password"):
             source.log_in_as(ROOT, password)
 
-    def about_to_close(self) -> dict[str, Any]:
+    def recovery_record(self) -> dict[str, Any]:
         """Return the time and the connection settings to save in the state file before the source is fenced.
 
         Any later command can use them to unfence the source.
@@ -56,7 +56,7 @@ class StandingFence:
             access[file] = access[file] and os.path.abspath(access[file])
         return {"closed": {"since": time.time(), "endpoints": list(self._options.endpoints), "access": access}}
 
-    def lower_soon(self) -> None:
+    def try_lower(self) -> None:
         """Try to unfence the source. If this fails, a periodic task of the migration retries it."""
         try:
             self.lower_unless_needed()
@@ -66,7 +66,7 @@ class StandingFence:
     def lower_unless_needed(self) -> None:
         """Lower the fence unless the current state requires it."""
         state, fence = self.journal.state, self._recorded_fence()
-        if state not in TAKES_WRITES:
+        if state not in PRIMARY_STATES:
             self.lower()
         elif state is State.REVERSING and fence is not None and not fence.lasts:
             self._lower_fence()
@@ -79,7 +79,7 @@ class StandingFence:
         """
         if any(self.journal.get(name) is not None for name in ("fence", "claim", "closed")):
             self._lower_fence()
-            self.presence.end(ANSWER_SECONDS)
+            self.presence.end(RESPONSE_TIMEOUT_SECONDS)
             self.claim.release()
             self.journal.note(fence=None, claim=None, closed=None)
 
@@ -98,7 +98,7 @@ class StandingFence:
             return CommandFence(self.source, self.journal, record["command"], record["undo"], self._shutdown)
         return make_fence(self.source, self.journal, kind)
 
-    def way_in(self) -> str:
+    def describe_access(self) -> str:
         """Explain how a user can access the old cluster, to keep using it or to shut it down."""
         record = self.journal.get("fence") or {}
         if record.get("kind") == "command":

@@ -17,12 +17,18 @@ from ..journal import Journal
 from ..plan import cutover_steps
 from ..replication import Replication
 from ..states import State
-from .active_fence import StandingFence
+from .active_fence import ActiveFence
 from .cutover import Cutover
-from .fences import ANSWER_SECONDS, Fence, make_fence
-from .operation_lock import SwitchLock
+from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, make_fence
+from .operation_lock import OperationLock
 from .options import CutoverOptions
-from .preconditions import Condition, before_cutover, before_rollback, may_pass, obstacles
+from .preconditions import (
+    Condition,
+    all_blockers_transient,
+    cutover_preconditions,
+    list_blockers,
+    rollback_preconditions,
+)
 from .rollback import Rollback
 
 SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear
@@ -30,13 +36,13 @@ POLL_SECONDS = 0.1
 MAX_LAG = 1000  # revisions
 
 
-class Switches:
+class CutoverCoordinator:
     """The cutover, rollback and completion of a migration.
 
     ``replication`` and ``verification`` are None until the member serves.
     """
 
-    def __init__(self, journal: Journal, fence: StandingFence, lock: SwitchLock, troubles: ErrorTracker) -> None:
+    def __init__(self, journal: Journal, fence: ActiveFence, lock: OperationLock, troubles: ErrorTracker) -> None:
         self.replication: Replication | None = None
         self.verification: Verification | None = None
         self._journal = journal
@@ -60,10 +66,10 @@ class Switches:
         return _to_json(self._before_rollback(max_lag))
 
     def _before_cutover(self, options: CutoverOptions) -> list[Condition]:
-        return before_cutover(self._journal.state, self.replication, self.verification, options)
+        return cutover_preconditions(self._journal.state, self.replication, self.verification, options)
 
     def _before_rollback(self, max_lag: int) -> list[Condition]:
-        return before_rollback(self._journal.state, self.replication, max_lag)
+        return rollback_preconditions(self._journal.state, self.replication, max_lag)
 
     def _wait_for_conditions(self, conditions: Callable[[], list[Condition]]) -> None:
         """Poll both clusters and test a write to the state file. Wait up to SETTLE_SECONDS for transient blockers."""
@@ -72,7 +78,7 @@ class Switches:
         until_done(JOURNAL, self._journal.note, self._errors)
         self.replication.health.poll()
         deadline = time.monotonic() + SETTLE_SECONDS
-        while may_pass(conditions()) and time.monotonic() < deadline:
+        while all_blockers_transient(conditions()) and time.monotonic() < deadline:
             time.sleep(POLL_SECONDS)
             self.replication.health.poll()
 
@@ -116,23 +122,23 @@ class Switches:
                 self.replication.member.admit_others()
             self._lock.finish(partial(self._end_reverse, unfence))
             fenced = self._journal.get("fence") is not None
-            return {"state": State.DONE.value, "source_fenced": fenced, "old_cluster": self._fence.way_in()}
+            return {"state": State.DONE.value, "source_fenced": fenced, "old_cluster": self._fence.describe_access()}
 
     def _end_reverse(self, unfence: bool) -> None:
         if self.replication is not None:
             if self.replication.reverse is not None:
                 self.replication.reverse.stop()
             self.replication.member.delete(self._fence.claim.key)  # the old cluster keeps its own copy of the claim
-        self._fence.presence.end(ANSWER_SECONDS)
+        self._fence.presence.end(RESPONSE_TIMEOUT_SECONDS)
         if unfence:
             self._fence.lower()
         until_done(JOURNAL, self._journal.note, self._errors)
 
 
 def _to_json(found: list[Condition]) -> dict[str, Any]:
-    return {"conditions": [{"met": each.met, "text": each.text} for each in found], "obstacles": obstacles(found)}
+    return {"conditions": [{"met": each.met, "text": each.text} for each in found], "obstacles": list_blockers(found)}
 
 
 def _require_all(found: list[Condition]) -> None:
-    if reasons := obstacles(found):
+    if reasons := list_blockers(found):
         raise MigrateError("; ".join(reasons))

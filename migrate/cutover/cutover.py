@@ -12,8 +12,8 @@ from typing import Any
 
 import grpc
 from pyetcd.errors import EtcdError
-from pyetcd.remote_cluster.client import PATIENCE, details
-from pyetcd.remote_cluster.error_tracker import described
+from pyetcd.remote_cluster.client import RETRY_SECONDS, details
+from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..compare.hashes import compare_hashes
 from ..components import FENCE
@@ -28,9 +28,9 @@ from .options import CutoverOptions
 POLL_SECONDS = 0.005
 HASH_SECONDS = 0.25
 """If hashing takes longer than this, the hashes are compared before and after the write pause instead of during it."""
-ENDED_SECONDS = 1.0  # the remaining TTL that leases.py reports for a lease with no time left
-LAST_SECONDS = 5.0  # longer than a lease in its last second takes to be revoked
-SOON_SECONDS = 30.0
+EXPIRED_TTL_SECONDS = 1.0  # the remaining TTL that leases.py reports for a lease with no time left
+EXPIRY_WAIT_SECONDS = 5.0  # longer than a lease in its last second takes to be revoked
+RENEW_BELOW_SECONDS = 30.0
 """Leases that expire sooner than this are renewed at the source, so that they last until reverse replication starts."""
 
 
@@ -55,7 +55,9 @@ class Cutover:
         self._began = 0.0
         active_fence = self.replication.fence
         try:
-            self.journal.enter(State.CUTTING_OVER, claim=active_fence.claim.draw(), **active_fence.about_to_close())
+            self.journal.enter(
+                State.CUTTING_OVER, claim=active_fence.claim.generate(), **active_fence.recovery_record()
+            )
             active_fence.claim.take()
             self.early = self._hash_early()
             self._check_users()
@@ -66,27 +68,27 @@ class Cutover:
             self.fence.raise_()
             report, remaining = self._switch()
         except Exception as error:  # undo after any error, because clients are waiting
-            self._set_timeout(PATIENCE)
+            self._set_timeout(RETRY_SECONDS)
             spent = f" after {self._pause_ms()} ms" if self._began else ""
             self.replication.undo_cutover()
-            raise MigrateError(f"the cutover was undone{spent}: {described(error)}") from error
+            raise MigrateError(f"the cutover was undone{spent}: {describe_error(error)}") from error
         finally:
-            self._set_timeout(PATIENCE)
+            self._set_timeout(RETRY_SECONDS)
         finish = self.replication.lock.finish
         finish(partial(self.member.open, remaining))
         report["pause_ms"] = self._pause_ms()
         self.log.info("mirror: cutover finished; this member is now the primary", **report)
         finish(self.replication.start_reverse)
-        return {**self._confirm(report), "old_cluster": self.replication.fence.way_in()}
+        return {**self._confirm(report), "old_cluster": self.replication.fence.describe_access()}
 
     def _set_timeout(self, seconds: float) -> None:
         """Set the timeout of requests to the source. The timeout is shorter if the process is shutting down."""
         self.source.patience = seconds
-        self.replication.lock.hurry(self.source)
+        self.replication.lock.shorten_timeout(self.source)
 
     def _lower_previous_fence(self) -> None:
         """Lower the fence of the previous attempt, because the state file can record how to undo only one fence."""
-        self.replication.fence.lower_soon()
+        self.replication.fence.try_lower()
         if self.journal.get("fence") is not None or self.journal.get("claim") is not None:
             why = self.replication.troubles.why(FENCE)
             raise MigrateError(f"cannot cut over until the fence of the previous cutover is removed: {why}")
@@ -139,15 +141,17 @@ class Cutover:
 
         They cannot be renewed, and an expiry during the cutover would be a write by the source itself.
         """
-        deadline = time.monotonic() + LAST_SECONDS
-        while any(seconds <= ENDED_SECONDS for seconds in self._leases().values()) and time.monotonic() < deadline:
+        deadline = time.monotonic() + EXPIRY_WAIT_SECONDS
+        while (
+            any(seconds <= EXPIRED_TTL_SECONDS for seconds in self._leases().values()) and time.monotonic() < deadline
+        ):
             self.replication.lock.go_on()
             time.sleep(0.1)
 
     def _leases(self) -> dict[int, float]:
         """Return the remaining lease TTLs, and renew the leases at the source that would expire soon."""
         remaining = self.leases.refresh()
-        soon = [each for each, seconds in remaining.items() if ENDED_SECONDS < seconds < SOON_SECONDS]
+        soon = [each for each, seconds in remaining.items() if EXPIRED_TTL_SECONDS < seconds < RENEW_BELOW_SECONDS]
         try:
             renew(self.source, soon, timeout=1.0)
         except grpc.RpcError as error:  # a lease has just expired, and some fences block its revocation

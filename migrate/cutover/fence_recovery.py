@@ -9,39 +9,39 @@ from __future__ import annotations
 import time
 
 from pyetcd.remote_cluster.client import Access, ClusterClient
-from pyetcd.remote_cluster.error_tracker import ErrorTracker, Log, described
+from pyetcd.remote_cluster.error_tracker import ErrorTracker, Log, describe_error
 
 from ..journal import Journal
 from ..options import Options
-from ..states import TAKES_WRITES, State
+from ..states import PRIMARY_STATES, State
 
-PATIENCE_SECONDS = 5.0  # short, because a user is waiting for the command
+UNFENCE_TIMEOUT_SECONDS = 5.0  # short, because a user is waiting for the command
 
 
-def left_closed(journal: Journal) -> str:
+def leftover_fence_message(journal: Journal) -> str:
     """Return a message about a source that an unfinished cutover or rollback left fenced, or "" if there is none."""
-    if journal.state in TAKES_WRITES or (journal.get("fence") is None and journal.get("claim") is None):
+    if journal.state in PRIMARY_STATES or (journal.get("fence") is None and journal.get("claim") is None):
         return ""
     closed = journal.get("closed") or {}
     source = ",".join(closed.get("endpoints") or journal.get("source") or ["of this migration"])
-    since = f" at {clock(closed['since'])}" if closed else ""
+    since = f" at {format_time(closed['since'])}" if closed else ""
     return f"an interrupted cutover or rollback{since} may have left the source {source} fenced"
 
 
-def clock(seconds: float) -> str:
+def format_time(seconds: float) -> str:
     """Format a Unix time in the local time zone."""
     return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(seconds))
 
 
-def open_again(journal: Journal, log: Log) -> str:
+def unfence_source(journal: Journal, log: Log) -> str:
     """Unfence the source. Return "" on success, or the reason for the failure."""
     closed = journal.get("closed") or {}
     source = ClusterClient(closed.get("endpoints") or journal.get("source"), Access(**closed.get("access", {})))
-    source.patience = PATIENCE_SECONDS
+    source.patience = UNFENCE_TIMEOUT_SECONDS
     try:
         _unfence(journal, source, log)
     except Exception as error:  # after any error, the command continues with its own task
-        return described(error)
+        return describe_error(error)
     finally:
         source.close()
     return ""
@@ -50,11 +50,11 @@ def open_again(journal: Journal, log: Log) -> str:
 def _unfence(journal: Journal, source: ClusterClient, log: Log) -> None:
     from pyetcd.remote_cluster.identity import ClusterIdentity  # imported lazily, because most commands find no fence
 
-    from .active_fence import StandingFence
+    from .active_fence import ActiveFence
 
     options = Options(endpoints=(), data_dir=journal.data_dir)
-    active_fence = StandingFence(options, source, journal, ErrorTracker(log))
-    ClusterIdentity(source, journal, "cluster", active_fence.claim.stands_at, lambda: "Check --from")
+    active_fence = ActiveFence(options, source, journal, ErrorTracker(log))
+    ClusterIdentity(source, journal, "cluster", active_fence.claim.is_held_at, lambda: "Check --from")
     active_fence.lower()
     if journal.state is State.CUTTING_OVER:
         journal.enter(State.FOLLOWING)

@@ -29,9 +29,9 @@ GET, ACTIVATE, DEACTIVATE = 0, 1, 2
 ALARMS = {"nospace": 1, "corrupt": 2}
 KINDS = ("auth", "nospace", "corrupt", "command", "none")
 READ, WRITE, READWRITE = 0, 1, 2
-ANSWER_SECONDS = 5.0
+RESPONSE_TIMEOUT_SECONDS = 5.0
 UNDO_SECONDS = 60.0
-LAST_SECONDS, LAST_UNDO_SECONDS = 3.0, 6.0
+SHUTDOWN_FENCE_SECONDS, SHUTDOWN_UNDO_SECONDS = 3.0, 6.0
 """The timeouts of the user's fence and unfence commands once the process is shutting down."""
 ROOT = "root"
 PASSWORD = "old-cluster-root-password"
@@ -254,16 +254,16 @@ class CommandFence:
         self.journal.note(fence={"kind": "command", "command": self.command, "undo": self.undo})
 
     def raise_(self) -> None:
-        self._run(self.command, 4 * self.source.patience, LAST_SECONDS)
+        self._run(self.command, 4 * self.source.patience, SHUTDOWN_FENCE_SECONDS)
 
     def lower(self) -> None:
         if self.journal.get("fence") is not None and self.undo:
-            self._run(self.undo, UNDO_SECONDS, LAST_UNDO_SECONDS)
+            self._run(self.undo, UNDO_SECONDS, SHUTDOWN_UNDO_SECONDS)
 
     def _run(self, command: str, seconds: float, grace: float) -> None:
         """Run a command unless the endpoint is a different cluster. An unreachable source may be behind this fence."""
         with suppress(SourceLost):
-            self.source.identity.make_sure()
+            self.source.identity.check_still_same()
         environment = {**os.environ, "PYETCD_SOURCE": ",".join(self.source.endpoints)}
         run_command(command, environment, seconds, self.ending, grace)
 
@@ -280,10 +280,12 @@ class HoldFence:
 
     def raise_(self) -> None:
         self.member.fence("hold")
-        deadline = time.monotonic() + ANSWER_SECONDS
+        deadline = time.monotonic() + RESPONSE_TIMEOUT_SECONDS
         while self.member.forwarded():
             if time.monotonic() > deadline:
-                raise MigrateError(f"the source did not respond to forwarded writes within {ANSWER_SECONDS:g} seconds")
+                raise MigrateError(
+                    f"the source did not respond to forwarded writes within {RESPONSE_TIMEOUT_SECONDS:g} seconds"
+                )
             time.sleep(0.002)
 
     def lower(self) -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import ClusterClient, is_missing
-from pyetcd.remote_cluster.error_tracker import described
+from pyetcd.remote_cluster.client import ClusterClient, is_unimplemented
+from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..errors import MigrateError
 from ..member import FencedMember
-from .migration_lock import Claim, refusal
+from .migration_lock import Claim, lock_held_message
 
 ALARMS = {
     "NOSPACE": "is full (NOSPACE alarm): delete keys, compact, defragment, and then run 'etcdctl alarm disarm'",
@@ -17,7 +17,7 @@ ALARMS = {
 }
 
 
-PASSING = ("has no leader", "does not respond", "did not report")
+TRANSIENT_PREFIXES = ("has no leader", "does not respond", "did not report")
 """The message prefixes of problems that may be transient."""
 
 
@@ -37,18 +37,18 @@ class Health:
 
     def poll(self) -> None:
         """Poll both sides once, without waiting for an unreachable cluster."""
-        self.here = problems_of(self.member.status())
-        found = self._claim.of_another(self.member)
-        self.claimed = refusal(found) if found else ""
+        self.here = find_problems(self.member.status())
+        found = self._claim.find_other_holder(self.member)
+        self.claimed = lock_held_message(found) if found else ""
         try:
-            self.there = problems_of(self.source.only(self.source.endpoint).status())
+            self.there = find_problems(self.source.only(self.source.endpoint).status())
         except grpc.RpcError as error:
-            self.there = [] if is_missing(error) else [f"did not report its status: {described(error)}"]
+            self.there = [] if is_unimplemented(error) else [f"did not report its status: {describe_error(error)}"]
         except MigrateError as error:
             self.there = [f"does not respond: {error}"]
 
 
-def problems_of(status: rpc.StatusResponse) -> list[str]:
+def find_problems(status: rpc.StatusResponse) -> list[str]:
     """Return the reasons why the member with this status cannot accept writes, if there are any."""
     found = [text for alarm, text in ALARMS.items() if any(alarm in error for error in status.errors)]
     if any("no leader" in error for error in status.errors):

@@ -17,7 +17,7 @@ from typing import Any
 import grpc
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import ELSEWHERE, TXN, ClusterClient, details
+from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, details
 from pyetcd.remote_cluster.errors import SourceLost, Unanswered
 
 from ..errors import MigrateError
@@ -25,7 +25,7 @@ from ..journal import Journal
 from ..member import FencedMember
 
 PREFIX = b"pyetcd/migrate/claim/"
-ARRIVES_SECONDS = 8.0  # after this time, etcd has abandoned a request that got no response
+IN_DOUBT_SECONDS = 8.0  # after this time, etcd has abandoned a request that got no response
 
 
 class Claim:
@@ -43,7 +43,7 @@ class Claim:
         known = self.journal.get("cluster") or {}
         return PREFIX + str(known.get("id", "")).encode()
 
-    def draw(self) -> dict[str, Any]:
+    def generate(self) -> dict[str, Any]:
         """Generate a new claim for each attempt.
 
         A copied data directory has the same state file, and it must not use the same claim.
@@ -53,21 +53,23 @@ class Claim:
 
     def take(self) -> None:
         """Write the claim from the state file to the source. Raises MigrateError, naming any other holder."""
-        self.source.identity.make_sure()
+        self.source.identity.check_still_same()
         value = self._value()
         request = rpc.TxnRequest(compare=[self._unchanged(0)])
         request.success.add().request_put.CopyFrom(rpc.PutRequest(key=self.key, value=value))
         try:
             response = self.source.once(TXN, request, rpc.TxnResponse.FromString)
         except grpc.RpcError as error:
-            if error.code() in ELSEWHERE:
-                self._in_doubt_until = time.monotonic() + ARRIVES_SECONDS
+            if error.code() in RETRYABLE_CODES:
+                self._in_doubt_until = time.monotonic() + IN_DOUBT_SECONDS
                 raise SourceLost(f"the source did not respond: {details(error)}") from None
             raise
         if not response.succeeded:
             found = self._read_from(self.source)
             raise MigrateError(
-                refusal(found) if found else "another migration has just released the migration lock; retry the cutover"
+                lock_held_message(found)
+                if found
+                else "another migration has just released the migration lock; retry the cutover"
             )
 
     def check(self, member: FencedMember) -> None:
@@ -76,7 +78,7 @@ class Claim:
         if found is None or found.value != self._value():
             raise MigrateError("the migration lock was deleted or replaced on the source during the cutover")
 
-    def of_another(self, member: FencedMember) -> kvpb.KeyValue | None:
+    def find_other_holder(self, member: FencedMember) -> kvpb.KeyValue | None:
         """Return another migration's claim if the mirror has one."""
         found = self._mirrored(member)
         return None if found is None or any(each.encode() in found.value for each in self._own_ids) else found
@@ -84,7 +86,7 @@ class Claim:
     def _mirrored(self, member: FencedMember) -> kvpb.KeyValue | None:
         return next(iter(rpc.RangeResponse.FromString(member.range(rpc.RangeRequest(key=self.key))).kvs), None)
 
-    def stands_at(self, cluster: ClusterClient) -> bool | None:
+    def is_held_at(self, cluster: ClusterClient) -> bool | None:
         """Return True if ``cluster`` has this migration's claim, which proves that it is the source.
 
         Otherwise return None, because a missing claim proves nothing.
@@ -115,7 +117,7 @@ class Claim:
         return rpc.Compare(result=rpc.Compare.EQUAL, target=rpc.Compare.MOD, key=self.key, mod_revision=revision)
 
 
-def refusal(claim: kvpb.KeyValue) -> str:
+def lock_held_message(claim: kvpb.KeyValue) -> str:
     """Return an error message that names the holder of a claim and explains how to remove the claim."""
     return (
         f"the migration lock on the source is held by {_holder(claim.value)}. Only one migration of a cluster can cut "

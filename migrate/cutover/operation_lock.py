@@ -13,10 +13,10 @@ from pyetcd.remote_cluster.supervised_thread import until_done
 from ..components import SWITCH
 from ..errors import MigrateError
 
-LAST_PATIENCE = 2.0
+SHUTDOWN_TIMEOUT_SECONDS = 2.0
 
 
-class SwitchLock:
+class OperationLock:
     """Allows one cutover or rollback at a time, and only after the previous one has finished completely.
 
     Work that must not overlap with them holds ``mutex``. ``ending`` is set when the process is shutting down.
@@ -42,15 +42,15 @@ class SwitchLock:
         if self.ending.is_set():
             raise MigrateError("the migration process is shutting down")
 
-    def hurry(self, cluster: ClusterClient) -> None:
+    def shorten_timeout(self, cluster: ClusterClient) -> None:
         """Shorten the cluster's request timeout if the process is shutting down."""
         if self.ending.is_set():
-            cluster.patience = min(cluster.patience, LAST_PATIENCE)
+            cluster.patience = min(cluster.patience, SHUTDOWN_TIMEOUT_SECONDS)
 
     def end(self, cluster: ClusterClient, seconds: float) -> bool:
         """Block new operations and abort the current one. Return whether it finished within ``seconds``."""
         self.ending.set()
-        self.hurry(cluster)
+        self.shorten_timeout(cluster)
         if not self._in_progress.acquire(timeout=seconds):
             return False
         self._in_progress.release()

@@ -11,7 +11,7 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
 from ..compare.verify import Verification
 from ..states import State
-from .health import PASSING
+from .health import TRANSIENT_PREFIXES
 from .options import CutoverOptions
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ class Condition:
     passing: bool = False
 
 
-def before_cutover(
+def cutover_preconditions(
     state: State, replication: Replication | None, verification: Verification | None, options: CutoverOptions
 ) -> list[Condition]:
     """Return the preconditions of a cutover.
@@ -59,7 +59,7 @@ def before_cutover(
     return [*found, *_stall_conditions(replication.troubles)]
 
 
-def before_rollback(state: State, replication: Replication | None, max_lag: int) -> list[Condition]:
+def rollback_preconditions(state: State, replication: Replication | None, max_lag: int) -> list[Condition]:
     """Return the preconditions of a rollback.
 
     A full member does not block it, because that is a reason to roll back.
@@ -75,12 +75,12 @@ def before_rollback(state: State, replication: Replication | None, max_lag: int)
     return [*found, *_stall_conditions(replication.troubles)]
 
 
-def obstacles(found: Iterable[Condition]) -> list[str]:
+def list_blockers(found: Iterable[Condition]) -> list[str]:
     """Return the messages of the conditions that are not met."""
     return [each.text for each in found if not each.met]
 
 
-def may_pass(found: Iterable[Condition]) -> bool:
+def all_blockers_transient(found: Iterable[Condition]) -> bool:
     """Return whether waiting may help, because there are unmet conditions and all of them may be transient."""
     unmet = [each for each in found if not each.met]
     return bool(unmet) and all(each.passing for each in unmet)
@@ -106,7 +106,7 @@ def _verification_conditions(verification: Verification, options: CutoverOptions
 
 
 def _health_conditions(who: str, problems: list[str]) -> list[Condition]:
-    found = [Condition(False, f"{who} {each}", passing=each.startswith(PASSING)) for each in problems]
+    found = [Condition(False, f"{who} {each}", passing=each.startswith(TRANSIENT_PREFIXES)) for each in problems]
     return found or [Condition(True, f"{who} can accept writes")]
 
 

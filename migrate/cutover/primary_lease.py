@@ -20,14 +20,14 @@ from pyetcd.remote_cluster.leases import GRANT, REVOKE, TIME_TO_LIVE
 
 from ..errors import MigrateError
 from ..journal import Journal
-from ..reverse.leases import lease_of, renew
+from ..reverse.leases import primary_lease_id, renew
 from ..states import State
 
 TTL = 30
 RENEW_SECONDS = 1.5  # long enough that an observer sees the TTL, in whole seconds, drop and rise again
 WATCH_SECONDS = 6.0
 POLL_SECONDS = 0.2
-PATIENCE_SECONDS = 1.0
+TIMEOUT_SECONDS = 1.0
 BOOT = Path("/proc/sys/kernel/random/boot_id")
 
 
@@ -43,7 +43,7 @@ class PrimaryLease:
     @property
     def lease(self) -> int:
         """The lease's ID in the old cluster, or 0 if there is no claim."""
-        return lease_of(self.journal.get("claim"))
+        return primary_lease_id(self.journal.get("claim"))
 
     def begin(self) -> None:
         """Check at startup that no other process accepts writes. Raises MigrateError."""
@@ -69,7 +69,7 @@ class PrimaryLease:
         if _seconds_left(cluster, self.lease) is None:
             cluster.call(GRANT, rpc.LeaseGrantRequest(ID=self.lease, TTL=TTL), rpc.LeaseGrantResponse.FromString)
         else:
-            renew(cluster, [self.lease], PATIENCE_SECONDS)
+            renew(cluster, [self.lease], TIMEOUT_SECONDS)
 
     def end(self, seconds: float) -> None:
         """Revoke the lease. If the old cluster does not respond within ``seconds``, the lease expires instead."""
@@ -89,8 +89,8 @@ class PrimaryLease:
 
     def _short_timeout_client(self) -> ClusterClient:
         """Verify the old cluster's identity, and return a client for it with a short timeout. Raises WrongCluster."""
-        self.source.identity.make_sure()
-        return self.source.only(self.source.endpoint, PATIENCE_SECONDS)
+        self.source.identity.check_still_same()
+        return self.source.only(self.source.endpoint, TIMEOUT_SECONDS)
 
     def _home(self) -> list[str | int]:
         """Return values that distinguish this directory from any other that can be in use concurrently."""

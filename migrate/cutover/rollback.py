@@ -5,26 +5,26 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from pyetcd.remote_cluster.error_tracker import described
+from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..compare.hashes import compare_hashes
 from ..errors import MigrateError
 from ..replication import Replication
-from ..reverse.mirror import Reverse
+from ..reverse.mirror import ReverseReplicator
 from ..states import State
 from .cutover import HASH_SECONDS
 
 POLL_SECONDS = 0.005
-CLOSE = 20  # an acceptable lag in revisions, which takes the old cluster a few syncs
+ACCEPTABLE_LAG = 20  # an acceptable lag in revisions, which takes the old cluster a few syncs
 MEASURE_SECONDS = 0.25
-SLOW_SECONDS = 10.0
-SLOWEST = 10.0  # minimum throttled rate, in writes per second
+MAX_THROTTLE_SECONDS = 10.0
+MIN_WRITE_RATE = 10.0  # minimum throttled rate, in writes per second
 
 
 class Rollback:
     """One rollback attempt while ``reverse`` is running. ``max_lag`` is in revisions, and ``max_pause`` in seconds."""
 
-    def __init__(self, replication: Replication, reverse: Reverse, max_lag: int, max_pause: float) -> None:
+    def __init__(self, replication: Replication, reverse: ReverseReplicator, max_lag: int, max_pause: float) -> None:
         self.replication = replication
         self.reverse = reverse
         self.member = replication.member
@@ -48,13 +48,15 @@ class Rollback:
             report = self._switch(last, early)
         except Exception as error:  # undo after any error, because clients are waiting
             self.replication.lock.finish(self._resume_as_primary)
-            raise MigrateError(f"the rollback was undone after {self._pause_ms()} ms: {described(error)}") from error
-        self.replication.fence.lower_soon()
+            raise MigrateError(
+                f"the rollback was undone after {self._pause_ms()} ms: {describe_error(error)}"
+            ) from error
+        self.replication.fence.try_lower()
         report["pause_ms"] = self._pause_ms()
         self.replication.log.info("mirror: rollback finished; the old cluster is the primary again", **report)
         self.replication.keep(rollback={**report, "at": time.time()})
         self.replication.lock.finish(self._follow_again)
-        return {**report, "old_cluster": self.replication.fence.way_in()}
+        return {**report, "old_cluster": self.replication.fence.describe_access()}
 
     def _resume_as_primary(self) -> None:
         self.member.open({})
@@ -68,11 +70,11 @@ class Rollback:
         lag.
         """
         had, began = self.reverse.position, time.monotonic()
-        while self.reverse.lag > CLOSE and time.monotonic() < began + MEASURE_SECONDS:
+        while self.reverse.lag > ACCEPTABLE_LAG and time.monotonic() < began + MEASURE_SECONDS:
             self._wait()
-        if self.reverse.lag <= CLOSE:
+        if self.reverse.lag <= ACCEPTABLE_LAG:
             return
-        pace = max((self.reverse.position - had) / MEASURE_SECONDS / 2, SLOWEST)
+        pace = max((self.reverse.position - had) / MEASURE_SECONDS / 2, MIN_WRITE_RATE)
         log = self.replication.log
         log.info(
             "mirror: throttling writes so that the old cluster can catch up for the rollback",
@@ -80,7 +82,7 @@ class Rollback:
             per_second=round(pace),
         )
         self.member.slow(pace)
-        while self.reverse.lag > CLOSE and time.monotonic() < began + SLOW_SECONDS:
+        while self.reverse.lag > ACCEPTABLE_LAG and time.monotonic() < began + MAX_THROTTLE_SECONDS:
             self._wait()
 
     def _wait(self) -> None:
@@ -112,7 +114,7 @@ class Rollback:
                 )
             self._wait()
         self.reverse.stop()
-        self.reverse.leases.have_all()  # a lease may not have any keys yet
+        self.reverse.leases.ensure_all_granted()  # a lease may not have any keys yet
         report: dict[str, Any] = {"revision": last, "lockstep": self.reverse.lockstep}
         if self.reverse.lockstep:  # every transaction since the early hash got the same revision on both sides
             slow = early.get("seconds", 0.0) > HASH_SECONDS
@@ -120,7 +122,7 @@ class Rollback:
         self.replication.lock.go_on()
         # Clients may write to the old cluster from now on. Save the state first, so that a restart after a crash keeps
         # this member fenced.
-        closed = self.replication.fence.about_to_close()  # kept until the old cluster is unfenced
+        closed = self.replication.fence.recovery_record()  # kept until the old cluster is unfenced
         if self.reverse.lockstep:
             self.journal.decide(State.FOLLOWING, **closed)
         else:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.compaction import is_gone
+from pyetcd.remote_cluster.compaction import is_revision_compacted
 
 from ..member import Replica
 
@@ -14,14 +14,14 @@ def follow_compaction(source: ClusterClient, replica: Replica) -> None:
     This takes one small read if nothing has changed, and about twenty reads otherwise.
     """
     low, high = max(replica.compact_revision, 1), replica.revision
-    if low >= high or not is_gone(source, low):
+    if low >= high or not is_revision_compacted(source, low):
         return
     while low < high:  # binary search for the first revision that is not compacted
         middle = (low + high) // 2
-        if is_gone(source, middle):
+        if is_revision_compacted(source, middle):
             low = middle + 1
         else:
             high = middle
-    if high > replica.compact_revision and not is_gone(source, high):
-        source.identity.make_sure()  # check that the responses came from the source
+    if high > replica.compact_revision and not is_revision_compacted(source, high):
+        source.identity.check_still_same()  # check that the responses came from the source
         replica.compact(high)

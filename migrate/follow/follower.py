@@ -7,9 +7,9 @@ import shutil
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import Diverged, SourceCompacted
-from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
-from ..copy.recopy import Renewal
+from ..copy.recopy import Recopy
 from ..errors import MigrateError
 from ..journal import Journal
 from .lag import Lag
@@ -28,9 +28,7 @@ class Follower:
     source's, so it can no longer be used to identify the source.
     """
 
-    def __init__(
-        self, leases: Leases, users: Users, journal: Journal, renewal: Renewal, troubles: ErrorTracker
-    ) -> None:
+    def __init__(self, leases: Leases, users: Users, journal: Journal, renewal: Recopy, troubles: ErrorTracker) -> None:
         self.source = leases.source
         self.member = leases.member
         self.leases = leases
@@ -76,7 +74,7 @@ class Follower:
         gapless = self.journal.get("is_etcd", True)
         session = self._session = FollowSession(self.source, self.member, self.leases, self.lag, gapless)
         if not self._work.stopped.is_set():  # ``end`` may have run before this session existed
-            session.run(self._work.goes_on)
+            session.run(self._work.mark_recovered)
 
     def _handle_failure(self, problem: Exception) -> float:
         if isinstance(problem, (SourceCompacted, Diverged)):
@@ -85,13 +83,13 @@ class Follower:
             self._restart_if_disk_has_space(problem)
         elif self._session is not None:
             self.source.next_endpoint(self._session.endpoint)
-        return AGAIN_SECONDS
+        return RETRY_INTERVAL_SECONDS
 
     def _recopy(self, problem: SourceCompacted | Diverged) -> None:
         assert self._work is not None
         self.diverged = isinstance(problem, Diverged)
         self.source.identity.doubt()
-        self.source.identity.make_sure()  # verify the source again before its data replaces the mirror's
+        self.source.identity.check_still_same()  # verify the source again before its data replaces the mirror's
         self._work.stop()
         self.renewal.begin(problem)
 

@@ -7,12 +7,12 @@ from collections.abc import Callable
 from typing import Any
 
 import grpc
-from pyetcd.remote_cluster.client import ELSEWHERE, ClusterClient, details
-from pyetcd.remote_cluster.error_tracker import described
+from pyetcd.remote_cluster.client import RETRYABLE_CODES, ClusterClient, details
+from pyetcd.remote_cluster.error_tracker import describe_error
 from pyetcd.remote_cluster.leases import KEEP_ALIVE
 
 UNAVAILABLE = 14
-OnAnswer = Callable[[bytes, int, str], object]
+OnResponse = Callable[[bytes, int, str], object]
 OnRevision = Callable[[int, str], object]
 
 
@@ -22,7 +22,7 @@ class Forward:
     def __init__(self, source: ClusterClient) -> None:
         self.source = source
 
-    def send(self, path: str, message: bytes, on_response: OnAnswer) -> Callable[[], None]:
+    def send(self, path: str, message: bytes, on_response: OnResponse) -> Callable[[], None]:
         """Forward a request, and return a function that cancels it.
 
         ``on_response`` is called on an arbitrary thread with (body, 0, "") or (b"", code, text).
@@ -30,18 +30,18 @@ class Forward:
         if path == KEEP_ALIVE:
             threading.Thread(target=self._renew, args=(message, on_response), daemon=True).start()
             return lambda: None
-        if self.source.identity.is_proven(self.source.endpoint):
+        if self.source.identity.is_verified(self.source.endpoint):
             return self._begin(path, message, on_response)
         threading.Thread(target=self._verify_and_begin, args=(path, message, on_response), daemon=True).start()
         return lambda: None
 
-    def _begin(self, path: str, message: bytes, on_response: OnAnswer) -> Callable[[], None]:
+    def _begin(self, path: str, message: bytes, on_response: OnResponse) -> Callable[[], None]:
         endpoint = self.source.endpoint
         future = self.source.begin(path, message)
         future.add_done_callback(lambda done: self._done(endpoint, done, on_response))
         return lambda: _cancel(future)
 
-    def _verify_and_begin(self, path: str, message: bytes, on_response: OnAnswer) -> None:
+    def _verify_and_begin(self, path: str, message: bytes, on_response: OnResponse) -> None:
         """Verify the cluster's identity, and then forward the request."""
         try:
             self.source.identity.admit(self.source.endpoint, path)
@@ -49,7 +49,7 @@ class Forward:
         except grpc.RpcError as error:
             self._report_error(self.source.endpoint, error, on_response)
         except Exception as error:  # a client is waiting, so report every kind of error
-            on_response(b"", UNAVAILABLE, described(error))
+            on_response(b"", UNAVAILABLE, describe_error(error))
 
     def latest(self, known: OnRevision) -> None:
         """Query the source's revision.
@@ -62,9 +62,9 @@ class Forward:
         try:
             known(self.source.revision(), "")
         except Exception as error:  # a client is waiting, so report every kind of error
-            known(0, described(error))
+            known(0, describe_error(error))
 
-    def _done(self, endpoint: str, future: Any, on_response: OnAnswer) -> None:
+    def _done(self, endpoint: str, future: Any, on_response: OnResponse) -> None:
         try:
             body = future.result()
         except grpc.RpcError as error:
@@ -74,20 +74,20 @@ class Forward:
         else:
             on_response(body, 0, "")
 
-    def _renew(self, message: bytes, on_response: OnAnswer) -> None:
+    def _renew(self, message: bytes, on_response: OnResponse) -> None:
         endpoint = self.source.endpoint
         try:
             responses = list(self.source.stream(KEEP_ALIVE, iter([message]), timeout=5.0))
         except grpc.RpcError as error:
             self._report_error(endpoint, error, on_response)
         except Exception as error:
-            on_response(b"", UNAVAILABLE, described(error))
+            on_response(b"", UNAVAILABLE, describe_error(error))
         else:
             on_response(responses[0], 0, "")
 
-    def _report_error(self, endpoint: str, error: grpc.RpcError, on_response: OnAnswer) -> None:
+    def _report_error(self, endpoint: str, error: grpc.RpcError, on_response: OnResponse) -> None:
         self.source.met(endpoint, error)
-        if error.code() in ELSEWHERE:
+        if error.code() in RETRYABLE_CODES:
             self.source.next_endpoint(endpoint)
         on_response(b"", error.code().value[0], details(error))
 

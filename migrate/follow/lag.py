@@ -6,7 +6,7 @@ import time
 from collections import deque
 from threading import Lock
 
-ASK_AGAIN_SECONDS = 2.0  # the source ignores a progress request while a watcher lags
+RESEND_SECONDS = 2.0  # the source ignores a progress request while a watcher lags
 
 
 class Lag:
@@ -30,7 +30,7 @@ class Lag:
             now = time.monotonic()
             if self._requested_at is None:
                 self._requested_at = now
-            elif now - self._repeated < ASK_AGAIN_SECONDS:
+            elif now - self._repeated < RESEND_SECONDS:
                 return False
             self._repeated = now
             return True

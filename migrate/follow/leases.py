@@ -42,7 +42,7 @@ class Leases:
     def refresh(self) -> dict[int, float]:
         """Replicate granted and ended leases and the remaining TTLs. Return the remaining TTLs by ID."""
         described = {each.ID: each for each in describe_leases(self.source, lease_ids(self.source))}
-        self.source.identity.make_sure()  # check that the responses came from the source
+        self.source.identity.check_still_same()  # check that the responses came from the source
         with self._lock:
             known = self.member.leases()
             new = [

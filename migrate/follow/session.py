@@ -28,7 +28,7 @@ STREAM = -1  # the watch ID in the response to a progress request
 PROGRESS_SECONDS = 0.25  # interval between progress requests
 SILENCE_SECONDS = 5.0  # an endpoint that is silent for this long is abandoned
 BATCH = 256  # maximum number of transactions per WAL write
-WAITING = 512  # maximum number of transactions that are received but not applied
+MAX_PENDING = 512  # maximum number of transactions that are received but not applied
 
 
 class FollowSession:
@@ -45,7 +45,7 @@ class FollowSession:
         self.lag = lag
         self.endpoint = source.endpoint
         self.transactions = Transactions(replica.revision, gapless)
-        self._inbox: queue.Queue[Any] = queue.Queue(WAITING)
+        self._inbox: queue.Queue[Any] = queue.Queue(MAX_PENDING)
         self._outbox: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         self._last_response_at = time.monotonic()
         self._call: Any = None
@@ -114,14 +114,14 @@ class FollowSession:
 
     def _handle_response(self, response: rpc.WatchResponse) -> None:
         if response.created:  # the stream may be on a new connection
-            self.source.identity.make_sure(self.endpoint)
+            self.source.identity.check_still_same(self.endpoint)
         if response.compact_revision:
             raise SourceCompacted(
                 f"the source has compacted up to revision {response.compact_revision}, but the mirror has only "
                 f"reached revision {self.transactions.last}"
             )
         if response.canceled:
-            self.source.forget_login()
+            self.source.discard_tokens()
             raise SourceLost(f"{self.endpoint} canceled the watch: {response.cancel_reason or 'no reason given'}")
         for transaction in self.transactions.take(response):
             self._inbox.put(transaction)

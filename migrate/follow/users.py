@@ -27,7 +27,7 @@ class Users:
         if self.are_current():
             return False
         fresh = self._reread()
-        self.source.identity.make_sure()  # check that the responses came from the source
+        self.source.identity.check_still_same()  # check that the responses came from the source
         self.member.mirror([mirror.MirrorRequest(auth=fresh).SerializeToString()])
         return True
 

@@ -6,13 +6,15 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from .cluster_view import ClusterView, Exchange, MemberAddress, MemberView
-from .member_pairs import NOBODY
+from .cluster_view import ClusterView, MemberAddress, MemberPair, MemberView
+from .member_pairs import NO_ADDRESS
 
-CommandOf = Callable[[MemberView], Sequence[str]]
+CommandLineLookup = Callable[[MemberView], Sequence[str]]
 
 
-def with_addresses(exchanges: Iterable[Exchange], view: ClusterView, command_of: CommandOf) -> list[Exchange]:
+def with_addresses(
+    exchanges: Iterable[MemberPair], view: ClusterView, command_of: CommandLineLookup
+) -> list[MemberPair]:
     """Return the replacements with each old member's listen URLs filled in, where they are known.
 
     If the old member has left, its successor has inherited the URLs and reports them.
@@ -20,17 +22,19 @@ def with_addresses(exchanges: Iterable[Exchange], view: ClusterView, command_of:
     return [replace(each, old=_old(each, view, command_of)) for each in exchanges]
 
 
-def _old(exchange: Exchange, view: ClusterView, command_of: CommandOf) -> MemberAddress:
-    leaver, new, old = view.by_id(exchange.leaver), exchange.newcomer(view), exchange.old
+def _old(exchange: MemberPair, view: ClusterView, command_of: CommandLineLookup) -> MemberAddress:
+    leaver, new, old = view.by_id(exchange.leaver), exchange.new_member(view), exchange.old
     if leaver and leaver.answers and not old.listen_urls:
-        return replace(old, listen_urls=urls_of(command_of(leaver), "listen-client-urls"))
-    if old == NOBODY and new and new.answers:
+        return replace(old, listen_urls=parse_url_flag(command_of(leaver), "listen-client-urls"))
+    if old == NO_ADDRESS and new and new.answers:
         argv = command_of(new)
-        return MemberAddress("", (), urls_of(argv, "inherited-from"), urls_of(argv, "inherited-client-urls"))
+        return MemberAddress(
+            "", (), parse_url_flag(argv, "inherited-from"), parse_url_flag(argv, "inherited-client-urls")
+        )
     return old
 
 
-def urls_of(words: Sequence[str], flag: str) -> tuple[str, ...]:
+def parse_url_flag(words: Sequence[str], flag: str) -> tuple[str, ...]:
     """Return the URLs of an etcd flag that is written as ``--flag=a,b``, ``-flag=a,b`` or ``--flag a,b``."""
     text = ""
     for arg, next_arg in zip(words, [*words[1:], ""], strict=False):

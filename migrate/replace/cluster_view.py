@@ -31,12 +31,12 @@ class MemberView:
     quota: int = 0
 
     @property
-    def shown(self) -> str:
+    def display_name(self) -> str:
         """The member's display name, which is its ID if it has no name yet."""
         return self.name or f"{self.id:x}"
 
     @property
-    def is_older(self) -> bool:
+    def reports_older_version(self) -> bool:
         """Whether the member reports a version before 3.7."""
         return self.version.rpartition(".")[0] in OLDER_RELEASES
 
@@ -90,7 +90,7 @@ class MemberAddress:
 
 
 @dataclass(frozen=True, slots=True)
-class Exchange:
+class MemberPair:
     """The replacement of one member with another.
 
     Attributes:
@@ -108,12 +108,12 @@ class Exchange:
     compared: bool = False
     completes: bool = False
 
-    def newcomer(self, view: ClusterView) -> MemberView | None:
+    def new_member(self, view: ClusterView) -> MemberView | None:
         """Return the new member if it is in the member list."""
         return view.at(self.joins.peer_urls)
 
     @property
-    def rests(self) -> bool:
+    def is_idle(self) -> bool:
         """Whether no member joins or leaves. The pair is kept only so that the direction can be reversed."""
         return self.stays and not self.leaver
 

@@ -9,8 +9,8 @@ from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from ..plan import parse_version
-from .cluster_view import OLDER_RELEASES, ClusterView, Exchange, MemberAddress, MemberView
-from .member_pairs import host_of
+from .cluster_view import OLDER_RELEASES, ClusterView, MemberAddress, MemberPair, MemberView
+from .member_pairs import peer_host
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,12 +28,12 @@ class Program:
     flags: Sequence[str] = field(default=())
 
 
-def command_line(program: Program, exchange: Exchange, view: ClusterView, folder: str) -> list[str]:
+def command_line(program: Program, exchange: MemberPair, view: ClusterView, folder: str) -> list[str]:
     """Return the new member's command line.
 
     Each member gets a new data directory, because the directory of a removed member cannot be reused.
     """
-    address, new = exchange.joins, exchange.newcomer(view)
+    address, new = exchange.joins, exchange.new_member(view)
     id = f"{new.id:x}" if new else "ID"
     argv = [
         *program.words,
@@ -50,15 +50,15 @@ def command_line(program: Program, exchange: Exchange, view: ClusterView, folder
         argv.append(f"--quota-backend-bytes={quota}")
     if program.is_ours:
         argv += _pyetcd_flags(exchange, view)
-    return argv + [each.replace("{name}", address.name).replace("{host}", host_of(address)) for each in program.flags]
+    return argv + [each.replace("{name}", address.name).replace("{host}", peer_host(address)) for each in program.flags]
 
 
-def _pyetcd_flags(exchange: Exchange, view: ClusterView) -> Iterator[str]:
+def _pyetcd_flags(exchange: MemberPair, view: ClusterView) -> Iterator[str]:
     """Yield pyetcd's own flags: the version to emulate until completion, and the URLs of the replaced member."""
     if not exchange.completes and (release := oldest_release(view.members)) in OLDER_RELEASES:
         yield f"--compat-release={release}"
     old = exchange.old
-    if old.peer_urls and (old.client_urls or old.listen_urls) and host_of(old) == host_of(exchange.joins):
+    if old.peer_urls and (old.client_urls or old.listen_urls) and peer_host(old) == peer_host(exchange.joins):
         yield f"--inherited-client-urls={_client_listen_urls(old)}"
         yield f"--inherited-from={','.join(old.peer_urls)}"
 
@@ -96,6 +96,6 @@ def oldest_release(members: Sequence[MemberView]) -> str:
     return ".".join(map(str, min(versions)[:2])) if versions else ""
 
 
-def shown(words: Sequence[str]) -> str:
+def quote_command(words: Sequence[str]) -> str:
     """Quote a command line for a shell."""
     return shlex.join(words)

@@ -6,22 +6,22 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from ..errors import MigrateError
-from .cluster_view import ClusterView, Exchange
+from .cluster_view import ClusterView, MemberPair
 
 
-def completed(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange]:
+def mark_for_completion(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
     """Return the replacements that added the pyetcd members, marked for the final restart.
 
     Raises MigrateError if etcd members remain or if a member does not respond.
     """
-    new = {member.id for each in exchanges if (member := each.newcomer(view))}
-    etcd_members = [each.shown for each in view.members if each.id not in new]
+    new = {member.id for each in exchanges if (member := each.new_member(view))}
+    etcd_members = [each.display_name for each in view.members if each.id not in new]
     if etcd_members:
         raise MigrateError(
             f"cannot complete the migration, because etcd members remain: {', '.join(etcd_members)}. Run 'pyetcd "
             "migrate replace start' and wait for it to finish"
         )
-    if unresponsive := [each.shown for each in view.members if not each.answers]:
+    if unresponsive := [each.display_name for each in view.members if not each.answers]:
         raise MigrateError(
             f"cannot restart the members while these members do not respond: {', '.join(unresponsive)}. Start them, "
             "and try again"
@@ -29,7 +29,7 @@ def completed(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange
     return [replace(each, completes=True) for each in exchanges]
 
 
-def restarting(program: Sequence[str]) -> list[str]:
+def restart_prefix(program: Sequence[str]) -> list[str]:
     """Return the command prefix that stops a running member and starts the command line that follows it."""
     flags = next((at for at, arg in enumerate(program) if arg.startswith("--")), len(program))
     return [*program[:flags], "migrate", "replace", "restart"]

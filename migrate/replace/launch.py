@@ -14,12 +14,12 @@ from pyetcd.durable_files import write_atomically
 
 from ..errors import MigrateError
 from .cluster_view import MemberAddress
-from .command_line import shown
-from .member_pairs import host_of
+from .command_line import quote_command
+from .member_pairs import peer_host
 
-PAUSE_SECONDS = 5.0  # delay before restarting a member that failed
-LEFT_SECONDS = 60.0  # delay after a start command that succeeded, because the member may still be starting
-SHOWN_LINE = 300
+RESTART_DELAY_SECONDS = 5.0  # delay before restarting a member that failed
+START_GRACE_SECONDS = 60.0  # delay after a start command that succeeded, because the member may still be starting
+MAX_LOG_LINE = 300
 
 
 class Launcher:
@@ -43,7 +43,7 @@ class Launcher:
         """
         process, since = self._started.get(place.name, (None, 0.0))
         self._save_command(place, words)
-        if not self._run and not is_here(host_of(place)):
+        if not self._run and not is_local_host(peer_host(place)):
             self._print_command(place, [*before, *words])
         elif process is None or _has_failed(process, time.monotonic() - since):
             self._launch(place, [*before, *words])
@@ -57,22 +57,22 @@ class Launcher:
         known = shlex.split(self._saved_command(place))
         return any(arg in known for arg in words if arg.startswith("--data-dir="))
 
-    def has_done_its_part(self, place: MemberAddress) -> bool:
+    def start_command_finished(self, place: MemberAddress) -> bool:
         """Return whether the user's command succeeded so long ago that the member should be running."""
         process, since = self._started.get(place.name, (None, 0.0))
         succeeded = bool(self._run) and process is not None and process.poll() == 0
-        return succeeded and time.monotonic() - since > LEFT_SECONDS
+        return succeeded and time.monotonic() - since > START_GRACE_SECONDS
 
     def _print_command(self, place: MemberAddress, words: Sequence[str]) -> None:
-        text = shown(words)
+        text = quote_command(words)
         if text not in self._printed:
             self._printed.add(text)
             self._output(
-                f"run this command on {host_of(place)}; the replacement then continues automatically:\n\n    {text}\n"
+                f"run this command on {peer_host(place)}; the replacement then continues automatically:\n\n    {text}\n"
             )
 
     def _launch(self, place: MemberAddress, words: Sequence[str]) -> None:
-        command = ["/bin/sh", "-c", filled(self._run, place, words)] if self._run else list(words)
+        command = ["/bin/sh", "-c", fill_template(self._run, place, words)] if self._run else list(words)
         with self._log(place).open("ab") as log:
             try:
                 process = subprocess.Popen(
@@ -84,8 +84,8 @@ class Launcher:
 
     def _save_command(self, place: MemberAddress, words: Sequence[str]) -> None:
         """Write the member's command line to a file, for later use in a process supervisor."""
-        if self._saved_command(place) != shown(words) + "\n":
-            write_atomically(self._directory / f"{place.name}.command", shown(words))
+        if self._saved_command(place) != quote_command(words) + "\n":
+            write_atomically(self._directory / f"{place.name}.command", quote_command(words))
 
     def _saved_command(self, place: MemberAddress) -> str:
         file = self._directory / f"{place.name}.command"
@@ -96,21 +96,21 @@ class Launcher:
 
     def _last_line(self, place: MemberAddress) -> str:
         lines = self._log(place).read_text(errors="replace").strip().splitlines()
-        return f"{lines[-1][:SHOWN_LINE] if lines else 'no output'} (see {self._log(place)})"
+        return f"{lines[-1][:MAX_LOG_LINE] if lines else 'no output'} (see {self._log(place)})"
 
 
 def _has_failed(process: subprocess.Popen[bytes], seconds: float) -> bool:
     status = process.poll()
-    return status is not None and seconds > (PAUSE_SECONDS if status else LEFT_SECONDS)
+    return status is not None and seconds > (RESTART_DELAY_SECONDS if status else START_GRACE_SECONDS)
 
 
-def filled(run: str, place: MemberAddress, words: Sequence[str]) -> str:
+def fill_template(run: str, place: MemberAddress, words: Sequence[str]) -> str:
     """Fill in the user's command template. The member's command is quoted again for the shell that passes it on."""
-    text = run.replace("{name}", shlex.quote(place.name)).replace("{host}", shlex.quote(host_of(place)))
-    return text.replace("{command}", shlex.quote(shown(words)))
+    text = run.replace("{name}", shlex.quote(place.name)).replace("{host}", shlex.quote(peer_host(place)))
+    return text.replace("{command}", shlex.quote(quote_command(words)))
 
 
-def is_here(host: str) -> bool:
+def is_local_host(host: str) -> bool:
     """Return whether an IP address or host name belongs to this machine."""
     try:
         found = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)

@@ -8,16 +8,16 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from ..errors import MigrateError
-from .cluster_view import ClusterView, Exchange, MemberAddress, MemberView
+from .cluster_view import ClusterView, MemberAddress, MemberPair, MemberView
 
-NOBODY = MemberAddress("", (), ())
+NO_ADDRESS = MemberAddress("", (), ())
 
 
-def place_of(member: MemberView) -> MemberAddress:
+def member_address(member: MemberView) -> MemberAddress:
     return MemberAddress(member.name, member.client_urls, member.peer_urls)
 
 
-def parse_place(text: str) -> MemberAddress:
+def parse_address(text: str) -> MemberAddress:
     """Parse ``NAME=CLIENT_URL,PEER_URL``. Raises MigrateError."""
     name, _, rest = text.partition("=")
     urls = tuple(each.strip().rstrip("/") for each in rest.split(","))
@@ -29,9 +29,9 @@ def parse_place(text: str) -> MemberAddress:
     return MemberAddress(name, urls[:1], urls[1:])
 
 
-def parse_places(texts: Sequence[str]) -> list[MemberAddress]:
+def parse_addresses(texts: Sequence[str]) -> list[MemberAddress]:
     """Parse the new members, whose names and URLs must be unique. Raises MigrateError."""
-    addresses = [parse_place(each) for each in texts]
+    addresses = [parse_address(each) for each in texts]
     values = [value for each in addresses for value in (each.name, *each.client_urls, *each.peer_urls)]
     if duplicate := next((value for value in values if values.count(value) > 1), ""):
         raise MigrateError(f"{duplicate} appears twice in --new; each member needs a unique name and unique URLs")
@@ -46,12 +46,12 @@ def _is_url(text: str) -> bool:
         return False
 
 
-def host_of(place: MemberAddress) -> str:
+def peer_host(place: MemberAddress) -> str:
     """Return the host of a member's peer URL."""
     return next((urlsplit(each).hostname or "" for each in place.peer_urls), "")
 
 
-def exchanges_of(view: ClusterView, addresses: Sequence[MemberAddress]) -> list[Exchange]:
+def pair_members(view: ClusterView, addresses: Sequence[MemberAddress]) -> list[MemberPair]:
     """Pair every member that is not in ``addresses`` with a new member, preferably on the same host.
 
     New members that have already joined stay, so a replacement can resume after its state file is lost. Raises
@@ -69,20 +69,20 @@ def exchanges_of(view: ClusterView, addresses: Sequence[MemberAddress]) -> list[
     surplus = len(addresses) - len(leaving)
     if surplus < 0 or surplus > len(joined):
         raise MigrateError(
-            f"{len(leaving)} members would leave ({', '.join(each.shown for each in leaving)}), but "
+            f"{len(leaving)} members would leave ({', '.join(each.display_name for each in leaving)}), but "
             f"{len(joining)} would join; pass one --new for each member that leaves{_unresponsive_advice(view)}"
         )
-    pairs = [Exchange(0, NOBODY, place, stays=not _is_learner(view, place)) for place in joined[:surplus]]
+    pairs = [MemberPair(0, NO_ADDRESS, place, stays=not _is_learner(view, place)) for place in joined[:surplus]]
     for place in [*joined[surplus:], *joining]:
-        old = next((each for each in leaving if host_of(place_of(each)) == host_of(place)), leaving[0])
+        old = next((each for each in leaving if peer_host(member_address(each)) == peer_host(place)), leaving[0])
         leaving.remove(old)
-        pairs.append(Exchange(old.id, place_of(old), place))
+        pairs.append(MemberPair(old.id, member_address(old), place))
     return pairs
 
 
 def _unresponsive_advice(view: ClusterView) -> str:
     """Return advice about unresponsive members, which may no longer be real members."""
-    names = ", ".join(each.shown for each in view.members if each.name and not each.answers)
+    names = ", ".join(each.display_name for each in view.members if each.name and not each.answers)
     return (
         f". These members do not respond: {names}. 'pyetcd migrate replace plan' shows how to handle them once the "
         "numbers match"
@@ -91,7 +91,7 @@ def _unresponsive_advice(view: ClusterView) -> str:
     )
 
 
-def corrected(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange]:
+def correct_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
     """Return the replacements, updated for manual membership changes.
 
     An old member that was added again has a new ID, and a new member that was removed must join again.
@@ -99,8 +99,8 @@ def corrected(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange
     return [_correct_pair(view, each) for each in exchanges]
 
 
-def _correct_pair(view: ClusterView, exchange: Exchange) -> Exchange:
-    if exchange.stays and exchange.newcomer(view) is None:
+def _correct_pair(view: ClusterView, exchange: MemberPair) -> MemberPair:
+    if exchange.stays and exchange.new_member(view) is None:
         exchange = replace(exchange, stays=False)
     readded = view.at(exchange.old.peer_urls)
     return replace(exchange, leaver=readded.id) if readded and exchange.has_left(view) else exchange
@@ -112,7 +112,7 @@ def _is_learner(view: ClusterView, place: MemberAddress) -> bool:
     return member is not None and member.is_learner
 
 
-def turned_round(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Exchange]:
+def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
     """Return the rollback from any stage, in which the members that left rejoin and the members that joined leave.
 
     An old member that has not left stays. Every replacement is kept, even one that had not started, so that the
@@ -121,25 +121,25 @@ def turned_round(view: ClusterView, exchanges: Sequence[Exchange]) -> list[Excha
     return [_reverse_pair(view, each) for each in exchanges]
 
 
-def _reverse_pair(view: ClusterView, exchange: Exchange) -> Exchange:
+def _reverse_pair(view: ClusterView, exchange: MemberPair) -> MemberPair:
     if not exchange.old.name:
         raise MigrateError(f"the member that {exchange.joins.name} replaced is unknown; pass one --new for each member")
-    new = exchange.newcomer(view)
+    new = exchange.new_member(view)
     is_there = not exchange.has_left(view) and not exchange.stays
-    return Exchange(new.id if new else 0, exchange.joins, exchange.old, stays=is_there)
+    return MemberPair(new.id if new else 0, exchange.joins, exchange.old, stays=is_there)
 
 
 # -- serialization for the state file ---------------------------------------------------------------------------------
 
 
-def exchange_as_dict(exchange: Exchange) -> dict[str, Any]:
+def pair_as_dict(exchange: MemberPair) -> dict[str, Any]:
     return asdict(exchange)
 
 
-def exchange_from_dict(record: dict[str, Any]) -> Exchange:
+def pair_from_dict(record: dict[str, Any]) -> MemberPair:
     """Parse a replacement. Raises KeyError, TypeError or ValueError for a malformed record."""
     values = {name: bool(record[name]) for name in ("stays", "compared", "completes")}
-    return Exchange(
+    return MemberPair(
         int(record["leaver"]), _address_from_dict(record["old"]), _address_from_dict(record["joins"]), **values
     )
 

@@ -9,7 +9,7 @@ from typing import TypeVar
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import LOGIN_ADVICE, Access, ClusterClient, details, plain
+from pyetcd.remote_cluster.client import AUTH_ADVICE, Access, ClusterClient, details, normalize_endpoint
 from pyetcd.remote_cluster.errors import Diverged, SourceLost, WrongCluster
 
 from ..compare.hashes import HASH_KV
@@ -20,8 +20,8 @@ from .member_http import command_of, raft_members
 T = TypeVar("T")
 CLUSTER = "/etcdserverpb.Cluster/"
 MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
-NO_LOGIN = "user name is empty"
-ANSWER_SECONDS = 2.0  # a member that takes longer to report its status is considered down
+NO_CREDENTIALS = "user name is empty"
+STATUS_TIMEOUT_SECONDS = 2.0  # a member that takes longer to report its status is considered down
 CHANGE_SECONDS = 15.0
 HASH_SECONDS = 600.0
 
@@ -66,8 +66,8 @@ class Membership:
         try:
             return self.client.call(CLUSTER + "MemberList", request, rpc.MemberListResponse.FromString)
         except grpc.RpcError as error:
-            if NO_LOGIN in details(error):
-                raise MigrateError(f"authentication is enabled; {LOGIN_ADVICE}") from None
+            if NO_CREDENTIALS in details(error):
+                raise MigrateError(f"authentication is enabled; {AUTH_ADVICE}") from None
             raise
 
     def _check_cluster_id(self, cluster_id: int) -> None:
@@ -145,9 +145,9 @@ class Membership:
         After an error, the next request authenticates again, because the auth token may be the cause.
         """
         try:
-            return self.client.only(plain(member.client_urls[0])).once(path, request, answer, seconds)
+            return self.client.only(normalize_endpoint(member.client_urls[0])).once(path, request, answer, seconds)
         except grpc.RpcError:
-            self.client.forget_login()
+            self.client.discard_tokens()
             raise
 
     # -- hash comparison ----------------------------------------------------------------------------------------------
@@ -164,7 +164,9 @@ class Membership:
         if len({each.compact_revision for each in hashes}) != 1:
             return False
         if len({each.hash for each in hashes}) != 1:
-            found = ", ".join(f"{member.shown} {each.hash}" for member, each in zip(members, hashes, strict=True))
+            found = ", ".join(
+                f"{member.display_name} {each.hash}" for member, each in zip(members, hashes, strict=True)
+            )
             raise Diverged(
                 f"the members have different hashes at revision {revision} ({found}); no member is removed until the "
                 "hashes match"
@@ -178,7 +180,7 @@ class Membership:
 
 def _status_at(client: ClusterClient, url: str) -> rpc.StatusResponse | None:
     try:
-        return client.only(plain(url), ANSWER_SECONDS).status()
+        return client.only(normalize_endpoint(url), STATUS_TIMEOUT_SECONDS).status()
     except (grpc.RpcError, MigrateError):
         return None
 

@@ -7,16 +7,16 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ..plan import Finding, Verdict
+from ..plan import Finding, PlanResult
 from ..ui.formatting import duration, size
-from .cluster_view import ClusterView, Exchange
-from .member_pairs import host_of
+from .cluster_view import ClusterView, MemberPair
+from .member_pairs import peer_host
 from .membership import Membership
-from .preflight import findings_of
-from .steps import STEPS, Action, ReplaceStep, next_exchange, next_step
+from .preflight import run_preflight_checks
+from .steps import STEPS, Action, ReplaceStep, next_pair, next_step
 
-SECONDS_EACH = 15  # to add, start, promote and remove; mostly etcd's wait for stable peer connections
-BYTES_A_SECOND = 20 << 20  # to send, write and open a snapshot on a small machine
+SECONDS_PER_MEMBER = 15  # to add, start, promote and remove; mostly etcd's wait for stable peer connections
+BYTES_PER_SECOND = 20 << 20  # to send, write and open a snapshot on a small machine
 CLIENTS = (
     (
         "endpoint lists: a new member on the same machine as an old member takes over its address. For other new "
@@ -29,7 +29,7 @@ CLIENTS = (
 
 
 @dataclass(frozen=True, slots=True)
-class ReplacePlan(Verdict):
+class ReplacePlan(PlanResult):
     """The plan of a replacement. ``findings`` has the same form as for ``migrate plan``, and ``steps`` is in order."""
 
     findings: Sequence[Finding]
@@ -39,7 +39,7 @@ class ReplacePlan(Verdict):
 
     @property
     def seconds(self) -> int:
-        return self.count * (SECONDS_EACH + self.size // BYTES_A_SECOND)
+        return self.count * (SECONDS_PER_MEMBER + self.size // BYTES_PER_SECOND)
 
     def as_dict(self) -> dict[str, Any]:
         return {
@@ -60,31 +60,31 @@ class ReplacePlan(Verdict):
                 f"estimated time: {duration(self.seconds)}; each new member stores {size(self.size)} plus its WAL",
                 "",
             ]
-        return self.text_around([*lines, "effects on clients:", *(f"  {each}" for each in CLIENTS)])
+        return self.format_with_findings([*lines, "effects on clients:", *(f"  {each}" for each in CLIENTS)])
 
 
-def steps_to_come(view: ClusterView, exchanges: Sequence[Exchange]) -> list[str]:
+def remaining_steps(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[str]:
     """Describe all remaining steps."""
     lines: list[str] = []
     remaining = list(exchanges)
-    while exchange := next_exchange(view, remaining):
+    while exchange := next_pair(view, remaining):
         first = next_step(view, exchange)
         assert first is not None, "next_exchange returned a finished replacement"
         remaining.remove(exchange)
         ahead = [each for each in STEPS[STEPS.index(first) :] if not _is_idle(each, view, exchange)]
-        host_suffix = f" ({host_of(exchange.joins)})"
-        lines += [each.described(exchange) + (host_suffix if each is STEPS[0] else "") for each in ahead]
+        host_suffix = f" ({peer_host(exchange.joins)})"
+        lines += [each.describe(exchange) + (host_suffix if each is STEPS[0] else "") for each in ahead]
     return lines
 
 
-def _is_idle(step: ReplaceStep, view: ClusterView, exchange: Exchange) -> bool:
+def _is_idle(step: ReplaceStep, view: ClusterView, exchange: MemberPair) -> bool:
     """Return whether a step will have nothing to do, because no member joins or the old member is not the leader."""
     return (exchange.stays or step.act in (Action.HAND_OVER, Action.RESTART)) and step.is_done(view, exchange)
 
 
 def make_replace_plan(
-    membership: Membership, view: ClusterView, exchanges: Sequence[Exchange], folder: Path
+    membership: Membership, view: ClusterView, exchanges: Sequence[MemberPair], folder: Path
 ) -> ReplacePlan:
-    steps, largest = steps_to_come(view, exchanges), max((each.size for each in view.members), default=0)
+    steps, largest = remaining_steps(view, exchanges), max((each.size for each in view.members), default=0)
     count = sum(next_step(view, each) is not None for each in exchanges)
-    return ReplacePlan(findings_of(membership, view, exchanges, folder), steps, largest, count)
+    return ReplacePlan(run_preflight_checks(membership, view, exchanges, folder), steps, largest, count)

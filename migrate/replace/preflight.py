@@ -9,49 +9,49 @@ from urllib.parse import urlsplit
 
 import grpc
 from pyetcd.remote_cluster.auth import auth_status
-from pyetcd.remote_cluster.client import LOGIN_ADVICE, details
+from pyetcd.remote_cluster.client import AUTH_ADVICE, details
 
 from ..errors import MigrateError
-from ..plan import BLOCKER, DEFAULT_QUOTA, OK, WARNING, Finding, free_space, is_root, parse_version, raised_alarms
+from ..plan import BLOCKER, DEFAULT_QUOTA, OK, WARNING, Finding, active_alarms, free_space, is_root, parse_version
 from ..ui.formatting import size
-from .cluster_view import ClusterView, Exchange, MemberAddress, MemberView
+from .cluster_view import ClusterView, MemberAddress, MemberPair, MemberView
 from .command_line import oldest_release
-from .launch import is_here
+from .launch import is_local_host
 from .member_http import clock_offset
-from .member_pairs import host_of
+from .member_pairs import peer_host
 from .membership import Membership
 
 OLDEST = (3, 5, 0)
 NEWEST = (3, 8, 0)
-FORGETS_REMOVED = (3, 5, 26)
+STALE_MEMBERS_FIXED = (3, 5, 26)
 COPIES = 3  # disk space as a multiple of the data size: the received snapshot, the database and the WAL
-CLOCK_WARNING, CLOCK_REFUSAL = 2.0, 60.0
+CLOCK_WARNING, CLOCK_BLOCKER = 2.0, 60.0
 """Clock skew limits in seconds. etcd warns from one second, and larger skews affect tokens and certificates."""
-DOUBTS_REMOVALS = "3.6"
-RETURNED = (
+LISTS_STALE_MEMBERS = "3.6"
+STALE_MEMBER_ADVICE = (
     "was removed earlier, but etcd 3.6 lists it again from a stale record. Do not remove it, because every etcd 3.6 "
     "member would crash and fail to restart. To repair the record, run 'etcdctl downgrade enable 3.5' and restart "
     "each member with etcd 3.5.26 or a later 3.5 version. You can then replace the 3.5 members"
 )
 
 
-def findings_of(
-    membership: Membership, view: ClusterView, exchanges: Sequence[Exchange], folder: Path
+def run_preflight_checks(
+    membership: Membership, view: ClusterView, exchanges: Sequence[MemberPair], folder: Path
 ) -> list[Finding]:
     """Check the cluster, and then the addresses of the new members."""
-    found = [*_members(membership, view, exchanges), *versions_of(view), *_auth(membership), *_quota(view)]
+    found = [*_members(membership, view, exchanges), *check_versions(view), *_auth(membership), *_quota(view)]
     if all(each.what != "auth" or each.level == OK for each in found):  # otherwise the request would be denied
         found += _alarms(membership)
     found += _clocks(membership, view)
-    joining = [each.joins for each in exchanges if each.newcomer(view) is None]
+    joining = [each.joins for each in exchanges if each.new_member(view) is None]
     for address in joining:
         found += _new_member(membership, view, address)
     return found + list(_disk(view, joining, folder))
 
 
-def _members(membership: Membership, view: ClusterView, exchanges: Sequence[Exchange]) -> Iterator[Finding]:
+def _members(membership: Membership, view: ClusterView, exchanges: Sequence[MemberPair]) -> Iterator[Finding]:
     """Check the members, except those that this replacement has partly added."""
-    known = {new.id for each in exchanges if (new := each.newcomer(view)) and not each.stays}
+    known = {new.id for each in exchanges if (new := each.new_member(view)) and not each.stays}
     known |= {each.leaver for each in exchanges if each.stays}
     unresponsive = any(not each.answers for each in view.members)
     raft_ids = membership.raft_members(view) if unresponsive else frozenset()
@@ -63,15 +63,15 @@ def _members(membership: Membership, view: ClusterView, exchanges: Sequence[Exch
 def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Finding:
     """Check one member. ``there`` has the IDs of the members that take part in Raft, if they are known."""
     level, id = BLOCKER, f"{member.id:x}"
-    if not member.answers and there and member.id not in there and _has_release(view, DOUBTS_REMOVALS):
-        text = RETURNED
+    if not member.answers and there and member.id not in there and _has_release(view, LISTS_STALE_MEMBERS):
+        text = STALE_MEMBER_ADVICE
     elif not member.name:
         text = f"was added but never started; start it, or run 'etcdctl member remove {id}'"
     elif not member.answers:
         where = ",".join(member.client_urls)
         text = f"does not respond at {where}; start it, make it reachable from this machine, or remove it (ID {id})"
-        if not there and _has_release(view, DOUBTS_REMOVALS):
-            text += f". If it was already removed once, do not remove it: etcd {DOUBTS_REMOVALS} would crash"
+        if not there and _has_release(view, LISTS_STALE_MEMBERS):
+            text += f". If it was already removed once, do not remove it: etcd {LISTS_STALE_MEMBERS} would crash"
     elif member.is_learner:
         text = (
             f"is a learner, and etcd allows only one learner at a time; promote it, or run 'etcdctl member remove {id}'"
@@ -79,14 +79,14 @@ def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Fi
     else:
         role = "leader, " if member.id == view.leader else ""
         level, text = OK, f"{role}etcd {member.version}, {size(member.size)}, at {member.client_urls[0]}"
-    return Finding(f"member {member.shown}", level, text)
+    return Finding(f"member {member.display_name}", level, text)
 
 
 def _has_release(view: ClusterView, release: str) -> bool:
     return any(each.version.startswith(f"{release}.") for each in view.members)
 
 
-def versions_of(view: ClusterView) -> Iterator[Finding]:
+def check_versions(view: ClusterView) -> Iterator[Finding]:
     """Check that the members' versions are compatible with the new members."""
     versions = {each.version for each in view.members if each.answers}
     for version in sorted(versions):
@@ -95,7 +95,7 @@ def versions_of(view: ClusterView) -> Iterator[Finding]:
             yield Finding(
                 "versions", BLOCKER, f"version {version} is not supported; the cluster must run etcd 3.5, 3.6 or 3.7"
             )
-        elif numbers < FORGETS_REMOVED:
+        elif numbers < STALE_MEMBERS_FIXED:
             text = f"etcd {version} can keep stale records of removed members, which newer versions would list again"
             yield Finding("versions", WARNING, f"{text}; upgrade to 3.5.26 or later first to repair the records")
     releases = {version.rpartition(".")[0] for version in versions}
@@ -107,7 +107,7 @@ def versions_of(view: ClusterView) -> Iterator[Finding]:
 
 
 def _alarms(membership: Membership) -> Iterator[Finding]:
-    raised = raised_alarms(membership.client)
+    raised = active_alarms(membership.client)
     if "CORRUPT" in raised:
         text = "the CORRUPT alarm is active; replace the corrupt member, and then run 'etcdctl alarm disarm'"
         yield Finding("alarms", BLOCKER, text)
@@ -128,7 +128,7 @@ def _auth(membership: Membership) -> Iterator[Finding]:
         yield Finding("auth", OK, "disabled")
         return
     if not user:
-        yield Finding("auth", BLOCKER, f"enabled; {LOGIN_ADVICE}")
+        yield Finding("auth", BLOCKER, f"enabled; {AUTH_ADVICE}")
         return
     try:
         has_root = is_root(membership.client)
@@ -143,7 +143,7 @@ def _auth(membership: Membership) -> Iterator[Finding]:
             "members",
         )
     else:
-        yield Finding("auth", BLOCKER, f"enabled, but the user {user} does not have the root role; {LOGIN_ADVICE}")
+        yield Finding("auth", BLOCKER, f"enabled, but the user {user} does not have the root role; {AUTH_ADVICE}")
 
 
 def _quota(view: ClusterView) -> Iterator[Finding]:
@@ -159,7 +159,7 @@ def _quota(view: ClusterView) -> Iterator[Finding]:
 def _clocks(membership: Membership, view: ClusterView) -> Iterator[Finding]:
     """Compare the members' clocks with this machine's."""
     offsets = {
-        each.shown: clock_offset(each.client_urls[0], membership.access) for each in view.members if each.answers
+        each.display_name: clock_offset(each.client_urls[0], membership.access) for each in view.members if each.answers
     }
     known = {name: offset for name, offset in offsets.items() if offset is not None}
     if not known:
@@ -168,7 +168,7 @@ def _clocks(membership: Membership, view: ClusterView) -> Iterator[Finding]:
         )
         return
     name, worst = max(known.items(), key=lambda each: abs(each[1]))
-    level = BLOCKER if abs(worst) > CLOCK_REFUSAL else WARNING if abs(worst) > CLOCK_WARNING else OK
+    level = BLOCKER if abs(worst) > CLOCK_BLOCKER else WARNING if abs(worst) > CLOCK_WARNING else OK
     advice = "; synchronize the clocks, for example with NTP" if level != OK else ""
     yield Finding(
         "clocks",
@@ -193,9 +193,9 @@ def _new_member(membership: Membership, view: ClusterView, place: MemberAddress)
             what, BLOCKER, f"another member already uses the client URL {place.client_urls[0]}; choose another port"
         )
         return
-    if not is_here(host_of(place)):
+    if not is_local_host(peer_host(place)):
         yield Finding(
-            what, OK, f"runs on {host_of(place)}; pass --run, or start it yourself with the command that is printed"
+            what, OK, f"runs on {peer_host(place)}; pass --run, or start it yourself with the command that is printed"
         )
         return
     busy = [url for url in place.client_urls if _is_busy(url) and not membership.serves(view, url)]
@@ -217,7 +217,7 @@ def _is_busy(url: str) -> bool:
 
 def _disk(view: ClusterView, joining: Sequence[MemberAddress], folder: Path) -> Iterator[Finding]:
     """Check the free space for the members that start on this machine. Other machines cannot be checked."""
-    local_count = sum(is_here(host_of(address)) for address in joining)
+    local_count = sum(is_local_host(peer_host(address)) for address in joining)
     needed = COPIES * max((each.size for each in view.members), default=0)
     if local_count:
         existing, free = free_space(folder.absolute())

@@ -9,23 +9,23 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from pyetcd.remote_cluster.error_tracker import FORESEEN, ErrorTracker, described
+from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, describe_error
 
 from ..errors import MigrateError
-from .cluster_view import ClusterView, Exchange
+from .cluster_view import ClusterView, MemberPair
 from .command_line import Program, command_line
-from .completion import restarting
+from .completion import restart_prefix
 from .launch import Launcher
-from .member_pairs import corrected
+from .member_pairs import correct_pairs
 from .membership import Membership
 from .state_file import ReplaceRecord
 from .status import summary
-from .steps import Action, next_exchange, next_step, successor
+from .steps import Action, next_pair, next_step, successor
 
 POLL_SECONDS = 0.25
 QUIET_SECONDS = 10.0  # how long a step can wait before the reason is printed
-PART = "the replacement"  # the component name in the status if the replacement stalls
-KEPT = 100  # number of recent output lines to keep
+COMPONENT = "the replacement"  # the component name in the status if the replacement stalls
+MAX_OUTPUT_LINES = 100  # number of recent output lines to keep
 
 
 class Replacement:
@@ -46,7 +46,7 @@ class Replacement:
         self.step = ""
         self.view: ClusterView | None = None
         self.has_ended = False
-        self.said: deque[dict[str, Any]] = deque(maxlen=KEPT)
+        self.said: deque[dict[str, Any]] = deque(maxlen=MAX_OUTPUT_LINES)
         """The recent output lines, each with its ``text`` and its Unix time ``at``."""
         self._membership = membership
         self._program = program
@@ -69,10 +69,10 @@ class Replacement:
         while not self._stopped.is_set() and not self.record.is_over:
             try:
                 self._run_once()
-            except FORESEEN as problem:  # etcd often rejects requests temporarily during membership changes
-                self._wait_for(described(problem))
+            except EXPECTED_ERRORS as problem:  # etcd often rejects requests temporarily during membership changes
+                self._wait_for(describe_error(problem))
             except Exception as problem:  # also retried, after the next poll
-                self.troubles.stands_still(PART, problem)
+                self.troubles.stands_still(COMPONENT, problem)
             self._stopped.wait(0 if self.record.is_over else POLL_SECONDS)
         self.has_ended = True
         return self.record.is_over
@@ -81,17 +81,17 @@ class Replacement:
         """Poll the cluster once, and perform at most one step."""
         self.view = view = self._membership.poll()
         self._polled = time.time()
-        known, self.record.exchanges = self.record.exchanges, corrected(view, self.record.exchanges)
-        if self.record.saw(view) or known != self.record.exchanges:
+        known, self.record.exchanges = self.record.exchanges, correct_pairs(view, self.record.exchanges)
+        if self.record.record_addresses(view) or known != self.record.exchanges:
             self.record.write()
-        exchange = next_exchange(view, self.record.exchanges)
+        exchange = next_pair(view, self.record.exchanges)
         if exchange is None:
             self.record.is_over = True
             self.record.write()
             return
         step = next_step(view, exchange)
         assert step is not None, "next_exchange returned a finished replacement"
-        self._announce(step.described(exchange))
+        self._announce(step.describe(exchange))
         if obstacle := step.obstacle(view, exchange):
             self._wait_for(obstacle)
             return
@@ -114,8 +114,8 @@ class Replacement:
         self.said.append({"at": time.time(), "text": text.strip()})
         self._output(f"{time.strftime('%H:%M:%S')} {text}")
 
-    def _act(self, action: Action, view: ClusterView, exchange: Exchange) -> None:
-        new = exchange.newcomer(view)
+    def _act(self, action: Action, view: ClusterView, exchange: MemberPair) -> None:
+        new = exchange.new_member(view)
         if action is Action.ADD:
             self._membership.add_learner(view, exchange.joins.peer_urls)
         elif action is Action.START:
@@ -131,15 +131,15 @@ class Replacement:
         elif action is Action.REMOVE:
             self._membership.remove(view, exchange.leaver)
 
-    def _command_line(self, view: ClusterView, exchange: Exchange) -> list[str]:
+    def _command_line(self, view: ClusterView, exchange: MemberPair) -> list[str]:
         return command_line(self._program, exchange, view, str(self.record.path.parent.resolve()))
 
-    def _start(self, view: ClusterView, exchange: Exchange) -> None:
+    def _start(self, view: ClusterView, exchange: MemberPair) -> None:
         """Start the new member.
 
         Raises MigrateError if the member's data is elsewhere, because it would forget its votes on an empty directory.
         """
-        new, address, argv = exchange.newcomer(view), exchange.joins, self._command_line(view, exchange)
+        new, address, argv = exchange.new_member(view), exchange.joins, self._command_line(view, exchange)
         if new and new.name and not self._launcher.has_started(address, argv):
             raise MigrateError(
                 f"{address.name} does not respond, and it was not started from this data directory; restart that "
@@ -147,20 +147,20 @@ class Replacement:
             )
         self._launcher.start(address, argv)
 
-    def _restart(self, view: ClusterView, exchange: Exchange) -> None:
+    def _restart(self, view: ClusterView, exchange: MemberPair) -> None:
         """Restart the new member.
 
         Raises MigrateError if a restart did not change its version. A unit file may be overriding the command line.
         """
-        new, address = exchange.newcomer(view), exchange.joins
-        if new and new.answers and self._launcher.has_done_its_part(address):
+        new, address = exchange.new_member(view), exchange.joins
+        if new and new.answers and self._launcher.start_command_finished(address):
             raise MigrateError(
                 f"{address.name} was restarted but still reports version {new.version}; remove --compat-release from "
                 "its command line, and restart it"
             )
-        self._launcher.start(address, self._command_line(view, exchange), restarting(self._program.words))
+        self._launcher.start(address, self._command_line(view, exchange), restart_prefix(self._program.words))
 
-    def _mark_compared(self, exchange: Exchange) -> None:
+    def _mark_compared(self, exchange: MemberPair) -> None:
         at = self.record.exchanges.index(exchange)
         self.record.exchanges[at] = replace(exchange, compared=True)
         self.record.write()
@@ -173,7 +173,7 @@ class Replacement:
         learner = next((each for each in view.members if each.is_learner and each.answers), None)
         if learner is None:
             return {}
-        return {"name": learner.shown, "entry": learner.applied, "of": leader.applied}
+        return {"name": learner.display_name, "entry": learner.applied, "of": leader.applied}
 
     def last_entry(self) -> tuple[float, int | None]:
         """Return the Unix time of the last poll and the leader's last applied index, which is None without a leader."""

@@ -17,14 +17,14 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.durable_files import write_atomically
-from pyetcd.remote_cluster.client import plain
+from pyetcd.remote_cluster.client import normalize_endpoint
 
 from ..errors import MigrateError
-from .cluster_view import ClusterView, Exchange, MemberAddress, MemberView
-from .member_pairs import exchange_as_dict, exchange_from_dict, exchanges_of, parse_places, turned_round
+from .cluster_view import ClusterView, MemberAddress, MemberPair, MemberView
+from .member_pairs import pair_as_dict, pair_from_dict, pair_members, parse_addresses, reverse_pairs
 
 NAME = "replace.json"
-TO_OURS, TO_OFFICIAL = "pyetcd", "official"
+TO_PYETCD, TO_UPSTREAM = "pyetcd", "official"
 
 
 @dataclass(slots=True)
@@ -39,11 +39,11 @@ class ReplaceRecord:
     """
 
     path: Path
-    towards: str = TO_OURS
+    towards: str = TO_PYETCD
     cluster_id: int = 0
     endpoints: list[str] = field(default_factory=list)
     addresses: list[str] = field(default_factory=list)
-    exchanges: list[Exchange] = field(default_factory=list)
+    exchanges: list[MemberPair] = field(default_factory=list)
     settings: dict[str, Any] = field(default_factory=dict)
     is_over: bool = False
 
@@ -57,21 +57,21 @@ class ReplaceRecord:
             "cluster_id": f"{self.cluster_id:x}",
             "endpoints": self.endpoints,
             "addresses": self.addresses,
-            "exchanges": [exchange_as_dict(each) for each in self.exchanges],
+            "exchanges": [pair_as_dict(each) for each in self.exchanges],
             "settings": self.settings,
             "is_over": self.is_over,
         }
 
-    def saw(self, view: ClusterView, named: Iterable[str] = ()) -> bool:
+    def record_addresses(self, view: ClusterView, named: Iterable[str] = ()) -> bool:
         """Record the cluster's addresses, including those that the user has ``named``. Return whether they changed."""
         before = self.endpoints, self.addresses
         self.endpoints = sorted(url for each in view.members if _serves(each) for url in each.client_urls) or before[0]
         urls = (url for each in view.members for url in each.client_urls)
-        self.addresses = sorted({*self.addresses, *map(plain, (*named, *urls))})
+        self.addresses = sorted({*self.addresses, *map(normalize_endpoint, (*named, *urls))})
         self.cluster_id = view.cluster_id
         return before != (self.endpoints, self.addresses)
 
-    def way_in(self, named: Sequence[str]) -> list[str]:
+    def resolve_endpoints(self, named: Sequence[str]) -> list[str]:
         """Return the endpoints to connect to. Raises MigrateError for an address that the cluster has never had.
 
         A copy of a cluster has the same ID and member list, so it could otherwise be changed instead of the real
@@ -79,14 +79,14 @@ class ReplaceRecord:
         """
         if not self.endpoints:
             return list(named)
-        if unknown := [each for each in named if plain(each) not in self.addresses]:
+        if unknown := [each for each in named if normalize_endpoint(each) not in self.addresses]:
             raise MigrateError(
                 f"{unknown[0]} is not an address of the cluster that is being replaced ({', '.join(self.endpoints)}); "
                 "omit --from to resume that replacement, or choose another --data-dir"
             )
         return self.endpoints
 
-    def begin(self, towards: str, exchanges: Sequence[Exchange], settings: dict[str, Any]) -> None:
+    def begin(self, towards: str, exchanges: Sequence[MemberPair], settings: dict[str, Any]) -> None:
         """Begin a replacement in this direction."""
         self.towards, self.exchanges, self.is_over = towards, list(exchanges), False
         self.settings[towards] = settings
@@ -103,7 +103,7 @@ def read_replacement(data_dir: Path) -> ReplaceRecord:
     path = data_dir / NAME
     try:
         found = json.loads(path.read_text())
-        exchanges = [exchange_from_dict(each) for each in found["exchanges"]]
+        exchanges = [pair_from_dict(each) for each in found["exchanges"]]
         id, endpoints, settings = int(found["cluster_id"], 16), list(found["endpoints"]), dict(found["settings"])
         addresses = list(found["addresses"])
         return ReplaceRecord(
@@ -118,15 +118,15 @@ def read_replacement(data_dir: Path) -> ReplaceRecord:
         ) from None
 
 
-def exchanges_for(record: ReplaceRecord, towards: str, view: ClusterView, new: Sequence[str]) -> list[Exchange]:
+def resolve_pairs(record: ReplaceRecord, towards: str, view: ClusterView, new: Sequence[str]) -> list[MemberPair]:
     """Return the recorded replacements if they match the request, and otherwise new replacements.
 
     ``new`` has the values of the --new options, if there are any. Raises MigrateError.
     """
-    addresses, same_direction = parse_places(new), record.towards == towards
+    addresses, same_direction = parse_addresses(new), record.towards == towards
     known = [each.joins if same_direction else each.old for each in record.exchanges]
     if known and (not addresses or _named(known) == _named(addresses)):
-        return record.exchanges if same_direction else turned_round(view, record.exchanges)
+        return record.exchanges if same_direction else reverse_pairs(view, record.exchanges)
     if not addresses:
         raise MigrateError(
             f"the cluster has {len(view.members)} members; pass one --new NAME=CLIENT_URL,PEER_URL for each member, "
@@ -138,7 +138,7 @@ def exchanges_for(record: ReplaceRecord, towards: str, view: ClusterView, new: S
             f"a replacement with the new members {names} is in progress; finish it or roll it back before you pass "
             "different --new options"
         )
-    return exchanges_of(view, addresses)
+    return pair_members(view, addresses)
 
 
 def _named(addresses: Iterable[MemberAddress]) -> set[tuple[str, tuple[str, ...]]]:

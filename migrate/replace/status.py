@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from .cluster_view import ClusterView, Exchange, MemberView
+from .cluster_view import ClusterView, MemberPair, MemberView
 from .state_file import ReplaceRecord
 from .steps import Action, next_step
 
@@ -23,24 +23,26 @@ def summary(record: ReplaceRecord, view: ClusterView | None) -> dict[str, Any]:
     Each entry of ``exchanges`` has the member that ``leaves``, the member that ``joins``, and the ``next`` step. That
     step is a value of Action, or "" if the replacement is finished.
     """
-    exchanges = [_pair_status(each, view) for each in record.exchanges if not each.rests]
+    exchanges = [_pair_status(each, view) for each in record.exchanges if not each.is_idle]
     is_completed = any(each.completes for each in record.exchanges)
     return {
         "state": STATES[is_completed, record.is_over],
         "towards": record.towards,
         "replaced": f"{sum(not each.get('next', True) for each in exchanges)} of {len(exchanges)}",
         "exchanges": exchanges,
-        "members": {} if view is None else {name_of(each, record, view): role_of(each, view) for each in view.members},
+        "members": {}
+        if view is None
+        else {display_name(each, record, view): member_role(each, view) for each in view.members},
     }
 
 
-def name_of(member: MemberView, record: ReplaceRecord, view: ClusterView) -> str:
+def display_name(member: MemberView, record: ReplaceRecord, view: ClusterView) -> str:
     """Return a member's name, or its future name if it has not started yet."""
-    addresses = (each.joins for each in record.exchanges if each.newcomer(view) == member)
-    return next((address.name for address in addresses), member.shown)
+    addresses = (each.joins for each in record.exchanges if each.new_member(view) == member)
+    return next((address.name for address in addresses), member.display_name)
 
 
-def _pair_status(exchange: Exchange, view: ClusterView | None) -> dict[str, str]:
+def _pair_status(exchange: MemberPair, view: ClusterView | None) -> dict[str, str]:
     result = {"leaves": exchange.old.name, "joins": exchange.joins.name}
     if view is None:
         return result
@@ -48,12 +50,12 @@ def _pair_status(exchange: Exchange, view: ClusterView | None) -> dict[str, str]
     return {**result, "next": step.act.value if step else ""}
 
 
-def role_of(member: MemberView, view: ClusterView) -> str:
+def member_role(member: MemberView, view: ClusterView) -> str:
     if not member.answers:
         return "does not answer" if member.name else "has not started"
     return "leader" if member.id == view.leader else "learner" if member.is_learner else "voter"
 
 
-def acts(state: str) -> list[str]:
+def action_names(state: str) -> list[str]:
     """Return the names of the steps for each member, in order. The restart step applies only to finalization."""
     return [each.value for each in Action if state in ("completing", "complete") or each is not Action.RESTART]

@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import Enum
 
-from .cluster_view import ClusterView, Exchange, MemberView
+from .cluster_view import ClusterView, MemberPair, MemberView
 
-IN_STEP = 500
+MAX_PROMOTION_LAG = 500
 """The maximum number of entries by which a learner may lag at promotion. etcd itself requires 90% of the log."""
 
 
@@ -40,11 +40,11 @@ class ReplaceStep:
     """
 
     act: Action
-    is_done: Callable[[ClusterView, Exchange], bool]
-    obstacle: Callable[[ClusterView, Exchange], str]
+    is_done: Callable[[ClusterView, MemberPair], bool]
+    obstacle: Callable[[ClusterView, MemberPair], str]
     text: str
 
-    def described(self, exchange: Exchange) -> str:
+    def describe(self, exchange: MemberPair) -> str:
         """Return ``text`` with the names of the two members."""
         return self.text.format(new=exchange.joins.name, old=exchange.old.name)
 
@@ -52,68 +52,68 @@ class ReplaceStep:
 # -- completion checks ----------------------------------------------------------------------------------------------
 
 
-def _is_added(view: ClusterView, exchange: Exchange) -> bool:
-    return exchange.newcomer(view) is not None
+def _is_added(view: ClusterView, exchange: MemberPair) -> bool:
+    return exchange.new_member(view) is not None
 
 
-def _is_started(view: ClusterView, exchange: Exchange) -> bool:
-    new = exchange.newcomer(view)
+def _is_started(view: ClusterView, exchange: MemberPair) -> bool:
+    new = exchange.new_member(view)
     return exchange.stays or (new is not None and bool(new.name) and new.answers)
 
 
-def _is_caught_up(view: ClusterView, exchange: Exchange) -> bool:
-    new, leader = exchange.newcomer(view), view.by_id(view.leader)
+def _is_caught_up(view: ClusterView, exchange: MemberPair) -> bool:
+    new, leader = exchange.new_member(view), view.by_id(view.leader)
     if new is None or not new.is_learner:
         return True
-    return leader is not None and leader.applied - new.applied <= IN_STEP
+    return leader is not None and leader.applied - new.applied <= MAX_PROMOTION_LAG
 
 
-def _is_promoted(view: ClusterView, exchange: Exchange) -> bool:
-    new = exchange.newcomer(view)
+def _is_promoted(view: ClusterView, exchange: MemberPair) -> bool:
+    new = exchange.new_member(view)
     return new is None or not new.is_learner
 
 
-def _is_compared(view: ClusterView, exchange: Exchange) -> bool:
+def _is_compared(view: ClusterView, exchange: MemberPair) -> bool:
     return exchange.stays or exchange.compared or exchange.has_left(view)
 
 
-def _is_leadership_transferred(view: ClusterView, exchange: Exchange) -> bool:
+def _is_leadership_transferred(view: ClusterView, exchange: MemberPair) -> bool:
     return exchange.has_left(view) or view.leader not in (0, exchange.leaver)
 
 
-def _is_removed(view: ClusterView, exchange: Exchange) -> bool:
+def _is_removed(view: ClusterView, exchange: MemberPair) -> bool:
     return exchange.has_left(view)
 
 
-def _is_complete(view: ClusterView, exchange: Exchange) -> bool:
-    new = exchange.newcomer(view)
-    return not exchange.completes or (new is not None and new.answers and not new.is_older)
+def _is_complete(view: ClusterView, exchange: MemberPair) -> bool:
+    new = exchange.new_member(view)
+    return not exchange.completes or (new is not None and new.answers and not new.reports_older_version)
 
 
 # -- preconditions ----------------------------------------------------------------------------------------------------
 
 
-def _add_blocker(view: ClusterView, exchange: Exchange) -> str:
+def _add_blocker(view: ClusterView, exchange: MemberPair) -> str:
     for each in view.members:
         if each.is_learner:
-            return f"{each.shown} is a learner; promote or remove it first"
+            return f"{each.display_name} is a learner; promote or remove it first"
         if not each.answers and each.id != exchange.leaver:
-            return f"{each.shown} does not respond"
+            return f"{each.display_name} does not respond"
     return "" if view.has_quorum_without(0) else "the cluster has no quorum"
 
 
-def _promote_blocker(view: ClusterView, exchange: Exchange) -> str:
-    new = exchange.newcomer(view)
+def _promote_blocker(view: ClusterView, exchange: MemberPair) -> str:
+    new = exchange.new_member(view)
     if new is None or view.has_quorum_with(new.id):
         return ""
     return f"promoting the learner would lose quorum; members that do not respond: {_unresponsive_names(view)}"
 
 
-def _transfer_blocker(view: ClusterView, exchange: Exchange) -> str:
+def _transfer_blocker(view: ClusterView, exchange: MemberPair) -> str:
     return "" if successor(view, exchange) else "no other voting member is available to become the leader"
 
 
-def _remove_blocker(view: ClusterView, exchange: Exchange) -> str:
+def _remove_blocker(view: ClusterView, exchange: MemberPair) -> str:
     if not view.leader:
         return "the cluster has no leader"
     if view.has_quorum_without(exchange.leaver):
@@ -121,26 +121,26 @@ def _remove_blocker(view: ClusterView, exchange: Exchange) -> str:
     return f"removing the member would lose quorum; members that do not respond: {_unresponsive_names(view)}"
 
 
-def _restart_blocker(view: ClusterView, exchange: Exchange) -> str:
+def _restart_blocker(view: ClusterView, exchange: MemberPair) -> str:
     """Allow only one member to restart at a time, so that the other members keep serving."""
-    new = exchange.newcomer(view)
-    unresponsive = [each.shown for each in view.members if not each.answers and each is not new]
+    new = exchange.new_member(view)
+    unresponsive = [each.display_name for each in view.members if not each.answers and each is not new]
     return (
         f"cannot restart a member while these members do not respond: {', '.join(unresponsive)}" if unresponsive else ""
     )
 
 
-def _no_blocker(view: ClusterView, exchange: Exchange) -> str:
+def _no_blocker(view: ClusterView, exchange: MemberPair) -> str:
     return ""
 
 
 def _unresponsive_names(view: ClusterView) -> str:
-    return ", ".join(each.shown for each in view.members if not each.answers) or "none"
+    return ", ".join(each.display_name for each in view.members if not each.answers) or "none"
 
 
-def successor(view: ClusterView, exchange: Exchange) -> MemberView | None:
+def successor(view: ClusterView, exchange: MemberPair) -> MemberView | None:
     """Return the next leader: the new member if it is available, and otherwise the most up-to-date voter."""
-    new = exchange.newcomer(view)
+    new = exchange.new_member(view)
     fit = [each for each in view.voters if each.answers and each.id != exchange.leaver]
     return max(fit, key=lambda each: (new is not None and each.id == new.id, each.applied), default=None)
 
@@ -169,12 +169,12 @@ STEPS = (
 )
 
 
-def next_step(view: ClusterView, exchange: Exchange) -> ReplaceStep | None:
+def next_step(view: ClusterView, exchange: MemberPair) -> ReplaceStep | None:
     """Return the first step that is not done, or None if the replacement is finished and the new member serves."""
     return next((step for step in STEPS if not step.is_done(view, exchange)), None)
 
 
-def next_exchange(view: ClusterView, exchanges: Iterable[Exchange]) -> Exchange | None:
+def next_pair(view: ClusterView, exchanges: Iterable[MemberPair]) -> MemberPair | None:
     """Return the one replacement to work on next, or None if all are finished.
 
     A replacement in progress comes first, followed by members that are down. The leader is last, so that leadership is
@@ -184,7 +184,7 @@ def next_exchange(view: ClusterView, exchanges: Iterable[Exchange]) -> Exchange 
     return min(remaining, key=lambda each: _priority(view, each), default=None)
 
 
-def _priority(view: ClusterView, exchange: Exchange) -> tuple[bool, bool, bool, bool]:
-    old, new = view.by_id(exchange.leaver), exchange.newcomer(view)
+def _priority(view: ClusterView, exchange: MemberPair) -> tuple[bool, bool, bool, bool]:
+    old, new = view.by_id(exchange.leaver), exchange.new_member(view)
     has_begun, leads = new is not None, view.leader in (exchange.leaver, new and new.id)
     return old is not None, not has_begun, old is not None and old.answers, leads

@@ -9,19 +9,19 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from ..ui.terminal import add_standing, grid, standing, state
-from .status import acts
+from ..ui.terminal import add_stall_rows, grid, stall_lines, state
+from .status import action_names
 
-COLOURS = {"over": "green", "complete": "green", "not running": "red"}
+COLORS = {"over": "green", "complete": "green", "not running": "red"}
 WIDTH = 60
 
 
 class ReplacementRows:
     """A table of members that leave and join, with the steps done for each."""
 
-    def drawn(self, status: dict[str, Any]) -> RenderableType:
+    def render(self, status: dict[str, Any]) -> RenderableType:
         rows, now = grid(), state(status)
-        rows.add_row("state", Text(f"{now}, {status['replaced']} replaced", style=f"bold {COLOURS.get(now, 'yellow')}"))
+        rows.add_row("state", Text(f"{now}, {status['replaced']} replaced", style=f"bold {COLORS.get(now, 'yellow')}"))
         for name in ("step", "waits_for", "cluster"):
             if name in status:
                 rows.add_row("waiting" if name == "waits_for" else name, status[name])
@@ -30,22 +30,22 @@ class ReplacementRows:
             rows.add_row("", ProgressBar(total=learner["of"], completed=learner["entry"], width=WIDTH))
         if status.get("members"):
             rows.add_row("members", ", ".join(f"{name} ({role})" for name, role in status["members"].items()))
-        add_standing(rows, status)
+        add_stall_rows(rows, status)
         return Group(rows, _steps(status))
 
-    def essence(self, status: dict[str, Any]) -> tuple[Any, ...]:
+    def change_key(self, status: dict[str, Any]) -> tuple[Any, ...]:
         waits = status.get("waits_for") or status.get("cluster")
-        return state(status), status["replaced"], status.get("step"), waits, tuple(standing(status))
+        return state(status), status["replaced"], status.get("step"), waits, tuple(stall_lines(status))
 
     def line(self, status: dict[str, Any]) -> str:
         parts = [f"{state(status)}, {status['replaced']} replaced", status.get("step", ""), status.get("cluster", "")]
         if "waits_for" in status:
             parts.append(f"waiting: {status['waits_for']}")
-        return "; ".join(filter(None, [*parts, *standing(status)]))
+        return "; ".join(filter(None, [*parts, *stall_lines(status)]))
 
 
 def _steps(status: dict[str, Any]) -> Table:
-    names = acts(status["state"])
+    names = action_names(status["state"])
     table = Table("leaves", "joins", *names, box=None, padding=(0, 2, 0, 0), header_style="dim")
     for each in status["exchanges"]:
         table.add_row(each["leaves"], each["joins"], *_marks(names, each.get("next")))

@@ -10,27 +10,27 @@ from typing import Any
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from ..errors import MigrateError
-from ..ui.actions import OF_REPLACEMENT, Actions
-from ..ui.metrics import exposed, standstills
+from ..ui.actions import REPLACEMENT_ACTIONS, Actions
+from ..ui.metrics import render_metrics, stall_metrics
 from ..ui.page import live_page
 from ..ui.server import PageModel
 from .replacement import Replacement
-from .state_file import TO_OURS
-from .status import acts, name_of, role_of
+from .state_file import TO_PYETCD
+from .status import action_names, display_name, member_role
 
 
-def subject(replacement: Replacement) -> PageModel:
-    actions = Actions({"stop": replacement.end}, OF_REPLACEMENT)
+def build_page_model(replacement: Replacement) -> PageModel:
+    actions = Actions({"stop": replacement.end}, REPLACEMENT_ACTIONS)
     return PageModel(
         page=live_page("replacement"),
-        picture=partial(picture, replacement, actions),
+        picture=partial(build_view, replacement, actions),
         actions=actions,
-        metrics=lambda: exposed(partial(_metrics, replacement)),
+        metrics=lambda: render_metrics(partial(_metrics, replacement)),
         plan=_no_plan,
     )
 
 
-def picture(replacement: Replacement, actions: Actions) -> dict[str, Any]:
+def build_view(replacement: Replacement, actions: Actions) -> dict[str, Any]:
     """Return the view data of the web UI.
 
     ``point`` is the time of the last poll and the leader's last applied index.
@@ -42,7 +42,7 @@ def picture(replacement: Replacement, actions: Actions) -> dict[str, Any]:
         "is_last": is_last,
         "action": actions.last(),
         "status": status,
-        "acts": acts(status["state"]),
+        "acts": action_names(status["state"]),
         "members": _members(replacement),
         "said": list(replacement.said),
         "ways": _next_commands(replacement),
@@ -55,7 +55,12 @@ def _members(replacement: Replacement) -> list[dict[str, Any]]:
     if view is None:
         return []
     return [
-        {"name": name_of(each, record, view), "role": role_of(each, view), "version": each.version, "size": each.size}
+        {
+            "name": display_name(each, record, view),
+            "role": member_role(each, view),
+            "version": each.version,
+            "size": each.size,
+        }
         for each in view.members
     ]
 
@@ -63,7 +68,7 @@ def _members(replacement: Replacement) -> list[dict[str, Any]]:
 def _next_commands(replacement: Replacement) -> list[tuple[str, str]]:
     """Return the commands that can follow this one, each with its purpose."""
     record = replacement.record
-    command, dir_flag = "start" if record.towards == TO_OURS else "rollback", f"--data-dir {record.path.parent}"
+    command, dir_flag = "start" if record.towards == TO_PYETCD else "rollback", f"--data-dir {record.path.parent}"
     back = ("Roll back", f"pyetcd migrate replace rollback {dir_flag} --program /path/to/etcd")
     last = ("Complete", f"pyetcd migrate replace complete {dir_flag}")
     if any(each.completes for each in record.exchanges):
@@ -86,4 +91,4 @@ def _metrics(replacement: Replacement) -> Iterator[Metric]:
     yield CounterMetricFamily(
         "pyetcd_migrate_errors", "Number of errors that the replacement has handled.", value=replacement.troubles.count
     )
-    yield from standstills(status)
+    yield from stall_metrics(status)

@@ -7,15 +7,15 @@ from collections.abc import Iterator, Sequence
 import grpc
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import ELSEWHERE, TXN, ClusterClient, details
+from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, details
 from pyetcd.remote_cluster.errors import Unanswered, UnexpectedWrite
 
 from .leases import ReverseLeases
 
 MAX_OPS = 128  # --max-txn-ops of the other cluster
 MAX_BYTES = 1 << 20
-ANSWER_SECONDS = 5.0
-UNANSWERED_SECONDS = 8.0  # etcd abandons a request after 5 s plus two election timeouts
+RESPONSE_TIMEOUT_SECONDS = 5.0
+IN_DOUBT_SECONDS = 8.0  # etcd abandons a request after 5 s plus two election timeouts
 Changes = Sequence[tuple[bool, bytes]]
 """The changes of one transaction: (deleted, KeyValue)."""
 
@@ -28,12 +28,12 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
     after a later write. etcd has abandoned the request after UNANSWERED_SECONDS.
     """
     revision = 0
-    for part in parts(operations):
-        request = rpc.TxnRequest(compare=as_left(cluster), success=part)
+    for part in split_operations(operations):
+        request = rpc.TxnRequest(compare=identity_guards(cluster), success=part)
         try:
-            response = cluster.once(TXN, request, rpc.TxnResponse.FromString, timeout=ANSWER_SECONDS)
+            response = cluster.once(TXN, request, rpc.TxnResponse.FromString, timeout=RESPONSE_TIMEOUT_SECONDS)
         except grpc.RpcError as error:
-            if error.code() in ELSEWHERE:
+            if error.code() in RETRYABLE_CODES:
                 raise Unanswered(details(error)) from None
             raise
         if not response.succeeded:
@@ -44,27 +44,27 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
     return revision
 
 
-def as_left(cluster: ClusterClient) -> list[rpc.Compare]:
+def identity_guards(cluster: ClusterClient) -> list[rpc.Compare]:
     """Return the identity guard for a transaction, if there is one."""
     condition = cluster.identity.condition()
     return [condition] if condition is not None else []
 
 
-def write_joined(
+def write_merged(
     cluster: ClusterClient, leases: ReverseLeases, changes: Sequence[tuple[int, Changes]]
 ) -> Iterator[int]:
     """Write several transactions in merged batches. Raises the same errors as ``write``.
 
     After each batch, yields the revision up to which all changes have been written.
     """
-    for revision, each in joined(changes):
+    for revision, each in merge_transactions(changes):
         operations, needed = as_operations(each)
-        leases.have(needed)
+        leases.ensure_granted(needed)
         write(cluster, operations)
         yield revision
 
 
-def joined(changes: Sequence[tuple[int, Changes]]) -> Iterator[tuple[int, Changes]]:
+def merge_transactions(changes: Sequence[tuple[int, Changes]]) -> Iterator[tuple[int, Changes]]:
     """Merge complete transactions up to the operation limit. Yield each batch with its last revision."""
     batch: list[tuple[bool, bytes]] = []
     last = 0
@@ -98,7 +98,7 @@ def as_operations(changes: Changes) -> tuple[list[rpc.RequestOp], set[int]]:
     return list(last.values()), leases
 
 
-def parts(operations: list[rpc.RequestOp]) -> Iterator[list[rpc.RequestOp]]:
+def split_operations(operations: list[rpc.RequestOp]) -> Iterator[list[rpc.RequestOp]]:
     """Split operations into as few transactions as the other cluster's limits allow."""
     part: list[rpc.RequestOp] = []
     size = 0

@@ -18,11 +18,11 @@ from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, details
 from pyetcd.remote_cluster.compaction import compact
 from pyetcd.remote_cluster.endpoint_check import AnyCluster
-from pyetcd.remote_cluster.error_tracker import FORESEEN, ErrorTracker, Log
+from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, Log
 from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, Unanswered, WrongCluster
 from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.leases import granted_seconds
-from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..compare.hashes import HASH_KV, compare_hashes, equal_hashes
 from ..components import JOURNAL
@@ -31,15 +31,15 @@ from ..follow.compaction import follow_compaction
 from ..follow.lag import Lag
 from ..follow.session import FollowSession
 from ..journal import Journal
-from .client_writes import UNANSWERED_SECONDS, Changes, write_joined
+from .client_writes import IN_DOUBT_SECONDS, Changes, write_merged
 from .leases import ReverseLeases
 from .lockstep import LockstepWriter
 from .reconcile import reconcile
 
 DELETE = 1
 COMPACTION_SECONDS = 2.0
-NOTE_SECONDS = 1.0
-CANNOT = (
+SAVE_INTERVAL_SECONDS = 1.0
+NOT_EXPORTED = (
     "users and roles, because clients cannot write password hashes",
     "the remaining TTLs of leases, which are instead renewed for as long as they exist on the source",
     "the atomicity of transactions with more than 128 operations, which are split and make the revisions diverge",
@@ -118,8 +118,8 @@ class Export:
             session.run(self._on_caught_up)
 
     def _on_caught_up(self) -> None:
-        self._work.goes_on()
-        if self.journal.get("position") != self.position and time.monotonic() - self._saved_at > NOTE_SECONDS:
+        self._work.mark_recovered()
+        if self.journal.get("position") != self.position and time.monotonic() - self._saved_at > SAVE_INTERVAL_SECONDS:
             self._save_position()
 
     def _handle_failure(self, problem: Exception) -> float:
@@ -135,8 +135,8 @@ class Export:
             cluster.identity.doubt()  # the error may have come from a different cluster
             cluster.next_endpoint(cluster.endpoint)
         self.leases.forget()
-        may_arrive = isinstance(problem, Unanswered) or not isinstance(problem, FORESEEN)
-        return UNANSWERED_SECONDS if may_arrive else AGAIN_SECONDS
+        may_arrive = isinstance(problem, Unanswered) or not isinstance(problem, EXPECTED_ERRORS)
+        return IN_DOUBT_SECONDS if may_arrive else RETRY_INTERVAL_SECONDS
 
     def stop(self) -> None:
         self._work.stop()
@@ -158,7 +158,7 @@ class Export:
             result["stands_still"] = stalled
         if self.troubles.last:
             result |= {"last_error": self.troubles.last, "last_error_at": self.troubles.last_at}
-        return {**result, "not_carried": list(CANNOT)}
+        return {**result, "not_carried": list(NOT_EXPORTED)}
 
     # -- cluster identity --------------------------------------------------------------------------------------------
 
@@ -249,7 +249,7 @@ class Export:
         ]
         if self.lockstep:
             changes = self._write_in_lockstep(changes)
-        for revision in write_joined(self.target, self.leases, changes):
+        for revision in write_merged(self.target, self.leases, changes):
             self.position = revision
         return []
 
@@ -266,7 +266,7 @@ class Export:
 
     def _write_in_lockstep(self, changes: list[tuple[int, Changes]]) -> list[tuple[int, Changes]]:
         """Write transactions until the revisions diverge, and return the changes that remain."""
-        for done, (revision, got) in enumerate(self._writer.carry(changes), start=1):
+        for done, (revision, got) in enumerate(self._writer.write_all(changes), start=1):
             self.position = revision
             if got != revision:
                 self.lockstep = False

@@ -13,12 +13,12 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient, details
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.leases import GRANT, KEEP_ALIVE, REVOKE, describe_leases, lease_ids
-from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..member import ReplicationSource
 
 ROUND_SECONDS = 0.5
-RENEW_SHARE = 3  # number of renewals per TTL
+RENEWALS_PER_TTL = 3  # number of renewals per TTL
 LOST_TTL = 60  # the TTL for a lease that ended here before its put was replicated
 
 
@@ -54,7 +54,7 @@ class ReverseLeases:
     def stop(self) -> None:
         self._work.stop()
 
-    def have(self, ids: Iterable[int]) -> None:
+    def ensure_granted(self, ids: Iterable[int]) -> None:
         """Grant these leases in the old cluster if they are missing. Raises grpc.RpcError or SourceLost."""
         with self._lock:
             if self.known is None:
@@ -65,14 +65,14 @@ class ReverseLeases:
                 for lease in new:
                     self._grant(lease, local.get(lease, LOST_TTL))
 
-    def have_all(self) -> None:
+    def ensure_all_granted(self) -> None:
         """Grant all of this member's leases in the old cluster, including those without keys. Raises like ``have``."""
         self.forget()
-        self.have(self.original.leases())
+        self.ensure_granted(self.original.leases())
 
     def _handle_failure(self, _: Exception) -> float:
         self.forget()
-        return AGAIN_SECONDS
+        return RETRY_INTERVAL_SECONDS
 
     def forget(self) -> None:
         """Discard the cached list of the old cluster's leases, which may be out of date."""
@@ -127,13 +127,13 @@ class ReverseLeases:
         due = [
             lease
             for lease, ttl in self._ttl.items()
-            if now - self._renewed.get(lease, 0.0) > ttl / RENEW_SHARE - ROUND_SECONDS
+            if now - self._renewed.get(lease, 0.0) > ttl / RENEWALS_PER_TTL - ROUND_SECONDS
         ]
         renew(self.source, due)
         self._renewed = {lease: now if lease in due else self._renewed.get(lease, 0.0) for lease in there}
 
 
-def lease_of(claim: dict[str, Any] | None) -> int:
+def primary_lease_id(claim: dict[str, Any] | None) -> int:
     """Return the ID of the lease that shows that a claim's holder is alive, or 0 if there is no claim."""
     return int(claim["id"], 16) >> 1 if claim else 0
 

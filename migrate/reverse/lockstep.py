@@ -18,13 +18,13 @@ from typing import NamedTuple
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import ELSEWHERE, TXN, ClusterClient, details
+from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, details
 from pyetcd.remote_cluster.errors import Unanswered
 
-from .client_writes import ANSWER_SECONDS, MAX_BYTES, MAX_OPS, Changes, as_left, as_operations, write
+from .client_writes import MAX_BYTES, MAX_OPS, RESPONSE_TIMEOUT_SECONDS, Changes, as_operations, identity_guards, write
 from .leases import ReverseLeases
 
-MOST = 64  # maximum number of transactions in flight
+MAX_IN_FLIGHT = 64  # maximum number of transactions in flight
 Guards = list[rpc.Compare]
 """The comparisons that must hold for a transaction to be applied."""
 
@@ -49,17 +49,17 @@ class LockstepWriter:
         self.leases = leases
         self.together = 1
 
-    def carry(self, changes: Iterable[tuple[int, Changes]]) -> Iterator[tuple[int, int]]:
+    def write_all(self, changes: Iterable[tuple[int, Changes]]) -> Iterator[tuple[int, int]]:
         """Write all changes, and yield each transaction's revision here and in the other cluster, in order.
 
         The two revisions are equal as long as no other client writes to the cluster and no transaction has to be split.
         Raises grpc.RpcError, SourceLost, or Unanswered as ``write`` does. The transactions that were written before the
         error have already been yielded.
         """
-        waiting = deque(step_of(revision, each) for revision, each in changes)
+        waiting = deque(make_step(revision, each) for revision, each in changes)
         while waiting:
-            window = next_window(waiting, self.together, as_left(self.cluster))
-            self.leases.have({lease for step, _ in window for lease in step.leases})
+            window = next_window(waiting, self.together, identity_guards(self.cluster))
+            self.leases.ensure_granted({lease for step, _ in window for lease in step.leases})
             written = 0
             for revision in self._write(window):
                 written += 1
@@ -76,10 +76,10 @@ class LockstepWriter:
         if written < sent:
             self.together = written + 1
         else:
-            self.together = min(max(self.together, 2 * sent), MOST)
+            self.together = min(max(self.together, 2 * sent), MAX_IN_FLIGHT)
 
 
-def step_of(revision: int, changes: Changes) -> Step:
+def make_step(revision: int, changes: Changes) -> Step:
     operations, leases = as_operations(changes)
     fits = len(operations) <= MAX_OPS and sum(operation.ByteSize() for operation in operations) <= MAX_BYTES
     return Step(revision, operations, leases, fits and len(operations) == len(changes))
@@ -114,12 +114,16 @@ class PendingChanges:
         A deleted key is usable only if no earlier step in the window touched it. Otherwise the key could be absent
         because it has not been created yet.
         """
-        keys = list(map(key_of, step.operations))
+        keys = list(map(operation_key, step.operations))
         gone = next((key for key in keys if key not in self._touched), None)
         self._touched.update(keys)
         for key in keys:
             self._changes.pop(key, None)
-        put = {key_of(each): _last_changed(key_of(each), step.revision) for each in step.operations if is_put(each)}
+        put = {
+            operation_key(each): _last_changed(operation_key(each), step.revision)
+            for each in step.operations
+            if is_put(each)
+        }
         self._changes |= put
         newest = list(self._changes.values())[-1:]
         if put:
@@ -138,7 +142,7 @@ def is_put(operation: rpc.RequestOp) -> bool:
     return operation.HasField("request_put")
 
 
-def key_of(operation: rpc.RequestOp) -> bytes:
+def operation_key(operation: rpc.RequestOp) -> bytes:
     """Return the key of a put or a delete."""
     return operation.request_put.key if is_put(operation) else operation.request_delete_range.key
 
@@ -150,7 +154,7 @@ def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[Step, Guards
     be applied must not overlap with the next attempt.
     """
     requests = [rpc.TxnRequest(success=step.operations, compare=guards) for step, guards in window]
-    responses = cluster.together(TXN, requests, rpc.TxnResponse.FromString, ANSWER_SECONDS)
+    responses = cluster.together(TXN, requests, rpc.TxnResponse.FromString, RESPONSE_TIMEOUT_SECONDS)
     errors = [response for response in responses if isinstance(response, grpc.RpcError)]
     for (step, _), response in zip(window, responses, strict=True):
         if isinstance(response, grpc.RpcError) or not response.succeeded:
@@ -158,7 +162,7 @@ def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[Step, Guards
         cluster.identity.wrote(step.operations, response.header.revision)
         yield response.header.revision
     for error in errors:
-        if error.code() in ELSEWHERE:
+        if error.code() in RETRYABLE_CODES:
             raise Unanswered(details(error)) from None
     if errors:
         raise errors[0]

@@ -18,31 +18,31 @@ from pyetcd.durable_files import append_line
 from pyetcd.errors import Compacted
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.compaction import compact
-from pyetcd.remote_cluster.error_tracker import FORESEEN, ErrorTracker
+from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker
 from pyetcd.remote_cluster.errors import Unanswered
-from pyetcd.remote_cluster.supervised_thread import AGAIN_SECONDS, Supervised
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..compare.hashes import compare_hashes, same_history
 from ..components import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
 from ..member import FencedMember
-from .client_writes import UNANSWERED_SECONDS, Changes, write_joined
-from .leases import ReverseLeases, lease_of
+from .client_writes import IN_DOUBT_SECONDS, Changes, write_merged
+from .leases import ReverseLeases, primary_lease_id
 from .lockstep import LockstepWriter
 from .reconcile import reconcile
 
 BATCH = 200  # revisions read at a time
-JOIN_BEHIND = 2000  # above this lag, catching up takes priority over lockstep unless the lag will clear soon
+MERGE_ABOVE_LAG = 2000  # above this lag, catching up takes priority over lockstep unless the lag will clear soon
 TREND_SECONDS = 10.0
-SOON = 6  # "soon" as a multiple of TREND_SECONDS
+CATCH_UP_PERIODS = 6  # "soon" as a multiple of TREND_SECONDS
 IDLE_SECONDS = 0.02
-NOTE_SECONDS = 1.0
+SAVE_INTERVAL_SECONDS = 1.0
 REPLACED = "replaced.jsonl"
 FOREIGN = "the old cluster has an unexpected revision"
 
 
-class Reverse:
+class ReverseReplicator:
     """Keeps the old cluster in sync with this member.
 
     ``position`` is this member's revision up to which the old cluster has all changes.
@@ -58,7 +58,7 @@ class Reverse:
         self.lockstep: bool = journal.get("lockstep", False)
         self.foreign_writes: int = journal.get("foreign_writes", 0)
         self.unmended: bool = journal.get("unmended", False)  # whether a reconciliation was started and not finished
-        spared = lease_of(journal.get("claim"))
+        spared = primary_lease_id(journal.get("claim"))
         self.leases = ReverseLeases(source, member, lambda revision: self.position >= revision, troubles, spared)
         self._writer = LockstepWriter(source, self.leases)
         self._work = Supervised("the reverse mirror", self._step, troubles, on_failure=self._handle_failure)
@@ -92,7 +92,7 @@ class Reverse:
     # -- replication loop --------------------------------------------------------------------------------------------
 
     def _begin(self) -> None:
-        self.source.to_the_leader()
+        self.source.switch_to_leader()
         self._find_position()
         self._trend = time.monotonic(), self.lag
         self._has_begun = True
@@ -106,8 +106,8 @@ class Reverse:
         self.source.identity.doubt()  # the error may have come from a different cluster, whose revision is irrelevant
         self.leases.forget()
         self.source.next_endpoint(self.source.endpoint)
-        may_arrive = isinstance(problem, Unanswered) or not isinstance(problem, FORESEEN)
-        return UNANSWERED_SECONDS if may_arrive else AGAIN_SECONDS
+        may_arrive = isinstance(problem, Unanswered) or not isinstance(problem, EXPECTED_ERRORS)
+        return IN_DOUBT_SECONDS if may_arrive else RETRY_INTERVAL_SECONDS
 
     def _find_position(self) -> None:
         """Find the old cluster's position. In lockstep, this is its revision if its hash matches."""
@@ -156,7 +156,7 @@ class Reverse:
     def _step(self) -> None:
         if not self._has_begun:
             self._begin()
-        if time.monotonic() - self._saved_at > NOTE_SECONDS:
+        if time.monotonic() - self._saved_at > SAVE_INTERVAL_SECONDS:
             self._save_position()
         self.follow_compaction()
         try:
@@ -184,10 +184,10 @@ class Reverse:
         if now - since < TREND_SECONDS:
             return False
         self._trend = now, lag
-        return lag > JOIN_BEHIND and (before - lag) * SOON < lag
+        return lag > MERGE_ABOVE_LAG and (before - lag) * CATCH_UP_PERIODS < lag
 
     def _write_in_lockstep(self, changes: Sequence[tuple[int, Changes]]) -> None:
-        for revision, got in self._writer.carry(changes):
+        for revision, got in self._writer.write_all(changes):
             if got != revision:  # leave lockstep before the hashes can be compared at this revision
                 self._leave_lockstep(got - revision)
             self.position = revision
@@ -196,7 +196,7 @@ class Reverse:
                 return
 
     def _write_merged(self, changes: Sequence[tuple[int, Changes]]) -> None:
-        for revision in write_joined(self.source, self.leases, changes):
+        for revision in write_merged(self.source, self.leases, changes):
             self.position = revision
             if self._work.stopped.is_set():
                 return

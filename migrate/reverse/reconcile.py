@@ -41,7 +41,7 @@ def _differences(
 ) -> list[rpc.RequestOp]:
     """Return the operations that make one page of the old cluster match the same page of this member."""
     wanted = {kv.key: (kv.value, kv.lease) for kv in here}
-    leases.have({lease for _, lease in wanted.values() if lease})
+    leases.ensure_granted({lease for _, lease in wanted.values() if lease})
     operations = []
     for kv in there:
         expected = wanted.get(kv.key)

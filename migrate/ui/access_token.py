@@ -8,7 +8,7 @@ from pathlib import Path
 from pyetcd.durable_files import write_atomically
 
 
-def lasting_key(folder: Path) -> str:
+def load_or_create_token(folder: Path) -> str:
     """Return the access token that is stored in ``folder``, in a file that only its owner can read.
 
     The token survives restarts, so an open page keeps working.

@@ -11,11 +11,11 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from pyetcd.remote_cluster.error_tracker import described
+from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..errors import MigrateError
 
-Verb = Callable[[dict[str, Any]], dict[str, Any]]
+CommandHandler = Callable[[dict[str, Any]], dict[str, Any]]
 
 
 class ActionSpec(NamedTuple):
@@ -26,13 +26,13 @@ class ActionSpec(NamedTuple):
     always: Mapping[str, Any] = {}
 
 
-OF_MIGRATION = {
+MIGRATION_ACTIONS = {
     "verify": ActionSpec("verify", {"restart": bool}),
     "cutover": ActionSpec("cutover", {"fence": str, "max_pause": float}),
     "rollback": ActionSpec("rollback", {"max_pause": float}),
     "complete": ActionSpec("stop", always={"complete": True}),
 }
-OF_REPLACEMENT = {"stop": ActionSpec("stop")}
+REPLACEMENT_ACTIONS = {"stop": ActionSpec("stop")}
 FENCES = ("auth", "corrupt", "nospace", "none")
 """The ``command`` fence is excluded, because it would let a visitor run arbitrary shell commands."""
 
@@ -43,7 +43,7 @@ class Actions:
     ``handlers`` are the commands of the control socket. ``offered`` maps each action name to one of those commands.
     """
 
-    def __init__(self, handlers: Mapping[str, Verb], offered: Mapping[str, ActionSpec]) -> None:
+    def __init__(self, handlers: Mapping[str, CommandHandler], offered: Mapping[str, ActionSpec]) -> None:
         self._verbs = handlers
         self._offered = offered
         self._lock = threading.Lock()
@@ -51,7 +51,7 @@ class Actions:
 
     def begin(self, name: str, given: Any) -> None:
         """Start an action. Raises MigrateError if it is not offered or if another action is running."""
-        request = checked(self._offered, name, given)
+        request = validate_action(self._offered, name, given)
         with self._lock:
             if self._last.get("running"):
                 raise MigrateError(f"the action {self._last['name']!r} is still running; wait for it to finish")
@@ -68,12 +68,12 @@ class Actions:
         try:
             result = {"report": self._verbs[self._offered[name].verb](request)}
         except Exception as error:  # the web UI shows every kind of error
-            result = {"error": described(error)}
+            result = {"error": describe_error(error)}
         with self._lock:
             self._last = {**self._last, "running": False, "ended": time.time(), **result}
 
 
-def checked(offered: Mapping[str, ActionSpec], name: str, given: Any) -> dict[str, Any]:
+def validate_action(offered: Mapping[str, ActionSpec], name: str, given: Any) -> dict[str, Any]:
     """Validate an action and return the request for its command. Raises MigrateError if it is not offered."""
     if name not in offered or not isinstance(given, dict):
         raise MigrateError(f"unknown action {name!r}, or its arguments are not a JSON object")

@@ -8,12 +8,12 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from pyetcd.remote_cluster.error_tracker import ErrorTracker, described
+from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
 SECONDS = 0.5  # interval between updates
 STOP_SECONDS = 2.0  # how long ``stop`` waits for an update in progress
-KEPT = 600  # five minutes of points
+MAX_POINTS = 600  # five minutes of points
 
 
 class Feed:
@@ -25,7 +25,7 @@ class Feed:
 
     def __init__(self, poll: Callable[[], dict[str, Any]], troubles: ErrorTracker) -> None:
         self._poll = poll
-        self._points: deque[list[float | None]] = deque(maxlen=KEPT)
+        self._points: deque[list[float | None]] = deque(maxlen=MAX_POINTS)
         self._updated = threading.Condition()
         self._number = 0
         self._view: dict[str, Any] = {}
@@ -61,7 +61,7 @@ class Feed:
         self._publish(view)
 
     def _publish_error(self, problem: Exception) -> float:
-        self._publish({"at": time.time(), "problem": described(problem)})
+        self._publish({"at": time.time(), "problem": describe_error(problem)})
         return SECONDS
 
     def _publish(self, picture: dict[str, Any]) -> None:

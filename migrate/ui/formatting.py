@@ -32,7 +32,7 @@ def sparkline(values: Sequence[float]) -> str:
     return "".join(BLOCKS[round(each / top * (len(BLOCKS) - 1))] for each in values)
 
 
-def copied(copy: dict[str, float]) -> str:
+def format_copy(copy: dict[str, float]) -> str:
     """Format the progress, rate and remaining time of a copy, or only its elapsed time if the total is unknown."""
     if not copy["total"]:
         return f"for {duration(copy['seconds'])}"
@@ -40,7 +40,7 @@ def copied(copy: dict[str, float]) -> str:
     return f"{size(copy['done'])} of {size(copy['total'])}, {size(copy['rate'])}/s{eta}"
 
 
-def verified(verify: dict[str, float]) -> str:
+def format_verification(verify: dict[str, float]) -> str:
     """Format the result of the last verification, or the progress of a running verification."""
     if verify["running"]:
         return f"running, {verify['compared']:,} of {verify['total']:,} keys"

@@ -15,7 +15,7 @@ from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamil
 from prometheus_client.registry import Collector
 
 from ..states import State
-from ..status import status_of
+from ..status import build_status
 
 if TYPE_CHECKING:
     from ..migration import Migration
@@ -57,19 +57,19 @@ class _CallbackCollector(Collector):
         return self._collect()
 
 
-def exposed(collect: Callable[[], Iterable[Metric]]) -> bytes:
+def render_metrics(collect: Callable[[], Iterable[Metric]]) -> bytes:
     """Render the metrics in the Prometheus text format."""
     registry = CollectorRegistry()
     registry.register(_CallbackCollector(collect))
     return generate_latest(registry)
 
 
-def exposition(migration: Migration) -> bytes:
-    return exposed(partial(_migration_metrics, migration))
+def render_migration_metrics(migration: Migration) -> bytes:
+    return render_metrics(partial(_migration_metrics, migration))
 
 
 def _migration_metrics(migration: Migration) -> Iterator[Metric]:
-    status = status_of(migration)
+    status = build_status(migration)
     yield _state(status["state"])
     for name, (text, find) in GAUGES.items():
         value = find(status)
@@ -77,7 +77,7 @@ def _migration_metrics(migration: Migration) -> Iterator[Metric]:
             yield GaugeMetricFamily(f"pyetcd_migrate_{name}", text, value=float(value))
     yield from _differences(status.get("verify", {}))
     yield from _pauses(status)
-    yield from standstills(status)
+    yield from stall_metrics(status)
     yield from _counters(migration, status)
 
 
@@ -112,7 +112,7 @@ def _differences(verify: dict[str, Any]) -> Iterator[Metric]:
         yield family
 
 
-def standstills(status: dict[str, Any]) -> Iterator[Metric]:
+def stall_metrics(status: dict[str, Any]) -> Iterator[Metric]:
     text = "Seconds for which a component has been stalled. There are no samples if nothing is stalled."
     family = GaugeMetricFamily("pyetcd_migrate_standstill_seconds", text, labels=["part"])
     for each in status.get("stands_still", ()):

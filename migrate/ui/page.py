@@ -7,11 +7,11 @@ from functools import partial
 from pyetcd.webui.page import Page, read_asset
 
 TITLE = "pyetcd migrate"
-KEY_PLACE = "the contents of the file migrate/ui-key in the data directory"
+TOKEN_LOCATION = "the contents of the file migrate/ui-key in the data directory"
 
 
 def live_page(name: str) -> Page:
     """Build the document from the HTML and JavaScript files with this name."""
     read = partial(read_asset, __package__)
     content = read("standing.html") + read(f"{name}.html") + read("dialog.html")
-    return Page(TITLE, KEY_PLACE, content, read("live.css"), read("live.js") + read(f"{name}.js"))
+    return Page(TITLE, TOKEN_LOCATION, content, read("live.css"), read("live.js") + read(f"{name}.js"))

@@ -9,18 +9,18 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 from ..errors import MigrateError
-from .formatting import copied
+from .formatting import format_copy
 
 if TYPE_CHECKING:
     from rich.progress import Progress
 
 SECONDS = 0.2
-Look = Callable[[], tuple[str, int, int]]
+ProgressSource = Callable[[], tuple[str, int, int]]
 """A function that returns (text, done, total). A total of 0 means that it is unknown."""
 
 
 @contextmanager
-def bar(poll: Look) -> Iterator[None]:
+def bar(poll: ProgressSource) -> Iterator[None]:
     """Show a progress bar while the block runs."""
     if not sys.stderr.isatty():
         yield
@@ -39,7 +39,7 @@ def bar(poll: Look) -> Iterator[None]:
         drawer.join()
 
 
-def _draw(progress: Progress, poll: Look, finished: threading.Event) -> None:
+def _draw(progress: Progress, poll: ProgressSource, finished: threading.Event) -> None:
     with progress:
         task = progress.add_task("", total=None)
         while not finished.wait(SECONDS):
@@ -48,12 +48,12 @@ def _draw(progress: Progress, poll: Look, finished: threading.Event) -> None:
                 progress.update(task, description=text, completed=done, total=total or None)
 
 
-def of_copy(copy: dict[str, Any]) -> tuple[str, int, int]:
+def copy_progress(copy: dict[str, Any]) -> tuple[str, int, int]:
     """Return the (text, done, total) of a copy, from the output of Progress.as_dict."""
-    return f"{copy['what']} {copied(copy)}" if copy["what"] else "", copy["done"], copy["total"]
+    return f"{copy['what']} {format_copy(copy)}" if copy["what"] else "", copy["done"], copy["total"]
 
 
-def of_verify(status: dict[str, Any]) -> tuple[str, int, int]:
+def verify_progress(status: dict[str, Any]) -> tuple[str, int, int]:
     """Return the (text, done, total) of a verification, from the status."""
     verify = status.get("verify", {})
     compared, total = verify.get("compared", 0), verify.get("total", 0)

@@ -27,13 +27,13 @@ from pyetcd.webui.page import Page
 from pyetcd.webui.server import JSON, PageHandler, PageServer
 
 from ..errors import MigrateError
-from .access_token import lasting_key
+from .access_token import load_or_create_token
 from .actions import Actions
 from .feed import Feed
 
-STREAMS = 24
+MAX_STREAMS = 24
 BODY_BYTES = 4096
-LAST_SECONDS = 2.0  # time for open pages to receive the final update
+DRAIN_SECONDS = 2.0  # time for open pages to receive the final update
 END_SECONDS = 2.0
 
 
@@ -54,16 +54,16 @@ class PageModel:
     plan: Callable[[str], dict[str, Any]]
 
 
-class Site:
+class WebServer:
     """Serves the web UI until ``close`` is called. Raises MigrateError if it cannot listen.
 
     ``folder`` is the directory that stores the access token.
     """
 
     def __init__(self, address: str, model: PageModel, folder: Path, troubles: ErrorTracker) -> None:
-        key = lasting_key(folder)
+        key = load_or_create_token(folder)
         self.subject = model
-        self.streams = threading.BoundedSemaphore(STREAMS)
+        self.streams = threading.BoundedSemaphore(MAX_STREAMS)
         self._log = troubles.log
         try:
             self._server = PageServer(address, self._handler, self._log_error)
@@ -85,8 +85,8 @@ class Site:
     def close(self) -> None:
         """Send the final update to the open pages, and then stop serving."""
         self.feed.stop()
-        end = time.monotonic() + LAST_SECONDS
-        for _ in range(STREAMS):  # each stream releases its slot when it ends
+        end = time.monotonic() + DRAIN_SECONDS
+        for _ in range(MAX_STREAMS):  # each stream releases its slot when it ends
             self.streams.acquire(timeout=max(0.0, end - time.monotonic()))
         self._work.stop()
         if self._work.has_ended(END_SECONDS):
@@ -98,7 +98,7 @@ class _Handler(PageHandler):
 
     refusals: ClassVar[tuple[type[Exception], ...]] = (MigrateError,)
 
-    def __init__(self, site: Site, *arguments: Any) -> None:
+    def __init__(self, site: WebServer, *arguments: Any) -> None:
         self.site = site
         super().__init__(*arguments)
 
@@ -139,7 +139,7 @@ class _Handler(PageHandler):
         if not self.site.streams.acquire(blocking=False):
             self.refuse(
                 HTTPStatus.SERVICE_UNAVAILABLE,
-                f"the web UI is open in too many tabs (limit: {STREAMS}); close one of them",
+                f"the web UI is open in too many tabs (limit: {MAX_STREAMS}); close one of them",
             )
             return
         try:

@@ -11,11 +11,11 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from .formatting import copied, duration, sparkline, verified
-from .terminal import add_standing, grid, standing, state
+from .formatting import duration, format_copy, format_verification, sparkline
+from .terminal import add_stall_rows, grid, stall_lines, state
 
 LAGS = 60
-COLOURS = {"following": "green", "reversing": "green", "done": "green", "failed": "red", "not running": "red"}
+COLORS = {"following": "green", "reversing": "green", "done": "green", "failed": "red", "not running": "red"}
 
 
 class MigrationRows:
@@ -24,36 +24,36 @@ class MigrationRows:
     def __init__(self) -> None:
         self._lags: deque[int] = deque(maxlen=LAGS)
 
-    def drawn(self, status: dict[str, Any]) -> RenderableType:
+    def render(self, status: dict[str, Any]) -> RenderableType:
         """Render the rows that have a value."""
         self._lags.append(status.get("reverse", status).get("lag_revisions", 0))  # after cutover, the old cluster's lag
         return drawn(status, list(self._lags))
 
-    def essence(self, status: dict[str, Any]) -> tuple[Any, ...]:
+    def change_key(self, status: dict[str, Any]) -> tuple[Any, ...]:
         copy, verify = status.get("copy", {}), status.get("verify", {})
         tenth = 10 * copy["done"] // copy["total"] if copy.get("total") else None
         found = (verify.get("running"), verify.get("passed"))
         last = status.get("last_error")
-        return state(status), status["state"], copy.get("what"), tenth, found, tuple(standing(status)), last
+        return state(status), status["state"], copy.get("what"), tenth, found, tuple(stall_lines(status)), last
 
     def line(self, status: dict[str, Any]) -> str:
         parts = [state(status)]
         if "copy" in status:
-            parts.append(f"{status['copy']['what']} {copied(status['copy'])}")
+            parts.append(f"{status['copy']['what']} {format_copy(status['copy'])}")
         if "revision" in status:
             parts.append(f"revision {status['revision']}, lag {status['lag_revisions']}")
         if "verify" in status:
-            parts.append(f"verify: {verified(status['verify'])}")
-        parts += standing(status)
+            parts.append(f"verify: {format_verification(status['verify'])}")
+        parts += stall_lines(status)
         if status.get("last_error"):
-            parts.append(f"last error{when(status)}: {status['last_error']}")
+            parts.append(f"last error{format_error_age(status)}: {status['last_error']}")
         return "; ".join(parts)
 
 
 def drawn(status: dict[str, Any], lags: list[int]) -> RenderableType:
     rows = grid()
     now = state(status)
-    rows.add_row("state", Text(now, style=f"bold {COLOURS.get(now, 'yellow')}"))
+    rows.add_row("state", Text(now, style=f"bold {COLORS.get(now, 'yellow')}"))
     if "endpoint" in status:
         others = [each for each in status["source"] if each != status["endpoint"]]
         rows.add_row("source", status["endpoint"] + (f" (or {', '.join(others)})" if others else ""))
@@ -65,24 +65,24 @@ def drawn(status: dict[str, Any], lags: list[int]) -> RenderableType:
     elif "reverse" in status:
         _add_lag(rows, lags, f"the old cluster is {status['reverse']['lag_revisions']:,} revisions behind")
     if "verify" in status:
-        rows.add_row("verify", verified(status["verify"]))
+        rows.add_row("verify", format_verification(status["verify"]))
     if "cutover" in status and "pause_ms" in status["cutover"]:
         since = duration(time.time() - status["cutover"]["at"])
         rows.add_row("last cutover", f"{since} ago; writes paused for {status['cutover']['pause_ms']} ms")
-    add_standing(rows, status)
+    add_stall_rows(rows, status)
     if status.get("last_error"):
-        rows.add_row(f"last error{when(status)}", Text(status["last_error"], style="red"))
+        rows.add_row(f"last error{format_error_age(status)}", Text(status["last_error"], style="red"))
     return rows
 
 
-def when(status: dict[str, Any]) -> str:
+def format_error_age(status: dict[str, Any]) -> str:
     """Format the age of the last error, which may have been resolved since."""
     at = status.get("last_error_at")
     return "" if at is None else f", {duration(max(time.time() - at, 0.0))} ago"
 
 
 def _add_copy(rows: Table, copy: dict[str, Any]) -> None:
-    rows.add_row("copy", f"{copy['what']} {copied(copy)}")
+    rows.add_row("copy", f"{copy['what']} {format_copy(copy)}")
     total = copy["total"] or None
     rows.add_row("", ProgressBar(total=total, completed=copy["done"], pulse=total is None, width=LAGS))
 

@@ -16,7 +16,7 @@ from rich.text import Text
 from .formatting import duration
 
 SECONDS = 0.5  # interval between updates
-Look = Callable[[], dict[str, Any]]
+StatusSource = Callable[[], dict[str, Any]]
 
 
 class Rows(Protocol):
@@ -27,14 +27,14 @@ class Rows(Protocol):
     - ``line`` returns the status on one line.
     """
 
-    def drawn(self, status: dict[str, Any]) -> RenderableType: ...
+    def render(self, status: dict[str, Any]) -> RenderableType: ...
 
-    def essence(self, status: dict[str, Any]) -> tuple[Any, ...]: ...
+    def change_key(self, status: dict[str, Any]) -> tuple[Any, ...]: ...
 
     def line(self, status: dict[str, Any]) -> str: ...
 
 
-def watch(poll: Look, rows: Rows, as_json: bool) -> None:
+def watch(poll: StatusSource, rows: Rows, as_json: bool) -> None:
     """Show the status continuously until Ctrl-C."""
     try:
         if sys.stdout.isatty() and not as_json:
@@ -45,21 +45,21 @@ def watch(poll: Look, rows: Rows, as_json: bool) -> None:
         pass
 
 
-def _redraw(poll: Look, rows: Rows) -> None:
+def _redraw(poll: StatusSource, rows: Rows) -> None:
     with Live(console=Console(), auto_refresh=False) as live:
         while True:
             view = Group(
-                rows.drawn(poll()), Text("Press Ctrl-C to close this view. The migration keeps running.", style="dim")
+                rows.render(poll()), Text("Press Ctrl-C to close this view. The migration keeps running.", style="dim")
             )
             live.update(view, refresh=True)
             time.sleep(SECONDS)
 
 
-def _print_changes(poll: Look, rows: Rows, as_json: bool) -> None:
+def _print_changes(poll: StatusSource, rows: Rows, as_json: bool) -> None:
     last = None
     while True:
         status = poll()
-        if (now := rows.essence(status)) != last:
+        if (now := rows.change_key(status)) != last:
             last = now
             text = json.dumps(status) if as_json else f"{time.strftime('%H:%M:%S')} {rows.line(status)}"
             print(text, flush=True)
@@ -74,7 +74,7 @@ def state(status: dict[str, Any]) -> str:
     return "not running" if status.get("running") is False else str(status["state"])
 
 
-def standing(status: dict[str, Any]) -> list[str]:
+def stall_lines(status: dict[str, Any]) -> list[str]:
     """Return one line for each stalled component, with the reason."""
     return [f"stalled: {each['what']}: {each['why']}" for each in status.get("stands_still", ())]
 
@@ -87,7 +87,7 @@ def grid() -> Table:
     return rows
 
 
-def add_standing(rows: Table, status: dict[str, Any]) -> None:
+def add_stall_rows(rows: Table, status: dict[str, Any]) -> None:
     for each in status.get("stands_still", ()):
         since = duration(time.time() - each["since"])
         rows.add_row("stalled", Text(f"{each['what']}, for {since}: {each['why']}", style="bold red"))

@@ -11,9 +11,9 @@ from ..cutover.options import CutoverOptions
 from ..cutover.preconditions import VERIFY
 from ..plan import FENCES as FENCE_TEXTS
 from ..states import State
-from ..status import status_of
-from .actions import FENCES, OF_MIGRATION, Actions, Verb
-from .metrics import exposition
+from ..status import build_status
+from .actions import FENCES, MIGRATION_ACTIONS, Actions, CommandHandler
+from .metrics import render_migration_metrics
 from .page import live_page
 from .server import PageModel
 
@@ -21,25 +21,25 @@ if TYPE_CHECKING:
     from ..migration import Migration
 
 
-def subject(migration: Migration, handlers: Mapping[str, Verb]) -> PageModel:
+def build_page_model(migration: Migration, handlers: Mapping[str, CommandHandler]) -> PageModel:
     """Return the web UI's model of a migration. ``handlers`` are the commands of the control socket."""
-    actions = Actions(handlers, OF_MIGRATION)
+    actions = Actions(handlers, MIGRATION_ACTIONS)
     return PageModel(
         page=live_page("migration"),
-        picture=partial(picture, migration, actions),
+        picture=partial(build_view, migration, actions),
         actions=actions,
-        metrics=partial(exposition, migration),
+        metrics=partial(render_migration_metrics, migration),
         plan=partial(plan, migration),
     )
 
 
-def picture(migration: Migration, actions: Actions) -> dict[str, Any]:
+def build_view(migration: Migration, actions: Actions) -> dict[str, Any]:
     """Return the view data. It contains no secrets, and for differing keys it has only the names and value sizes."""
     now, action = time.time(), actions.last()  # read first, so that the status reflects a finished action
-    status = status_of(migration)
+    status = build_status(migration)
     return {
         "at": now,
-        "point": [now, *lag_of(status)],
+        "point": [now, *current_lag(status)],
         "action": action,
         "status": status,
         "conditions": conditions(migration),
@@ -74,6 +74,6 @@ def outcome(migration: Migration) -> dict[str, Any]:
     return {} if migration.verification is None else migration.verification.last()
 
 
-def lag_of(status: dict[str, Any]) -> list[float | None]:
+def current_lag(status: dict[str, Any]) -> list[float | None]:
     """Return the lag as [revisions, seconds]. After the cutover, this is the lag of the old cluster."""
     return [status.get("reverse", status).get("lag_revisions"), status.get("lag_seconds")]

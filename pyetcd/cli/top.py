@@ -8,7 +8,7 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pyetcd.cli.migrate.flags import access_flags, access_of, endpoints_in
+from pyetcd.cli.migrate.flags import access_flags, access_from_args, split_endpoints
 from pyetcd.command_line.parser import CommandParser
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ def main(arguments: Sequence[str]) -> int:
 
     try:
         with serve_metrics(args.metrics) as metrics:
-            counter = WriteCounter(ClusterClient(endpoints_in(args.source), access_of(args)))
+            counter = WriteCounter(ClusterClient(split_endpoints(args.source), access_from_args(args)))
             metrics.register(WriteMetrics(counter))
             _show(counter, args)
     except (SourceError, BackupError) as error:

@@ -6,7 +6,7 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import ClusterClient, is_missing
+from .client import ClusterClient, is_unimplemented
 
 AUTH = "/etcdserverpb.Auth/"
 
@@ -19,7 +19,7 @@ def auth_status(source: ClusterClient) -> tuple[bool, int] | None:
     try:
         response = source.call(AUTH + "AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse.FromString)
     except grpc.RpcError as error:
-        if is_missing(error):
+        if is_unimplemented(error):
             return None
         raise
     return response.enabled, response.authRevision

@@ -26,19 +26,19 @@ from .errors import SourceError, SourceLost, WrongCluster
 T = TypeVar("T")
 TIMEOUT = 7.0  # seconds for one unary call
 LEADER_SECONDS = 0.5  # timeout for asking an endpoint whether it is the leader
-PATIENCE = 15.0  # seconds for which a request is retried across the endpoints
-ELSEWHERE = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
-ASK_SECONDS = 3.0  # timeout for checking the identity of one endpoint
+RETRY_SECONDS = 15.0  # seconds for which a request is retried across the endpoints
+RETRYABLE_CODES = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
+IDENTITY_TIMEOUT_SECONDS = 3.0  # timeout for checking the identity of one endpoint
 STATUS = "/etcdserverpb.Maintenance/Status"
 AUTH_STATUS = "/etcdserverpb.Auth/AuthStatus"
 RANGE = "/etcdserverpb.KV/Range"
 TXN = "/etcdserverpb.KV/Txn"
 ALARM = "/etcdserverpb.Maintenance/Alarm"
 WATCH = "/etcdserverpb.Watch/Watch"
-STALE_LOGIN = ("invalid auth token", "revision of auth store is old")
-LOGIN_ADVICE = "pass --user with a user that has the root role"
-MEANINGS = {
-    "etcdserver: user name is empty": f"the cluster has authentication enabled; {LOGIN_ADVICE}",
+STALE_TOKEN_ERRORS = ("invalid auth token", "revision of auth store is old")
+AUTH_ADVICE = "pass --user with a user that has the root role"
+ERROR_HINTS = {
+    "etcdserver: user name is empty": f"the cluster has authentication enabled; {AUTH_ADVICE}",
     "etcdserver: authentication failed, invalid user ID or password": "check the user name and password",
 }
 """Explanations for the etcd errors that do not tell the user what to do."""
@@ -83,9 +83,11 @@ class ClusterClient:
         self._addresses = {each.target: each for each in read}
         self._channels = self._open_channels(read)
         self.endpoints = list(self._channels)
-        self.patience = PATIENCE
+        self.patience = RETRY_SECONDS
         self.identity: IdentityCheck = AnyCluster()
-        self.has_our_history = True  # False if the mirror was copied key by key, so that history hashes cannot match.
+        self.has_comparable_history = (
+            True  # False if the mirror was copied key by key, so that history hashes cannot match.
+        )
         self._current = 0
         self._tokens: dict[str, str] = {}  # by user
         self._lock = threading.Lock()
@@ -99,7 +101,7 @@ class ClusterClient:
         for channel in self._channels.values():
             channel.close()
 
-    def only(self, endpoint: str, patience: float = ASK_SECONDS) -> ClusterClient:
+    def only(self, endpoint: str, patience: float = IDENTITY_TIMEOUT_SECONDS) -> ClusterClient:
         """Return a client for a single endpoint that skips the identity check, for use by the check itself."""
         one = copy(self)
         one.endpoints, one._current = [endpoint], 0
@@ -119,7 +121,7 @@ class ClusterClient:
             if self.endpoint == failed:
                 self._current = (self._current + 1) % len(self.endpoints)
 
-    def to_the_leader(self) -> None:
+    def switch_to_leader(self) -> None:
         """Switch to the leader's endpoint if it responds promptly, so that writes do not have to be forwarded."""
         for endpoint in self.endpoints if len(self.endpoints) > 1 else ():
             try:
@@ -150,7 +152,7 @@ class ClusterClient:
                 self._tokens[self.access.user] = rpc.AuthenticateResponse.FromString(body).token
             return [("token", self._tokens[self.access.user])]
 
-    def forget_login(self) -> None:
+    def discard_tokens(self) -> None:
         with self._lock:
             self._tokens.clear()
 
@@ -188,8 +190,8 @@ class ClusterClient:
     def _raise_unless_retryable(self, error: grpc.RpcError) -> None:
         """Raise the error unless a retry might succeed."""
         if self._is_stale(error):
-            self.forget_login()
-        elif error.code() not in ELSEWHERE:
+            self.discard_tokens()
+        elif error.code() not in RETRYABLE_CODES:
             raise error
 
     def _checked_metadata(self, endpoint: str, path: str) -> Metadata:
@@ -217,13 +219,13 @@ class ClusterClient:
 
     def met(self, endpoint: str, error: grpc.RpcError) -> None:
         """Record a failed request. After a lost connection, a different cluster may be at the same address."""
-        if error.code() in ELSEWHERE:
+        if error.code() in RETRYABLE_CODES:
             self.identity.doubt(endpoint)
 
-    def header_without_login(self) -> rpc.ResponseHeader | None:
+    def unauthenticated_header(self) -> rpc.ResponseHeader | None:
         """Return the current endpoint's response header from an unauthenticated request, or None if that fails."""
         try:
-            body = self._send(self.endpoint, AUTH_STATUS, rpc.AuthStatusRequest(), [], ASK_SECONDS)
+            body = self._send(self.endpoint, AUTH_STATUS, rpc.AuthStatusRequest(), [], IDENTITY_TIMEOUT_SECONDS)
         except grpc.RpcError:
             return None
         return rpc.AuthStatusResponse.FromString(body).header
@@ -277,7 +279,7 @@ class ClusterClient:
         return method(request.SerializeToString(), metadata=self._checked_metadata(endpoint, path))
 
     def _is_stale(self, error: grpc.RpcError) -> bool:
-        return bool(self.access.user) and any(text in details(error) for text in STALE_LOGIN)
+        return bool(self.access.user) and any(text in details(error) for text in STALE_TOKEN_ERRORS)
 
     def begin(self, path: str, message: bytes) -> Any:
         """Forward a client's request without a timeout, and return a future of the response bytes."""
@@ -304,7 +306,7 @@ def read_endpoints(given: Sequence[str], certificates: bool = False) -> list[End
         raise SourceError(without_url_passwords(str(problem))) from None
 
 
-def plain(endpoint: str) -> str:
+def normalize_endpoint(endpoint: str) -> str:
     """Return an endpoint in the form that ClusterClient uses: host:port or unix:/path. Raises SourceError."""
     return read_endpoints([endpoint])[0].target
 
@@ -312,13 +314,13 @@ def plain(endpoint: str) -> str:
 def details(error: grpc.RpcError) -> str:
     """Return the server's error message, with its explanation from MEANINGS if there is one."""
     message = str(error.details() or error.code().name)
-    return f"{message} ({MEANINGS[message]})" if message in MEANINGS else message
+    return f"{message} ({ERROR_HINTS[message]})" if message in ERROR_HINTS else message
 
 
 def is_compacted(error: grpc.RpcError) -> bool:
     return "has been compacted" in details(error)
 
 
-def is_missing(error: grpc.RpcError) -> bool:
+def is_unimplemented(error: grpc.RpcError) -> bool:
     """Return whether the cluster does not implement the RPC."""
     return error.code() is grpc.StatusCode.UNIMPLEMENTED

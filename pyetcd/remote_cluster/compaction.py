@@ -20,7 +20,7 @@ def compact(cluster: ClusterClient, revision: int) -> None:
             raise
 
 
-def is_gone(source: ClusterClient, revision: int) -> bool:
+def is_revision_compacted(source: ClusterClient, revision: int) -> bool:
     """Return whether ``revision`` has been compacted. The result is False for a future revision."""
     try:
         source.range(rpc.RangeRequest(key=b"\0", revision=revision, serializable=True, count_only=True))

@@ -16,14 +16,14 @@ READS = frozenset(
     )
 )
 """The read-only RPCs. Any other request is sent only after the cluster's identity has been checked again."""
-PASSING = frozenset(("/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Lease/LeaseKeepAlive"))
+EXPIRING_RPCS = frozenset(("/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Lease/LeaseKeepAlive"))
 """The RPCs whose effect expires automatically."""
 
 
 class IdentityCheck(Protocol):
     """Distinguishes one cluster from all others. identity.py has the real implementation."""
 
-    def is_proven(self, endpoint: str) -> bool:
+    def is_verified(self, endpoint: str) -> bool:
         """Return whether this endpoint is already verified, so that ``admit`` returns quickly."""
 
     def admit(self, endpoint: str, path: str) -> None:
@@ -32,7 +32,7 @@ class IdentityCheck(Protocol):
         Raises WrongCluster. Raises grpc.RpcError or SourceLost if the cluster cannot be queried.
         """
 
-    def make_sure(self, endpoint: str = "") -> None:
+    def check_still_same(self, endpoint: str = "") -> None:
         """Check that the cluster is still the verified cluster. Raises the same errors as ``admit``."""
 
     def doubt(self, endpoint: str = "") -> None:
@@ -66,12 +66,12 @@ class IdentityCheck(Protocol):
 class AnyCluster:
     """An identity check that accepts any cluster, for clusters that are only read."""
 
-    def is_proven(self, endpoint: str) -> bool:
+    def is_verified(self, endpoint: str) -> bool:
         return True
 
     def admit(self, endpoint: str, path: str) -> None: ...
 
-    def make_sure(self, endpoint: str = "") -> None: ...
+    def check_still_same(self, endpoint: str = "") -> None: ...
 
     def doubt(self, endpoint: str = "") -> None: ...
 

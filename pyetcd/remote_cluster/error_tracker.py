@@ -15,9 +15,9 @@ from pyetcd.errors import EtcdError
 from .client import details
 from .errors import SourceError
 
-KEPT = 20
-SILENCE_SECONDS = 60.0  # minimum interval between log lines for the same error
-FORESEEN = (grpc.RpcError, SourceError, EtcdError, OSError, sqlite3.Error)
+MAX_RECENT = 20
+LOG_INTERVAL_SECONDS = 60.0  # minimum interval between log lines for the same error
+EXPECTED_ERRORS = (grpc.RpcError, SourceError, EtcdError, OSError, sqlite3.Error)
 """Expected errors of clusters, members and disks, including TimeoutError. Other errors are logged with a traceback."""
 
 
@@ -46,7 +46,7 @@ class ErrorTracker:
         self._stalled: dict[str, dict[str, Any]] = {}  # by component, with the longest stall first
 
     def record(self, what: str, problem: object) -> None:
-        text = described(problem)
+        text = describe_error(problem)
         if self._remember(f"{what}: {text}"):
             self.log.warn(f"{self._work}: {what}", problem=text)
 
@@ -59,10 +59,10 @@ class ErrorTracker:
         with self._lock:
             self.count += 1
             last = self._recent.pop(text, {"times": 0, "logged": 0.0})
-            should_log = not 0 <= now - last["logged"] < SILENCE_SECONDS
+            should_log = not 0 <= now - last["logged"] < LOG_INTERVAL_SECONDS
             logged = now if should_log else last["logged"]
             self._recent[text] = {"text": text, "at": now, "times": last["times"] + 1, "logged": logged}
-            if len(self._recent) > KEPT:
+            if len(self._recent) > MAX_RECENT:
                 del self._recent[next(iter(self._recent))]
         return should_log
 
@@ -86,16 +86,16 @@ class ErrorTracker:
     # -- stalled components -------------------------------------------------------------------------------------------
 
     def stands_still(self, what: str, problem: Exception) -> None:
-        """Mark the component ``what`` as stalled until ``goes_on`` is called.
+        """Mark the component ``what`` as stalled until ``mark_recovered`` is called.
 
         Failed retries extend the same stall.
         """
-        why = described(problem)
+        why = describe_error(problem)
         with self._lock:
             self._stalled.setdefault(what, {"what": what, "since": time.time()})["why"] = why
         if not self._remember(f"{what}: {why}"):
             return
-        if isinstance(problem, FORESEEN):
+        if isinstance(problem, EXPECTED_ERRORS):
             self.log.warn(f"{self._work}: stalled, retrying: {what}", problem=why)
         else:
             self.log.error(f"{self._work}: stalled, retrying: {what}", error=problem)
@@ -110,9 +110,9 @@ class ErrorTracker:
         except Exception as problem:
             self.stands_still(what, problem)
         else:
-            self.goes_on(what)
+            self.mark_recovered(what)
 
-    def goes_on(self, what: str) -> None:
+    def mark_recovered(self, what: str) -> None:
         """Mark the component ``what`` as recovered, if it was stalled."""
         if what in self._stalled:
             with self._lock:
@@ -130,7 +130,7 @@ class ErrorTracker:
             return [dict(each) for each in self._stalled.values()]
 
 
-def described(problem: object) -> str:
+def describe_error(problem: object) -> str:
     """Return the message of an error. For a gRPC error, this is the server's message."""
     if isinstance(problem, grpc.RpcError):
         return details(problem)

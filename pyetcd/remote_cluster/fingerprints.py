@@ -10,7 +10,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .client import ClusterClient, details, is_compacted
 
-KEPT = 16
+MAX_CHANGES = 16
 LastChanges = dict[bytes, int]
 """The mod revision of each key, with the most recent change last."""
 
@@ -47,15 +47,15 @@ class KnownChanges:
         self.retire(key)
         if revision and not (lease and self.standing):
             self.standing[key] = revision
-        if len(self.standing) > KEPT:  # keep the oldest keys, which have been stable the longest
-            del self.standing[list(self.standing)[KEPT // 2]]
+        if len(self.standing) > MAX_CHANGES:  # keep the oldest keys, which have been stable the longest
+            del self.standing[list(self.standing)[MAX_CHANGES // 2]]
 
     def retire(self, key: bytes) -> None:
         """Move a key's change to ``past``, because it may have been superseded."""
         if key in self.standing:
             self.past.pop(key, None)
             self.past[key] = self.standing.pop(key)
-            if len(self.past) > KEPT:
+            if len(self.past) > MAX_CHANGES:
                 del self.past[next(iter(self.past))]
 
     def replace(self, standing: LastChanges) -> None:

@@ -17,8 +17,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from .client import WATCH, ClusterClient
 
 DELETE = 1
-ANSWER_SECONDS = 5.0
-MOST = 1000
+TIMEOUT_SECONDS = 5.0
+MAX_KEYS = 1000
 """The maximum number of tracked keys. Above this limit, every key is treated as written by another client."""
 
 
@@ -34,7 +34,7 @@ class ForeignWrites:
         self.keys = set(keys)
 
     def __contains__(self, kv: Any) -> bool:
-        return kv.mod_revision > self.written or kv.key in self.keys or len(self.keys) > MOST
+        return kv.mod_revision > self.written or kv.key in self.keys or len(self.keys) > MAX_KEYS
 
     def wrote(self, cluster: ClusterClient, operations: Iterable[rpc.RequestOp], revision: int) -> None:
         """Record that a replicated transaction was committed at ``revision``."""
@@ -52,7 +52,7 @@ def written_between(cluster: ClusterClient, first: int, end: int) -> set[bytes]:
     """
     keys: set[bytes] = set()
     finished = threading.Event()
-    call = cluster.stream(WATCH, _requests(first, finished), timeout=ANSWER_SECONDS)
+    call = cluster.stream(WATCH, _requests(first, finished), timeout=TIMEOUT_SECONDS)
     try:
         for body in call:
             response = rpc.WatchResponse.FromString(body)
@@ -73,4 +73,4 @@ def written_between(cluster: ClusterClient, first: int, end: int) -> set[bytes]:
 def _requests(first: int, finished: threading.Event) -> Iterator[bytes]:
     create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=first)
     yield rpc.WatchRequest(create_request=create).SerializeToString()
-    finished.wait(ANSWER_SECONDS)
+    finished.wait(TIMEOUT_SECONDS)

@@ -7,7 +7,7 @@ different cluster. If both sides have the same revision numbers, the hash of the
 There are three checks:
 
 - ``prove`` runs before the first request to an endpoint, and again whenever the connection may have been replaced.
-- ``make_sure`` runs before every write. It is one small read, which is needed because gRPC reconnects silently.
+- ``check_still_same`` runs before every write. It is one small read, which is needed because gRPC reconnects silently.
 - ``condition`` guards every transaction, so that the check and the write are atomic.
 """
 
@@ -25,12 +25,12 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .client import TXN, ClusterClient
-from .endpoint_check import PASSING, READS
+from .endpoint_check import EXPIRING_RPCS, READS
 from .errors import SourceError, SourceLost, UnverifiedCluster, WrongCluster
-from .fingerprints import KEPT, KnownChanges, LastChanges, has_change, last_changed
+from .fingerprints import MAX_CHANGES, KnownChanges, LastChanges, has_change, last_changed
 from .foreign_writes import ForeignWrites
 
-SURE_SECONDS = 0.2
+CHECK_VALID_SECONDS = 0.2
 """How long a check stays valid for requests whose effect expires automatically. Lease grants can be very frequent."""
 DELETE = 1
 SharesHistory = Callable[[ClusterClient], bool | None]
@@ -83,7 +83,7 @@ class ClusterIdentity:
 
     # -- called by the client for each request -----------------------------------------------------------------------
 
-    def is_proven(self, endpoint: str) -> bool:
+    def is_verified(self, endpoint: str) -> bool:
         return endpoint in self._verified
 
     def admit(self, endpoint: str, path: str) -> None:
@@ -91,12 +91,12 @@ class ClusterIdentity:
             with self._verify_lock:
                 if endpoint not in self._verified:
                     self.prove(endpoint)
-        elif path not in READS and path != TXN and not (path in PASSING and self._was_recently_checked(endpoint)):
-            self.make_sure(endpoint)
+        elif path not in READS and path != TXN and not (path in EXPIRING_RPCS and self._was_recently_checked(endpoint)):
+            self.check_still_same(endpoint)
 
     def _was_recently_checked(self, endpoint: str) -> bool:
         checked, since = self._last_check
-        return checked == endpoint and time.monotonic() - since < SURE_SECONDS
+        return checked == endpoint and time.monotonic() - since < CHECK_VALID_SECONDS
 
     def doubt(self, endpoint: str = "") -> None:
         self._last_check = "", 0.0
@@ -192,7 +192,7 @@ class ClusterIdentity:
 
     # -- verification ------------------------------------------------------------------------------------------------
 
-    def make_sure(self, endpoint: str = "") -> None:
+    def check_still_same(self, endpoint: str = "") -> None:
         endpoint_in_use = endpoint or self.source.endpoint
         try:
             if endpoint_in_use not in self._verified or not self._is_as_known(self.source.only(endpoint_in_use)):
@@ -243,7 +243,7 @@ class ClusterIdentity:
         try:
             header = cluster.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
         except grpc.RpcError:
-            found = cluster.header_without_login()
+            found = cluster.unauthenticated_header()
             if found is None or found.cluster_id == self.cluster_id:
                 raise
             header = found
@@ -291,7 +291,7 @@ class ClusterIdentity:
 
         Raises SourceLost if the connection switched to a different cluster during the update.
         """
-        page = cluster.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=KEPT // 2, keys_only=True))
+        page = cluster.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=MAX_CHANGES // 2, keys_only=True))
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
         others = {key: last_changed(cluster, key) for key in list(self.known.standing) if key not in first}
         if any(has_change(cluster, *each) is False for each in self._latest_first()[:1]):

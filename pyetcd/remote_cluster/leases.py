@@ -8,7 +8,7 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import ClusterClient, is_missing
+from .client import ClusterClient, is_unimplemented
 
 GRANT = "/etcdserverpb.Lease/LeaseGrant"
 REVOKE = "/etcdserverpb.Lease/LeaseRevoke"
@@ -22,7 +22,7 @@ def lease_ids(source: ClusterClient) -> list[int]:
     try:
         response = source.call(LEASES, rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse.FromString)
     except grpc.RpcError as error:
-        if is_missing(error):
+        if is_unimplemented(error):
             return []
         raise
     return [each.ID for each in response.leases]

@@ -12,7 +12,7 @@ from pyetcd.durable_files import sync_directory
 from pyetcd.errors import naming
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import ELSEWHERE, ClusterClient, details, is_missing
+from .client import RETRYABLE_CODES, ClusterClient, details, is_unimplemented
 from .errors import SourceError, SourceLost
 from .progress import Progress
 
@@ -39,9 +39,9 @@ def download(source: ClusterClient, target: Path, progress: Progress) -> None:
         except grpc.RpcError as error:
             source.met(endpoint, error)
             problem = f"{endpoint}: {details(error)}"
-            if is_missing(error):
+            if is_unimplemented(error):
                 raise NoSnapshot(f"{endpoint} does not support the Snapshot RPC: {details(error)}") from None
-            if error.code() not in ELSEWHERE:
+            if error.code() not in RETRYABLE_CODES:
                 raise SourceError(f"{endpoint} rejected the snapshot request: {details(error)}") from None
         source.next_endpoint(endpoint)
     raise SourceLost(f"cannot download a snapshot from any endpoint; last error: {problem}")

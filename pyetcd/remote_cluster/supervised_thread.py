@@ -12,19 +12,19 @@ from collections.abc import Callable
 
 from .error_tracker import ErrorTracker
 
-AGAIN_SECONDS = 0.3
+RETRY_INTERVAL_SECONDS = 0.3
 
 
-def wait_a_little(_: Exception) -> float:
+def default_retry_delay(_: Exception) -> float:
     """Return the default retry delay, in seconds."""
-    return AGAIN_SECONDS
+    return RETRY_INTERVAL_SECONDS
 
 
 class Supervised:
     """Repeats ``step`` on its own thread, at an interval of ``every`` seconds, until ``stop`` is called.
 
     ``on_failure`` receives the exception from a failed step and returns the retry delay in seconds. A long step should
-    call ``goes_on`` whenever it makes progress.
+    call ``mark_recovered`` whenever it makes progress.
     """
 
     def __init__(
@@ -34,7 +34,7 @@ class Supervised:
         troubles: ErrorTracker,
         *,
         every: float = 0.0,
-        on_failure: Callable[[Exception], float] = wait_a_little,
+        on_failure: Callable[[Exception], float] = default_retry_delay,
     ) -> None:
         self.name = name
         self.stopped = threading.Event()
@@ -57,8 +57,8 @@ class Supervised:
             self._thread.join(seconds)
         return not self._thread.is_alive()
 
-    def goes_on(self) -> None:
-        self._errors.goes_on(self.name)
+    def mark_recovered(self) -> None:
+        self._errors.mark_recovered(self.name)
 
     @property
     def stands_still(self) -> str:
@@ -69,7 +69,7 @@ class Supervised:
         """Repeat the step on the caller's thread."""
         while not self.stopped.is_set():
             self.stopped.wait(self.turn())
-        self.goes_on()  # a stopped component is not stalled
+        self.mark_recovered()  # a stopped component is not stalled
 
     def turn(self) -> float:
         """Run one step, and return the seconds until the next step."""
@@ -78,7 +78,7 @@ class Supervised:
         except Exception as problem:
             self._errors.stands_still(self.name, problem)
             return self._pause_after(problem)
-        self.goes_on()
+        self.mark_recovered()
         return self._every
 
     def _pause_after(self, problem: Exception) -> float:
@@ -86,7 +86,7 @@ class Supervised:
             return self._on_failure(problem)
         except Exception as another:
             self._errors.stands_still(self.name, another)
-            return AGAIN_SECONDS
+            return RETRY_INTERVAL_SECONDS
 
 
 def until_done(name: str, action: Callable[[], object], troubles: ErrorTracker) -> bool:

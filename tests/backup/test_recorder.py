@@ -17,7 +17,7 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BboltReader
 from tests.backup.archiver import BackupProcess, contents
 from tests.backup.restored_data import restore, values_in
-from tests.migrate.cluster_contents import furnish
+from tests.migrate.cluster_contents import write_sample_data
 from tests.migrate.proxy import Proxy
 from tests.migrate.workload import Client, until
 from tests.upstream_tools import need
@@ -101,7 +101,7 @@ def test_different_cluster_at_same_address_is_not_backed_up(source: EtcdProcess,
         closing(Proxy(source.endpoint)) as proxy,
         BackupProcess(proxy.endpoint, tmp_path / "archive") as archiver,
     ):
-        furnish(Client(other.endpoint), "other", keys=3)  # different users would trigger a new snapshot
+        write_sample_data(Client(other.endpoint), "other", keys=3)  # different users would trigger a new snapshot
         proxy.lead(other.endpoint)
         assert until(lambda: "downloading a base snapshot (problem: cluster" in archiver.log_text())
         assert len(archiver.read().timeline.bases) == 1

@@ -8,11 +8,11 @@ from pathlib import Path
 from pyetcd.launch.etcd_process import PYETCD
 from tests.backup.archiver import BackupProcess
 from tests.backup.restored_data import restore, values_in
-from tests.migrate.source_clusters import Guarded
+from tests.migrate.source_clusters import SecuredSource
 
 
 def test_backup_of_secured_cluster_works_only_with_credentials(tmp_path: Path) -> None:
-    guarded = Guarded(tmp_path, "one")
+    guarded = SecuredSource(tmp_path, "one")
     try:
         guarded.etcdctl("put", "k", "1")
         url, archive = f"https://{guarded.endpoint}", tmp_path / "archive"

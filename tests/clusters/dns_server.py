@@ -10,13 +10,13 @@ from pathlib import Path
 
 from twisted.names import dns
 
-IN_ITS_WORLD = 'mount --bind "$0" /etc/resolv.conf && exec "$@"'
+BIND_RESOLV_CONF = 'mount --bind "$0" /etc/resolv.conf && exec "$@"'
 """A script for ``unshare --mount sh -c``. Its arguments are a resolv.conf file and the command to run."""
 
 
 def can_redirect() -> bool:
     """Return whether a test has permission to give a process its own /etc/resolv.conf."""
-    argv = ["unshare", "--mount", "sh", "-c", IN_ITS_WORLD, "/dev/null", "true"]
+    argv = ["unshare", "--mount", "sh", "-c", BIND_RESOLV_CONF, "/dev/null", "true"]
     try:
         return subprocess.run(argv, capture_output=True).returncode == 0
     except OSError:
@@ -58,7 +58,7 @@ class DnsServer:
         """Wrap a command so that it resolves names through this server."""
         resolvers = folder / "resolv.conf"
         resolvers.write_text(f"nameserver {self.address}\n")
-        return ("unshare", "--mount", "sh", "-c", IN_ITS_WORLD, str(resolvers), *words)
+        return ("unshare", "--mount", "sh", "-c", BIND_RESOLV_CONF, str(resolvers), *words)
 
     def _serve(self) -> None:
         """Respond to queries until an empty datagram arrives."""

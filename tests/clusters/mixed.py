@@ -17,13 +17,13 @@ from pathlib import Path
 
 from pyetcd.launch.program import NotReady
 from tests.clusters.cluster import RELEASES, Cluster, eventually
-from tests.clusters.smoke_checks import every_call, tool, write
+from tests.clusters.smoke_checks import check_all_requests, run_etcdutl, write
 from tests.doc_pages import rewrite
 from tests.servers import Server, our_command
 
-OURS = "pyetcd"
+PYETCD = "pyetcd"
 KINDS = {"3.7": "o", "3.6": "6", "3.5": "5"}
-BELOW = {"3.7": "3.6", "3.6": "3.5"}
+DOWNGRADE_TARGETS = {"3.7": "3.6", "3.6": "3.5"}
 """The downgrade target of each version. Version 3.5 cannot be downgraded."""
 SHORT_LOG = ("--snapshot-catchup-entries=20",)
 SHORT_LOGS = {"5": ("--snapshot-count=100", "--experimental-snapshot-catchup-entries=20")}
@@ -31,7 +31,7 @@ QUICK = ("--strict-reconfig-check=false",)
 """Allow membership changes without waiting several seconds for a restarted member to count as healthy."""
 ENTRIES = 300
 """More entries than the shortened Raft log retains."""
-AT_ONCE = 2  # number of concurrent clusters, which are idle most of the time
+CONCURRENCY = 2  # number of concurrent clusters, which are idle most of the time
 PAGE = Path("docs/concepts/verification.md")
 
 
@@ -40,8 +40,8 @@ class MixedCluster(Cluster):
 
     def __init__(self, release: str, led_by: str, folder: Path) -> None:
         self.release = release
-        self.first = "a" if led_by == OURS else "b"
-        self.behind = "c" if led_by == OURS else "a"
+        self.first = "a" if led_by == PYETCD else "b"
+        self.behind = "c" if led_by == PYETCD else "a"
         """``first`` is the intended leader, and ``behind`` is a follower that runs the other implementation."""
         super().__init__("p" + 2 * KINDS[release], folder, QUICK)
 
@@ -67,7 +67,7 @@ def command(kind: str, release: str = "") -> tuple[str, ...]:
 def append(cluster: MixedCluster) -> None:
     """Send every kind of request through every member."""
     for name in cluster.members:
-        every_call(cluster, name)
+        check_all_requests(cluster, name)
 
 
 def snapshot(cluster: MixedCluster) -> None:
@@ -107,13 +107,13 @@ def restart(cluster: MixedCluster) -> None:
 def _check_database_file(cluster: MixedCluster, member: Server) -> None:
     """Check that etcdutl computes the same hash from the database file as the running members report."""
     database = member.data_dir / "member" / "snap" / "db"
-    assert tool("snapshot", "status", str(database))
-    assert tool("hashkv", str(database)).split(", ")[0] == cluster.hash_kv("a")
+    assert run_etcdutl("snapshot", "status", str(database))
+    assert run_etcdutl("hashkv", str(database)).split(", ")[0] == cluster.hash_kv("a")
 
 
 def downgrade(cluster: MixedCluster) -> None:
     """Restart every member as the previous version, and wait until the leader finishes the downgrade."""
-    target = BELOW[cluster.release]
+    target = DOWNGRADE_TARGETS[cluster.release]
     eventually(lambda: cluster.is_done(cluster.behind, "downgrade", "validate", target))
     cluster.ask(cluster.behind, "downgrade", "enable", target)
     for name in cluster.members:
@@ -127,7 +127,7 @@ def downgrade(cluster: MixedCluster) -> None:
         eventually(lambda: not cluster.status("a")["downgradeInfo"].get("enabled"))
     for name in cluster.members:
         assert cluster.status(name)["version"].startswith(target)
-    every_call(cluster, cluster.behind)
+    check_all_requests(cluster, cluster.behind)
 
 
 STEPS: tuple[Callable[[MixedCluster], None], ...] = (append, snapshot, restart, downgrade)
@@ -137,7 +137,7 @@ def outcomes(release: str, led_by: str, folder: Path) -> Iterable[str]:
     """Yield for each step whether all members are equal after it."""
     with MixedCluster(release, led_by, folder) as cluster:
         for step in STEPS:
-            if step is downgrade and release not in BELOW:
+            if step is downgrade and release not in DOWNGRADE_TARGETS:
                 yield "not supported by this version"
                 continue
             began = time.monotonic()
@@ -166,9 +166,9 @@ def main() -> int:
     parser.add_argument("--page", type=Path, default=PAGE)
     options = parser.parse_args()
     releases = [options.only] if options.only else list(KINDS)
-    pairs = [(release, led_by) for release in releases for led_by in (OURS, release)]
+    pairs = [(release, led_by) for release in releases for led_by in (PYETCD, release)]
     head = ("etcd version", "Leader", *(step.__name__ for step in STEPS))
-    with ThreadPoolExecutor(AT_ONCE) as pool:
+    with ThreadPoolExecutor(CONCURRENCY) as pool:
         lines = [head, ["---"] * len(head), *pool.map(row, pairs)]
     table = "\n".join(f"| {' | '.join(line)} |" for line in lines)
     print(table)

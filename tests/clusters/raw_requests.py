@@ -39,7 +39,9 @@ def stream(endpoint: str, method: str, request: Any, metadata: Any = (), seconds
             return error.code().name, error.details()
 
 
-def end_of(endpoint: str, method: str, request: Any, metadata: Any = (), seconds: float = SECONDS) -> tuple[str, Any]:
+def stream_status(
+    endpoint: str, method: str, request: Any, metadata: Any = (), seconds: float = SECONDS
+) -> tuple[str, Any]:
     """Read a stream to its end, and return its final status name and error message."""
     with grpc.insecure_channel(endpoint) as channel:
         opened = channel.stream_stream(_path(method), type(request).SerializeToString, bytes)

@@ -21,7 +21,7 @@ get {key}
 """
 
 
-def every_call(cluster: Cluster, name: str) -> None:
+def check_all_requests(cluster: Cluster, name: str) -> None:
     """Check keys, transactions, leases, watches, users, alarms, the member list, a lock and a snapshot."""
     _keys(cluster, name)
     _lease(cluster, name)
@@ -87,11 +87,11 @@ def _backup(cluster: Cluster, name: str) -> None:
     """Check that upstream etcdutl accepts a snapshot from the member."""
     path = cluster.folder / "backup"
     cluster.ask(name, "snapshot", "save", str(path))
-    assert tool("snapshot", "status", str(path))
+    assert run_etcdutl("snapshot", "status", str(path))
     path.unlink()
 
 
-def tool(*arguments: str | Path) -> str:
+def run_etcdutl(*arguments: str | Path) -> str:
     """Run etcdutl, assert that it succeeds, and return its output."""
     done = subprocess.run([str(need("etcdutl")), *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr

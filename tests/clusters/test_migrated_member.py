@@ -12,7 +12,7 @@ import pytest
 
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.raw_requests import get
-from tests.migrate.migration_process import Mirror, official, verb
+from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.servers import Server, etcdctl, our_command
 
 
@@ -20,7 +20,7 @@ class Migrated(Cluster):
     """A single-node cluster that starts as the mirror of another cluster."""
 
     def __init__(self, folder: Path) -> None:
-        self.source = official(folder / "source")
+        self.source = upstream_server(folder / "source")
         super().__init__("p", folder)
 
     def _member(self, kind: str, name: str) -> Server:
@@ -45,8 +45,8 @@ class Migrated(Cluster):
     def switch(self) -> None:
         """Verify the mirror and cut over."""
         data_dir = self.members["a"].data_dir
-        assert verb("verify", data_dir)["passed"]
-        verb("cutover", data_dir)
+        assert run_subcommand("verify", data_dir)["passed"]
+        run_subcommand("cutover", data_dir)
 
     def crash(self) -> Server:
         """Kill the member, and return an unstarted ordinary server for it. The WAL still has the mirror entries."""
@@ -80,7 +80,7 @@ def test_members_can_join_only_after_migration_is_complete(cluster: Migrated) ->
     assert cluster.refuses_members()
     cluster.switch()
     assert cluster.refuses_members()
-    verb("stop", cluster.members["a"].data_dir, "--complete")
+    run_subcommand("stop", cluster.members["a"].data_dir, "--complete")
     cluster.crash().start()
     cluster.announce("b", "o")
     cluster.crash().launch()

@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import Cluster, eventually
-from tests.clusters.mixed import KINDS, OURS, MixedCluster, command, snapshot
+from tests.clusters.mixed import KINDS, PYETCD, MixedCluster, command, snapshot
 from tests.upstream_tools import need
 
 
 @pytest.mark.parametrize(
     ("release", "led_by"),
     [
-        ("3.7", OURS),
-        *(pytest.param(release, OURS, marks=pytest.mark.all) for release in KINDS if release != "3.7"),
+        ("3.7", PYETCD),
+        *(pytest.param(release, PYETCD, marks=pytest.mark.all) for release in KINDS if release != "3.7"),
         pytest.param("3.5", "3.5", marks=pytest.mark.all),
     ],
 )

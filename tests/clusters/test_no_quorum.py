@@ -13,7 +13,7 @@ import pytest
 from pyetcd.pb import health_pb2, lock_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import Cluster, eventually
-from tests.clusters.raw_requests import OK, WITH_LEADER, call, end_of, get, stream
+from tests.clusters.raw_requests import OK, WITH_LEADER, call, get, stream, stream_status
 from tests.servers import free_ports
 
 LATE = ("UNAVAILABLE", "etcdserver: request timed out")
@@ -58,7 +58,7 @@ def test_member_without_quorum_fails_requests_with_etcd_errors(kinds: str, tmp_p
     with Cluster(kinds, tmp_path) as cluster, ThreadPoolExecutor(20) as pool:
         last = next(name for name in cluster.members if name != cluster.leader())
         endpoint = cluster.members[last].endpoint
-        waiting = pool.submit(end_of, endpoint, "Watch/Watch", WATCH, WITH_LEADER)
+        waiting = pool.submit(stream_status, endpoint, "Watch/Watch", WATCH, WITH_LEADER)
         eventually(lambda: "etcd_debugging_mvcc_watcher_total 1" in get(endpoint, "/metrics")[1])
         for name in cluster.members:
             if name != last:

@@ -11,7 +11,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.migrate.migration_process import Mirror, official, verb
+from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, Writer, until
 from tests.servers import Server
 from tests.upstream_tools import FOLDER
@@ -30,7 +30,7 @@ def fill(client: Client, keys: int) -> None:
 
 def make_mirror_rate(source: Server, folder: Path) -> float:
     """Return the keys per second that ``etcdctl make-mirror`` copies to an empty etcd server."""
-    target = official(folder)
+    target = upstream_server(folder)
     target.start()
     mirror = subprocess.Popen(
         [str(FOLDER / "etcdctl"), "--endpoints", source.endpoint, "make-mirror", target.endpoint],
@@ -57,7 +57,7 @@ def copy_rate(source: Server, folder: Path, keys: int, *flags: str) -> float:
     return keys / took
 
 
-def there_and_back(source: Server, folder: Path, fence: str) -> None:
+def migrate_and_roll_back(source: Server, folder: Path, fence: str) -> None:
     mirror = Mirror([source.endpoint], folder)
     writers = [Writer(f"w{n}", source.endpoint, mirror.endpoint, seed=n, pause=PAUSE) for n in range(WRITERS)]
     for writer in writers:
@@ -65,19 +65,19 @@ def there_and_back(source: Server, folder: Path, fence: str) -> None:
     mirror.start(timeout=300)
     assert until(lambda: mirror.status().get("lag_revisions", 1000) < 100, 120)
     begun = time.monotonic()
-    outcome = verb("verify", mirror.data_dir)
+    outcome = run_subcommand("verify", mirror.data_dir)
     print(f"verify: {outcome['keys']['compared']} keys in {time.monotonic() - begun:.1f} s, passed {outcome['passed']}")
     before = sum(writer.acknowledged for writer in writers)
     time.sleep(3)
     print(f"load: {(sum(writer.acknowledged for writer in writers) - before) / 3:.0f} acknowledged writes/s")
-    report = verb("cutover", mirror.data_dir, "--fence", fence)
+    report = run_subcommand("cutover", mirror.data_dir, "--fence", fence)
     print(f"cutover: pause {report['pause_ms']} ms, hash {(report.get('hash_after') or report['hash'])['equal']}")
     time.sleep(4)
     before, begun = sum(writer.acknowledged for writer in writers), time.monotonic()
     time.sleep(3)
     rate = (sum(writer.acknowledged for writer in writers) - before) / (time.monotonic() - begun)
     print(f"load: {rate:.0f} acknowledged writes/s, reverse replication: {mirror.status()['reverse']}")
-    report = verb("rollback", mirror.data_dir)
+    report = run_subcommand("rollback", mirror.data_dir)
     print(f"rollback: pause {report['pause_ms']} ms, lockstep {report['lockstep']}")
     time.sleep(2)
     for writer in writers:
@@ -100,7 +100,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="migrate-bench-") as name:
         folder = Path(name)
         # etcd's default cost, which matters because the fence adds a user
-        source = official(folder / "source", "--bcrypt-cost=10")
+        source = upstream_server(folder / "source", "--bcrypt-cost=10")
         source.start()
         try:
             fill(Client(source.endpoint), args.keys)
@@ -109,7 +109,7 @@ def main() -> None:
             for way in ("snapshot", "range"):
                 rate = copy_rate(source, folder / way, args.keys, f"--copy={way}")
                 print(f"{way} copy, until the mirror serves all keys: {rate:.0f} keys/s, {rate / slow:.0f}x")
-            there_and_back(source, folder / "mirror", args.fence)
+            migrate_and_roll_back(source, folder / "mirror", args.fence)
         finally:
             source.kill()
 

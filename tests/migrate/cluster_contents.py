@@ -10,12 +10,12 @@ from tests.migrate.workload import LEASE, Client
 
 AUTH = "/etcdserverpb.Auth/"
 ALARM = "/etcdserverpb.Maintenance/Alarm"
-People = tuple[bool, dict[str, list[str]], dict[str, list[str]]]
+AuthState = tuple[bool, dict[str, list[str]], dict[str, list[str]]]
 """Whether authentication is enabled, the roles of each user, and the permissions of each role."""
 
 
 @dataclass(frozen=True)
-class Picture:
+class ClusterContents:
     """The contents of a cluster.
 
     Any change to its keys, leases, users, compaction or alarms makes two captures unequal.
@@ -26,7 +26,7 @@ class Picture:
     compacted: int
     keys: list[str]
     leases: dict[int, tuple[int, list[bytes]]]  # the granted TTL and the keys, by lease ID
-    people: People
+    people: AuthState
     auth_revision: int
     alarms: list[str]
     seconds_left: dict[int, int] = field(compare=False)  # remaining TTLs, which decrease on their own
@@ -37,22 +37,22 @@ class Bystander:
 
     def __init__(self, endpoint: str) -> None:
         self.endpoint = endpoint
-        self._before = picture(Client(endpoint))
+        self._before = capture_contents(Client(endpoint))
 
     def check(self) -> None:
-        now = picture(Client(self.endpoint))
-        names = [each.name for each in fields(Picture) if each.compare and each.name != "keys"]
+        now = capture_contents(Client(self.endpoint))
+        names = [each.name for each in fields(ClusterContents) if each.compare and each.name != "keys"]
         changes = {name: (getattr(self._before, name), getattr(now, name)) for name in names}
         assert now == self._before, f"the cluster at {self.endpoint} was modified: {changes}"
         renewed = [each for each, left in now.seconds_left.items() if left > self._before.seconds_left[each]]
         assert not renewed, f"leases were renewed in the cluster at {self.endpoint}: {renewed}"
 
 
-def picture(client: Client) -> Picture:
+def capture_contents(client: Client) -> ClusterContents:
     everything = client.get_all()
     ids = client.call(LEASE + "LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse).leases
     leases = {each.ID: client.time_to_live(each.ID) for each in ids}
-    return Picture(
+    return ClusterContents(
         cluster=everything.header.cluster_id,
         revision=everything.header.revision,
         compacted=client.hash_kv().compact_revision,
@@ -65,7 +65,7 @@ def picture(client: Client) -> Picture:
     )
 
 
-def people(client: Client) -> People:
+def people(client: Client) -> AuthState:
     def ask(name: str, request: Any, answer: Any) -> Any:
         return client.call(AUTH + name, request, answer)
 
@@ -85,7 +85,7 @@ def alarms(client: Client) -> list[str]:
     return [str(each) for each in client.call(ALARM, rpc.AlarmRequest(), rpc.AlarmResponse).alarms]
 
 
-def furnish(client: Client, name: str, keys: int) -> None:
+def write_sample_data(client: Client, name: str, keys: int) -> None:
     """Write sample data: keys with several versions, a lease with a key, and a user with a role."""
     for n in range(keys):
         client.put(b"/%s/%d" % (name.encode(), n % 50), b"%s %d" % (name.encode(), n))

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.browser import Browser, need_chromium
-from tests.migrate.migration_process import Mirror, official
+from tests.migrate.migration_process import Mirror, upstream_server
 from tests.migrate.workload import Watcher, Writer
 from tests.servers import Server
 from tests.upstream_tools import need
@@ -27,7 +27,7 @@ def clients_end() -> Iterator[None]:
 @pytest.fixture
 def source(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server]:
     """Return a running upstream etcd server. A test can select the version with an indirect parameter."""
-    server = official(tmp_path / "source", program=(str(need(getattr(request, "param", "etcd"))),))
+    server = upstream_server(tmp_path / "source", program=(str(need(getattr(request, "param", "etcd"))),))
     server.start()
     yield server
     server.kill()

@@ -8,8 +8,8 @@ import time
 import pytest
 from pyetcd.migrate.errors import MigrateError
 
-from tests.migrate.lifecycle import PATIENT, Life, has_ended
-from tests.migrate.migration_process import verb
+from tests.migrate.lifecycle import RELAXED_LIMITS, MigrationLifecycle, has_exited
+from tests.migrate.migration_process import run_subcommand
 from tests.migrate.unrelated_clusters import Bystanders
 from tests.migrate.workload import until
 from tests.servers import NotReady
@@ -17,20 +17,20 @@ from tests.servers import NotReady
 FULL_SECONDS = 3.0
 DAY = 86_400
 NO_MEMBER = ("planned", "copying", "failed")
-NAMED = re.compile("is not the cluster of this migration|cannot verify that")
+WRONG_CLUSTER_ERROR = re.compile("is not the cluster of this migration|cannot verify that")
 
 
-def killed(life: Life, _: Bystanders) -> None:
+def killed(life: MigrationLifecycle, _: Bystanders) -> None:
     life.mirror.kill()
     life.start_again()
 
 
-def stopped(life: Life, _: Bystanders) -> None:
+def stopped(life: MigrationLifecycle, _: Bystanders) -> None:
     assert life.mirror.stop() != -9, "the process did not stop on SIGTERM and was killed"
     life.start_again()
 
 
-def disk_full(life: Life, _: Bystanders) -> None:
+def disk_full(life: MigrationLifecycle, _: Bystanders) -> None:
     """Fill the disk for a few seconds while clients keep writing. A cutover in progress finishes or fails."""
     with life.disk.full():
         if life.state in NO_MEMBER:
@@ -43,28 +43,28 @@ def disk_full(life: Life, _: Bystanders) -> None:
         if life.switch is not None:
             life.switch.exception(300)
     if life.state in NO_MEMBER:
-        life.see_the_copy_through()
+        life.finish_copy()
 
 
-def another_cluster(life: Life, bystanders: Bystanders) -> None:
+def another_cluster(life: MigrationLifecycle, bystanders: Bystanders) -> None:
     _mistyped(life, bystanders.other.endpoint)
 
 
-def the_same_id(life: Life, bystanders: Bystanders) -> None:
+def the_same_id(life: MigrationLifecycle, bystanders: Bystanders) -> None:
     _mistyped(life, bystanders.twin.endpoint)
 
 
-def nobody_there(life: Life, bystanders: Bystanders) -> None:
+def unreachable_address(life: MigrationLifecycle, bystanders: Bystanders) -> None:
     """Restart the migration with an address on which nothing listens. The process may wait or exit."""
     life.mirror.kill()
     mistyped = life.command(bystanders.nobody)
     mistyped.launch()
-    assert until(lambda: has_ended(mistyped) or life.status())
+    assert until(lambda: has_exited(mistyped) or life.status())
     mistyped.kill()
     life.start_again()
 
 
-def _mistyped(life: Life, address: str) -> None:
+def _mistyped(life: MigrationLifecycle, address: str) -> None:
     """Check that a restart with a wrong address fails with a clear error, and then restart with the right address.
 
     A completed migration reports that it is complete instead.
@@ -73,15 +73,15 @@ def _mistyped(life: Life, address: str) -> None:
     mistyped = life.command(address)
     log_start = mistyped.launch()
     try:
-        assert until(lambda: has_ended(mistyped)), "the migration kept running with the address of another cluster"
+        assert until(lambda: has_exited(mistyped)), "the migration kept running with the address of another cluster"
         text = mistyped.log.read_bytes()[log_start:].decode()
-        assert life.state == "done" or (address in text and NAMED.search(text)), text[-1000:]
+        assert life.state == "done" or (address in text and WRONG_CLUSTER_ERROR.search(text)), text[-1000:]
     finally:
         mistyped.kill()
         life.start_again()
 
 
-def led_elsewhere(life: Life, bystanders: Bystanders) -> None:
+def address_rerouted(life: MigrationLifecycle, bystanders: Bystanders) -> None:
     """Temporarily route the source's address to another cluster with the same ID, without a restart."""
     log_start = life.mirror.log.stat().st_size
     life.proxy.lead(bystanders.twin.endpoint)
@@ -90,15 +90,15 @@ def led_elsewhere(life: Life, bystanders: Bystanders) -> None:
         life.copy_now()
     life.ledger.writable()
     if life.state != "done":
-        assert until(lambda: NAMED.search(life.mirror.log.read_bytes()[log_start:].decode())), (
+        assert until(lambda: WRONG_CLUSTER_ERROR.search(life.mirror.log.read_bytes()[log_start:].decode())), (
             "the migration did not report the wrong cluster"
         )
     life.proxy.lead(life.source.endpoint)
     if life.state == "copying":
-        life.see_the_copy_through()
+        life.finish_copy()
 
 
-def second_process(life: Life, _: Bystanders) -> None:
+def second_process(life: MigrationLifecycle, _: Bystanders) -> None:
     """Start a second process on the same directory. That process fails, and the first process is unaffected."""
     second = life.command()
     second.folder = life.folder / "second"
@@ -110,7 +110,7 @@ def second_process(life: Life, _: Bystanders) -> None:
         second.kill()
 
 
-def source_gone(life: Life, _: Bystanders) -> None:
+def source_restarts(life: MigrationLifecycle, _: Bystanders) -> None:
     """Kill the source, and restart it after the migration has noticed the outage."""
     life.source.kill()
     log_start = life.mirror.log.stat().st_size if life.mirror.log.exists() else 0
@@ -122,10 +122,10 @@ def source_gone(life: Life, _: Bystanders) -> None:
         assert until(lambda: '"level":"warn"' in life.mirror.log.read_bytes()[log_start:].decode())
     life.source.start()
     if life.state in NO_MEMBER:
-        life.see_the_copy_through()
+        life.finish_copy()
 
 
-def compacted(life: Life, _: Bystanders) -> None:
+def compacted(life: MigrationLifecycle, _: Bystanders) -> None:
     """Make the primary compact revisions that the other side has not received."""
     side, away = ("mirror", life.source) if life.state == "reversing" else ("source", life.mirror)
     away.kill()
@@ -139,7 +139,7 @@ def compacted(life: Life, _: Bystanders) -> None:
         life.start_again()
 
 
-def clock_jumps(life: Life, _: Bystanders) -> None:
+def clock_jumps(life: MigrationLifecycle, _: Bystanders) -> None:
     """Move the clock forward by one day, and then back."""
     life.clock.write_text(str(DAY))
     if life.state == "copying":
@@ -150,12 +150,12 @@ def clock_jumps(life: Life, _: Bystanders) -> None:
     life.clock.write_text("0")
 
 
-def again(life: Life, _: Bystanders) -> None:
+def repeat_command(life: MigrationLifecycle, _: Bystanders) -> None:
     """Repeat the command that led to the current state."""
     if life.state == "planned":
-        assert verb("plan", life.data_dir, f"--from={life.source.endpoint}")["possible"]
+        assert run_subcommand("plan", life.data_dir, f"--from={life.source.endpoint}")["possible"]
     elif life.state == "cutting over":
-        second = life.beside.submit(life.ask, "cutover", fence="auth", **PATIENT)
+        second = life.beside.submit(life.ask, "cutover", fence="auth", **RELAXED_LIMITS)
         life.proxy.mend()
         assert isinstance(second.exception(300), MigrateError)
     elif life.state == "failed":

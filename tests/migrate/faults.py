@@ -26,11 +26,11 @@ from typing import Any
 import grpc
 from pyetcd.migrate.control_socket import NotRunning
 
-from tests.migrate.migration_process import Mirror, verb
+from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.proxy import Proxy
 from tests.migrate.small_disk import SmallDisk
-from tests.migrate.source_clusters import cluster
-from tests.migrate.unrelated_clusters import go_its_own_way
+from tests.migrate.source_clusters import three_member_cluster
+from tests.migrate.unrelated_clusters import start_diverged_copy
 from tests.migrate.workload import Client, Watcher, Writer, until
 from tests.servers import NotReady, Server
 from tests.upstream_tools import FOLDER
@@ -39,12 +39,12 @@ FAULTS = 4  # in each phase
 DISK_MEGABYTES = 400  # two 61 MB WAL segments during a new copy, plus the databases
 
 
-class World:
+class Scenario:
     """The processes of one seed, and the faults that can be injected into them."""
 
     def __init__(self, seed: int, folder: Path) -> None:
         self.random = random.Random(seed)
-        self.members = cluster(FOLDER / "etcd", folder)
+        self.members = three_member_cluster(FOLDER / "etcd", folder)
         with ThreadPoolExecutor() as together:
             list(together.map(Server.start, self.members))
         self.endpoints = [member.endpoint for member in self.members]
@@ -53,7 +53,7 @@ class World:
         member = self.random.choice(self.members)
         self.copy = Server(member.command, folder / "copy", [*member.flags, "--force-new-cluster"])
         # the copy's revision is lower or higher than the source's
-        self.bystander = go_its_own_way(self.copy, member, self.random.choice((1, 3000)))
+        self.bystander = start_diverged_copy(self.copy, member, self.random.choice((1, 3000)))
         self.proxies = [Proxy(endpoint) for endpoint in self.endpoints]
         self.disk = SmallDisk(folder / "disk", DISK_MEGABYTES, or_folder=True)
         self.folder = folder
@@ -85,8 +85,8 @@ class World:
 
     # -- faults -----------------------------------------------------------------------------------------------------
 
-    def trouble(self, *, compactions: bool) -> None:
-        kinds = [self.kill_mirror, self.kill_member, self.cut_network, self.mistype, self.lead_astray]
+    def inject_faults(self, *, compactions: bool) -> None:
+        kinds = [self.kill_mirror, self.kill_member, self.cut_network, self.mistype, self.reroute_to_bystander]
         if compactions:
             kinds.append(self.compact)
         if self.disk.is_small:
@@ -136,7 +136,7 @@ class World:
             raise AssertionError(f"the migration started with the address of another cluster: {addresses}")
         self.mirror.start()
 
-    def lead_astray(self) -> None:
+    def reroute_to_bystander(self) -> None:
         """Temporarily route some of the source's addresses to the bystander, as a DNS or routing change would."""
         led = self.random.sample(range(3), self.random.randint(1, 3))
         for n in led:
@@ -155,7 +155,7 @@ class World:
         """Retry a subcommand until it succeeds, and return its output."""
         deadline = time.monotonic() + 90
         while True:
-            outcome = verb(name, self.mirror.data_dir, *arguments, check=False)
+            outcome = run_subcommand(name, self.mirror.data_dir, *arguments, check=False)
             if outcome["exit_status"] == 0:
                 return outcome
             self.log.append(f"{name}: {outcome['stderr'].strip()[-160:]}")
@@ -166,7 +166,7 @@ class World:
     def killed_cutover(self, *arguments: str) -> None:
         """Start a cutover, kill the migration process, and restart it."""
         with ThreadPoolExecutor() as beside:
-            beside.submit(verb, "cutover", self.mirror.data_dir, *arguments, check=False)
+            beside.submit(run_subcommand, "cutover", self.mirror.data_dir, *arguments, check=False)
             time.sleep(self.random.uniform(0.3, 0.9))
             self.mirror.kill()
         self.mirror.start()
@@ -179,9 +179,9 @@ class World:
 
 
 def run(seed: int, folder: Path) -> str:
-    world = World(seed, folder)
+    world = Scenario(seed, folder)
     try:
-        return play(world)
+        return run_scenario(world)
     except BaseException:
         print("\n".join(world.log))
         raise
@@ -189,7 +189,7 @@ def run(seed: int, folder: Path) -> str:
         world.close()
 
 
-def play(world: World) -> str:
+def run_scenario(world: Scenario) -> str:
     there = world.there()
     start = there.revision() + 1
     places = [*world.endpoints, world.mirror.endpoint]
@@ -200,7 +200,7 @@ def play(world: World) -> str:
     for thread in (*world.writers, *world.watchers):
         thread.start()
     world.mirror.start()
-    world.trouble(compactions=False)
+    world.inject_faults(compactions=False)
     world.command("verify")
     if world.random.random() < 0.5:
         world.killed_cutover("--fence", "auth")
@@ -211,19 +211,19 @@ def play(world: World) -> str:
     watcher.move(world.mirror.endpoint)
     world.log.append("switched")
     switched = Client(world.mirror.endpoint).revision()
-    world.trouble(compactions=False)
+    world.inject_faults(compactions=False)
     assert until(lambda: Client(world.mirror.endpoint).revision() > switched + 100)
     assert until(lambda: world.mirror.status()["reverse"]["lag_revisions"] < 200, 180), world.mirror.status()
     back = world.command("rollback")
     world.log.append("rolled back")
     assert until(lambda: world.state() == "following", 60)
-    world.trouble(compactions=True)
+    world.inject_faults(compactions=True)
     for writer in world.writers:
         writer.finish()
-    return judge(world, watcher, steady, back["lockstep"])
+    return check_results(world, watcher, steady, back["lockstep"])
 
 
-def judge(world: World, watcher: Watcher, steady: Watcher, lockstep: bool) -> str:
+def check_results(world: Scenario, watcher: Watcher, steady: Watcher, lockstep: bool) -> str:
     there, here = world.there(), Client(world.mirror.endpoint)
     last = settled(there)
     answer = there.get_all(last)
@@ -251,7 +251,7 @@ def settled(client: Client) -> int:
     return last
 
 
-def mirrored(world: World, revision: int) -> bool:
+def mirrored(world: Scenario, revision: int) -> bool:
     try:
         return world.mirror.has(revision)
     except (grpc.RpcError, OSError):

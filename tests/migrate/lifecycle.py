@@ -20,7 +20,7 @@ from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.states import State
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.migrate.cluster_contents import AUTH, alarms, furnish, people, picture
+from tests.migrate.cluster_contents import AUTH, alarms, capture_contents, people, write_sample_data
 from tests.migrate.migration_process import Mirror
 from tests.migrate.proxy import Proxy
 from tests.migrate.small_disk import SmallDisk
@@ -31,7 +31,7 @@ from tests.servers import NotReady, Server, our_command
 CLOCK = Path(__file__).parent / "clock"
 DISK_MEGABYTES = 500  # two 61 MB WAL segments during a new copy, plus the free space that a restart requires
 TOO_SMALL = 1_000_000  # a file size limit in bytes, which is too small for a WAL segment
-PATIENT = {"max_pause": 600.0, "max_lag": 100_000, "max_lag_seconds": 600.0}
+RELAXED_LIMITS = {"max_pause": 600.0, "max_lag": 100_000, "max_lag_seconds": 600.0}
 
 
 class Rules(NamedTuple):
@@ -63,7 +63,7 @@ COMES_AFTER = {
 }
 
 
-class Life:
+class MigrationLifecycle:
     """A migration under test. ``state`` is its current state, or "" if that is unknown after a failed test."""
 
     def __init__(self, folder: Path) -> None:
@@ -103,7 +103,7 @@ class Life:
             "cutting over": self._stall_in_cutover,
             "reversing": self.cut_over,
             "done": self._complete,
-            "rolled back": lambda: self.ask("rollback", **PATIENT),
+            "rolled back": lambda: self.ask("rollback", **RELAXED_LIMITS),
         }
         self.state = ""
         for each in reversed(way[:-1]):
@@ -119,7 +119,7 @@ class Life:
             self._number += 1
             self.source = Server(our_command(), self.folder / f"source{self._number}")
             self.source.start()
-            furnish(self.there, "source", keys=20)
+            write_sample_data(self.there, "source", keys=20)
             self.people = people(self.there)
             self.proxy = self._proxies.enter_context(closing(Proxy(self.source.endpoint)))
         self.clock.write_text("0")
@@ -153,16 +153,16 @@ class Life:
         """Start a cutover, and hold back the response to the request that fences the source."""
         assert self.ask("verify")["passed"]
         self.proxy.stall_at(AUTH.encode() + b"AuthEnable")
-        self.switch = self.beside.submit(self.ask, "cutover", fence="auth", **PATIENT)
+        self.switch = self.beside.submit(self.ask, "cutover", fence="auth", **RELAXED_LIMITS)
         assert until(lambda: self.ledger.writable() == "nobody")
 
     def cut_over(self) -> None:
         assert self.ask("verify")["passed"]
-        self.ask("cutover", fence="auth", **PATIENT)
+        self.ask("cutover", fence="auth", **RELAXED_LIMITS)
 
     def _complete(self) -> None:
         self.ask("stop", complete=True)
-        self.left = picture(self.there)
+        self.left = capture_contents(self.there)
 
     # -- user actions --------------------------------------------------------------------------------------------------
 
@@ -181,11 +181,11 @@ class Life:
         self.mirror.kill()
         self.mirror.launch()
 
-    def see_the_copy_through(self) -> None:
+    def finish_copy(self) -> None:
         """Restart the process whenever it exits, until the mirror is replicating."""
 
         def follows() -> bool:
-            if has_ended(self.mirror):
+            if has_exited(self.mirror):
                 self.mirror.start()
             status = self.status()
             return status.get("state") == "following" and "revision" in status  # the member is also serving
@@ -236,10 +236,10 @@ class Life:
         if rules.other == "equal":
             assert until(self._are_equal), self.status()
         if rules.other == "left alone":
-            assert picture(self.there) == self.left
+            assert capture_contents(self.there) == self.left
         if state in ("following", "rolled back"):
             assert self.ask("verify")["passed"]
-            assert self.ask("cutover", dry_run=True, **PATIENT)["obstacles"] == []
+            assert self.ask("cutover", dry_run=True, **RELAXED_LIMITS)["obstacles"] == []
         self.state = state
 
     def _is_as_before(self) -> bool:
@@ -260,5 +260,5 @@ class Life:
         return [(kv.key, kv.value, kv.lease) for kv in here] == [(kv.key, kv.value, kv.lease) for kv in there]
 
 
-def has_ended(server: Server) -> bool:
+def has_exited(server: Server) -> bool:
     return server.process is None or server.process.poll() is not None

@@ -13,7 +13,7 @@ from pyetcd.migrate.control_socket import NotRunning, ask
 from tests.migrate.workload import until
 from tests.servers import CHEAP_HASHES, OFFICIAL, Server, our_command
 
-PATIENT = {
+RELAXED_LIMITS = {
     "cutover": ("--max-pause=60", "--max-lag-seconds=60", "--max-lag=100000"),
     "rollback": ("--max-pause=60", "--max-lag=100000"),
 }
@@ -52,9 +52,17 @@ class Mirror(Server):
             return False
 
 
-def verb(name: str, data_dir: Path, *arguments: str, check: bool = True) -> dict[str, Any]:
+def run_subcommand(name: str, data_dir: Path, *arguments: str, check: bool = True) -> dict[str, Any]:
     """Run a subcommand, and return its JSON output with the additional fields ``exit_status`` and ``stderr``."""
-    command = [*our_command(), "migrate", name, f"--data-dir={data_dir}", "--json", *PATIENT.get(name, ()), *arguments]
+    command = [
+        *our_command(),
+        "migrate",
+        name,
+        f"--data-dir={data_dir}",
+        "--json",
+        *RELAXED_LIMITS.get(name, ()),
+        *arguments,
+    ]
     for _ in range(TRIES):
         done = subprocess.run(command, capture_output=True, timeout=120)
         if not check or LEASES_ENDED not in done.stderr:
@@ -64,6 +72,6 @@ def verb(name: str, data_dir: Path, *arguments: str, check: bool = True) -> dict
     return {**result, "exit_status": done.returncode, "stderr": done.stderr.decode()}
 
 
-def official(folder: Path, *flags: str, program: Sequence[str] = OFFICIAL) -> Server:
+def upstream_server(folder: Path, *flags: str, program: Sequence[str] = OFFICIAL) -> Server:
     """Return an unstarted single-node upstream etcd server."""
     return Server(program, folder, (CHEAP_HASHES, *flags))

@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 
 from pyetcd.launch.certificates import Authority
-from tests.migrate.migration_process import official
+from tests.migrate.migration_process import upstream_server
 from tests.servers import Server, etcdctl
 from tests.upstream_tools import need
 
 
-def cluster(program: Path, folder: Path) -> list[Server]:
+def three_member_cluster(program: Path, folder: Path) -> list[Server]:
     """Return the three members of a cluster, without starting them."""
     members = [Server((str(program),), folder / f"m{n}") for n in range(3)]
     peers = ",".join(f"m{n}=http://127.0.0.1:{member.peer_port}" for n, member in enumerate(members))
@@ -26,7 +26,7 @@ def cluster(program: Path, folder: Path) -> list[Server]:
     return members
 
 
-class Guarded:
+class SecuredSource:
     """An upstream etcd server that requires mutual TLS and has a single user, root."""
 
     def __init__(self, folder: Path, password: str) -> None:
@@ -36,7 +36,7 @@ class Guarded:
         self.files = {"cacert": authority.file, "cert": own.cert, "key": own.key}
         self.password = folder / "password"
         self.password.write_text(password + "\n")
-        self.server = official(folder)
+        self.server = upstream_server(folder)
         self.server.flags += (
             *(f"--listen-client-urls=https://{self.endpoint}", f"--advertise-client-urls=https://{self.endpoint}"),
             *(f"--cert-file={pair.cert}", f"--key-file={pair.key}", f"--trusted-ca-file={authority.file}"),

@@ -13,8 +13,8 @@ from pyetcd.migrate.follow import lag as lag_module
 from pyetcd.migrate.follow.lag import Lag
 from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.plan import make_plan
-from pyetcd.migrate.reverse.client_writes import MAX_OPS, as_operations, joined, parts
-from pyetcd.migrate.states import FOLLOWS, State
+from pyetcd.migrate.reverse.client_writes import MAX_OPS, as_operations, merge_transactions, split_operations
+from pyetcd.migrate.states import TRANSITIONS, State
 
 from pyetcd.cli.migrate.command import main
 from pyetcd.pb import kv_pb2 as kv
@@ -105,7 +105,7 @@ def test_only_listed_state_transitions_are_allowed(tmp_path: Path) -> None:
         for new in State:
             journal = Journal(tmp_path / f"{old.name}-{new.name}")
             journal.note(state=old.value)
-            if new in FOLLOWS[old]:
+            if new in TRANSITIONS[old]:
                 journal.enter(new, why="test")
                 assert Journal(journal.data_dir).state is new
                 fenced = (journal.folder / "fenced").exists()
@@ -163,7 +163,7 @@ def test_operations_leave_what_the_changes_left(changes: list[tuple[bytes, bool]
 @given(st.lists(st.integers(1, 300), max_size=12))
 def test_joined_transactions_stay_whole_and_in_order(sizes: list[int]) -> None:
     changes = [(n + 2, [(False, b"\x0a\x01k")] * size) for n, size in enumerate(sizes)]
-    groups = list(joined(changes))
+    groups = list(merge_transactions(changes))
     assert sum(len(each) for _, each in groups) == sum(sizes)
     assert [revision for revision, _ in groups] == sorted({revision for revision, _ in groups})
     assert all(len(each) <= MAX_OPS or len(each) in sizes for _, each in groups)
@@ -172,9 +172,9 @@ def test_joined_transactions_stay_whole_and_in_order(sizes: list[int]) -> None:
 
 def test_operations_are_split_by_count_and_size_limits() -> None:
     operations = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"k%d" % n)) for n in range(300)]
-    assert [len(part) for part in parts(operations)] == [128, 128, 44]
+    assert [len(part) for part in split_operations(operations)] == [128, 128, 44]
     large = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"k%d" % n, value=b"x" * 600_000)) for n in range(3)]
-    assert [len(part) for part in parts(large)] == [1, 1, 1]
+    assert [len(part) for part in split_operations(large)] == [1, 1, 1]
 
 
 def test_plan_for_unreachable_source_tries_each_endpoint_once(tmp_path: Path) -> None:

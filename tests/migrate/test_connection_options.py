@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import eventually
-from tests.migrate.migration_process import verb
-from tests.migrate.source_clusters import Guarded
+from tests.migrate.migration_process import run_subcommand
+from tests.migrate.source_clusters import SecuredSource
 from tests.servers import free_ports, our_command
 
 
 @pytest.fixture(scope="module")
-def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Guarded]:
-    found = Guarded(tmp_path_factory.mktemp("guarded"), "one")
+def guarded(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SecuredSource]:
+    found = SecuredSource(tmp_path_factory.mktemp("guarded"), "one")
     yield found
     found.server.kill()
 
@@ -30,9 +30,9 @@ def _proxies(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("_proxies")
 @pytest.mark.parametrize("written", ["{}", "HTTPS://{}", "https://{0}, {0}", "https://{}/"])
-def test_endpoints_are_parsed_as_etcdctl_parses_them(guarded: Guarded, tmp_path: Path, written: str) -> None:
+def test_endpoints_are_parsed_as_etcdctl_parses_them(guarded: SecuredSource, tmp_path: Path, written: str) -> None:
     source = f"--from={written.format(guarded.endpoint)}"
-    found = verb("plan", tmp_path / "mirror", source, *guarded.flags())
+    found = run_subcommand("plan", tmp_path / "mirror", source, *guarded.flags())
     assert found["possible"] and found["findings"][0]["level"] == "ok", found
     ports = [next(free_ports) for _ in range(2)]
     new = "--new=p=" + ",".join(f"https://127.0.0.1:{port}" for port in ports)
@@ -41,9 +41,11 @@ def test_endpoints_are_parsed_as_etcdctl_parses_them(guarded: Guarded, tmp_path:
     assert done.returncode == 0 and "possible" in done.stdout, done.stdout + done.stderr
 
 
-def test_client_certificate_without_key_fails_with_clear_error(guarded: Guarded, tmp_path: Path) -> None:
+def test_client_certificate_without_key_fails_with_clear_error(guarded: SecuredSource, tmp_path: Path) -> None:
     """The gRPC library would abort the process."""
-    refused = verb("plan", tmp_path, f"--from={guarded.endpoint}", f"--cert={guarded.files['cert']}", check=False)
+    refused = run_subcommand(
+        "plan", tmp_path, f"--from={guarded.endpoint}", f"--cert={guarded.files['cert']}", check=False
+    )
     assert refused["exit_status"] == 1 and "a client certificate needs its key" in refused["stderr"]
 
 
@@ -55,15 +57,19 @@ def test_client_certificate_without_key_fails_with_clear_error(guarded: Guarded,
     ],
 )
 def test_plan_reports_authentication_failure_as_blocker(
-    guarded: Guarded, tmp_path: Path, login: list[str], reason: str
+    guarded: SecuredSource, tmp_path: Path, login: list[str], reason: str
 ) -> None:
-    found = verb("plan", tmp_path / "mirror", f"--from={guarded.endpoint}", *guarded.flags()[:3], *login, check=False)
+    found = run_subcommand(
+        "plan", tmp_path / "mirror", f"--from={guarded.endpoint}", *guarded.flags()[:3], *login, check=False
+    )
     assert any(reason in each["text"] for each in found["findings"] if each["level"] == "blocker"), found
 
 
 @pytest.mark.usefixtures("_proxies")
-def test_export_uses_separate_credentials_and_certificates_for_each_cluster(guarded: Guarded, tmp_path: Path) -> None:
-    target = Guarded(tmp_path / "target", "two")
+def test_export_uses_separate_credentials_and_certificates_for_each_cluster(
+    guarded: SecuredSource, tmp_path: Path
+) -> None:
+    target = SecuredSource(tmp_path / "target", "two")
     flags = [f"--from={guarded.endpoint}", f"--to={target.endpoint}", *guarded.flags(), *target.flags("to-")]
     command = [*our_command(), "migrate", "export", f"--data-dir={tmp_path / 'state'}", *flags]
     with subprocess.Popen(command) as export:

@@ -12,12 +12,12 @@ from typing import Any
 
 import grpc
 import pytest
-from pyetcd.migrate.control_socket import NotRunning, answer, ask, end
+from pyetcd.migrate.control_socket import NotRunning, ask, handle_line, stop_process
 
 ENDS_SLOWLY = """
 import sys, threading, time
 from pathlib import Path
-from pyetcd.migrate.control_socket import Control
+from pyetcd.migrate.control_socket import ControlSocket
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
 asked = threading.Event()
@@ -34,7 +34,7 @@ def test_end_returns_after_the_process_has_exited(tmp_path: Path) -> None:
     with subprocess.Popen([sys.executable, "-c", ENDS_SLOWLY, str(tmp_path)], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == b"ready\n"
-        assert end(tmp_path) == {"state": "stopping"}
+        assert stop_process(tmp_path) == {"state": "stopping"}
         assert process.poll() == 0
 
 
@@ -52,7 +52,7 @@ def test_commands_fail_when_no_migration_is_running(tmp_path: Path) -> None:
     with pytest.raises(NotRunning, match="no migration is running on"):
         ask(tmp_path, "status")
     with pytest.raises(NotRunning, match="no migration is running on"):
-        end(tmp_path)
+        stop_process(tmp_path)
 
 
 class Refused(grpc.RpcError):  # type: ignore[misc]
@@ -67,7 +67,7 @@ def test_source_error_is_returned_as_one_sentence() -> None:
     def refuse(_: object) -> dict[str, Any]:
         raise Refused
 
-    assert answer({"cutover": refuse}, b'{"verb": "cutover"}') == {
+    assert handle_line({"cutover": refuse}, b'{"verb": "cutover"}') == {
         "ok": False,
         "error": "etcdserver: permission denied",
     }

@@ -8,7 +8,7 @@ from pathlib import Path
 import grpc
 import pytest
 
-from tests.migrate.migration_process import Mirror, verb
+from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.workload import Client, Watcher, Writer, until
 from tests.servers import Server
 
@@ -32,15 +32,15 @@ def test_cutover_and_rollback_under_load_lose_no_writes(source: Server, mirror: 
     watcher = Watcher(source.endpoint, start)
     for thread in (*writers, watcher):
         thread.start()
-    assert verb("verify", mirror.data_dir)["passed"]
-    forward = verb("cutover", mirror.data_dir, "--fence", "auth")
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    forward = run_subcommand("cutover", mirror.data_dir, "--fence", "auth")
     assert forward["hash"]["equal"] is True
     watcher.move(mirror.endpoint)
     here = Client(mirror.endpoint)
     assert until(lambda: here.revision() > forward["revision"] + 200)
     assert 300 < here.time_to_live(lease).TTL <= 401
     assert until(lambda: mirror.status()["reverse"]["lag_revisions"] < 100)
-    back = verb("rollback", mirror.data_dir)
+    back = run_subcommand("rollback", mirror.data_dir)
     # on a slow machine, leases can expire in the old cluster
     assert not back["lockstep"] or back["hash"]["equal"] is True
     there = Client(source.endpoint)
@@ -57,7 +57,7 @@ def test_cutover_and_rollback_under_load_lose_no_writes(source: Server, mirror: 
         events = watcher.finish(last)
         assert not watcher.problem
         assert events == history(source.endpoint, start, last)
-    assert verb("verify", mirror.data_dir)["passed"]
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
 
 
 def history(endpoint: str, start: int, last: int) -> list[tuple[int, int, bytes, bytes]]:
@@ -73,20 +73,20 @@ def test_cutover_checks_preconditions_and_is_reverted_on_failure(
 ) -> None:
     """A cutover requires a verification. It is reverted if it takes too long or the process crashes."""
     client = Client(source.endpoint)
-    early = verb("cutover", mirror.data_dir, check=False)
+    early = run_subcommand("cutover", mirror.data_dir, check=False)
     assert early["exit_status"] == 1 and "verify" in early["stderr"]
-    assert verb("verify", mirror.data_dir)["passed"]
-    planned = verb("cutover", mirror.data_dir, "--dry-run", "--fence", "nospace")
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    planned = run_subcommand("cutover", mirror.data_dir, "--dry-run", "--fence", "nospace")
     assert planned["obstacles"] == [] and "NOSPACE" in " ".join(planned["steps"])
     client.put(b"still", b"writable")
     slow = ("--fence", "command", "--fence-command", "sleep 1", "--max-pause", "0.5")
-    late = verb("cutover", mirror.data_dir, *slow, check=False)
+    late = run_subcommand("cutover", mirror.data_dir, *slow, check=False)
     assert late["exit_status"] == 1 and "undone" in late["stderr"]
     assert mirror.status()["state"] == "following"
     up = tmp_path / "up"
     hanging = ("--fence", "command", "--fence-command", f"touch {up}; sleep 60", "--unfence-command", f"rm -f {up}")
     with ThreadPoolExecutor() as beside:
-        beside.submit(verb, "cutover", mirror.data_dir, *hanging, check=False)
+        beside.submit(run_subcommand, "cutover", mirror.data_dir, *hanging, check=False)
         assert until(up.exists)
         mirror.kill()
     mirror.start()
@@ -98,8 +98,8 @@ def test_cutover_checks_preconditions_and_is_reverted_on_failure(
 
 def test_migration_with_alarm_fence_survives_crash_and_completes(source: Server, mirror: Mirror) -> None:
     """Reverse replication resumes after a kill. After completion, the directory starts as an ordinary member."""
-    assert verb("verify", mirror.data_dir)["passed"]
-    report = verb("cutover", mirror.data_dir, "--fence", "corrupt")
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    report = run_subcommand("cutover", mirror.data_dir, "--fence", "corrupt")
     here, there = Client(mirror.endpoint), Client(source.endpoint)
     revision = here.put(b"new", b"1")
     assert revision == report["revision"] + 1
@@ -113,7 +113,7 @@ def test_migration_with_alarm_fence_survives_crash_and_completes(source: Server,
     assert there.get_all(revision).kvs == here.get_all(revision).kvs
     assert there.time_to_live(lease).grantedTTL == 300
     assert there.hash_kv(revision).hash == here.hash_kv(revision).hash
-    assert verb("stop", mirror.data_dir, "--complete")["state"] == "done"
+    assert run_subcommand("stop", mirror.data_dir, "--complete")["state"] == "done"
     here.put(b"alone", b"1")
     mirror.kill()
     plain = Server((mirror.command[0],), mirror.folder)
@@ -127,8 +127,8 @@ def test_migration_with_alarm_fence_survives_crash_and_completes(source: Server,
 
 def test_compactions_are_replicated_to_the_old_cluster(source: Server, mirror: Mirror) -> None:
     """The old cluster stays bounded in size, a lost response keeps lockstep, and a rollback can compare hashes."""
-    assert verb("verify", mirror.data_dir)["passed"]
-    verb("cutover", mirror.data_dir, "--fence", "nospace")
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    run_subcommand("cutover", mirror.data_dir, "--fence", "nospace")
     here, there = Client(mirror.endpoint), Client(source.endpoint)
     revisions = [here.put(b"k", b"%d" % n) for n in range(20)]
     assert until(lambda: mirror.status()["reverse"]["lag_revisions"] == 0)
@@ -142,15 +142,15 @@ def test_compactions_are_replicated_to_the_old_cluster(source: Server, mirror: M
     assert until(lambda: "reverse" in mirror.status())  # the member serves shortly before reverse replication starts
     assert until(lambda: mirror.status()["reverse"]["lag_revisions"] == 0)
     here.compact(revision)
-    back = verb("rollback", mirror.data_dir)
+    back = run_subcommand("rollback", mirror.data_dir)
     assert back["lockstep"] and back["hash"]["equal"] is True
 
 
 @pytest.mark.all
 def test_external_write_to_old_cluster_is_detected_and_repaired(source: Server, mirror: Mirror) -> None:
     """After such a write the values are repaired, but the revision numbers stay different."""
-    assert verb("verify", mirror.data_dir)["passed"]
-    verb("cutover", mirror.data_dir, "--fence", "nospace")
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    run_subcommand("cutover", mirror.data_dir, "--fence", "nospace")
     here, there = Client(mirror.endpoint), Client(source.endpoint)
     here.put(b"k", b"1")
     assert until(lambda: mirror.status()["reverse"]["lag_revisions"] == 0)
@@ -162,13 +162,13 @@ def test_external_write_to_old_cluster_is_detected_and_repaired(source: Server, 
     assert until(
         lambda: {kv.key: kv.value for kv in there.get_all().kvs} == {kv.key: kv.value for kv in here.get_all().kvs}
     )
-    back = verb("rollback", mirror.data_dir)
+    back = run_subcommand("rollback", mirror.data_dir)
     assert not back["lockstep"]
     revision = there.put(b"again", b"3")
     assert until(lambda: mirror.has(revision))
     assert here.get_all(there.revision()).kvs == there.get_all().kvs
     assert (
-        "no verification" in verb("cutover", mirror.data_dir, "--dry-run")["obstacles"][0]
+        "no verification" in run_subcommand("cutover", mirror.data_dir, "--dry-run")["obstacles"][0]
     )  # the new copy invalidated the last verification
     with pytest.raises(grpc.RpcError):
         here.put(b"k", b"2")

@@ -19,7 +19,7 @@ from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.datadir.from_source import MirrorBuilder
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import read_wal
-from tests.migrate.migration_process import Mirror, verb
+from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.workload import Client, until
 from tests.server.history import fingerprint
 from tests.servers import ADVERTISED_PEER, NotReady, Server, our_command
@@ -74,7 +74,7 @@ def test_commands_cannot_use_directory_of_running_mirror(source: Server, tmp_pat
         status, told = run(*words)
         assert status and (f"{mirror.data_dir} is in use by process {mirror.pid}" in told or "plan" in words), told
     assert mirror.status()["state"] == "following"
-    assert verb("verify", mirror.data_dir)["passed"]
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
     mirror.kill()
     mirror.start()
     Client(source.endpoint).put(b"a", b"2")
@@ -216,10 +216,10 @@ def test_config_file_with_same_directory_works_during_and_after_migration(
     mirror.write(file, data_dir=mirror.data_dir)
     servers.append(mirror)
     mirror.start()
-    assert verb("verify", mirror.data_dir)["passed"]
-    verb("cutover", mirror.data_dir)
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    run_subcommand("cutover", mirror.data_dir)
     Client(mirror.endpoint).put(b"late", b"1")
-    verb("stop", mirror.data_dir, "--complete")
+    run_subcommand("stop", mirror.data_dir, "--complete")
     mirror.stop()
     plain = Configured((), mirror.folder, f"--config-file={file}")
     plain.command, plain.client_port = our_command(), mirror.client_port

@@ -8,7 +8,7 @@ import stat
 import grpc
 import pytest
 
-from tests.migrate.migration_process import Mirror, verb
+from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.workload import Client
 from tests.servers import Server, etcdctl
 
@@ -21,25 +21,25 @@ def source(source: Server) -> Server:
 
 def test_fence_password_is_stored_only_in_owner_readable_file(source: Server, mirror: Mirror) -> None:
     file = mirror.data_dir / "migrate" / "old-cluster-root-password"
-    assert verb("verify", mirror.data_dir)["passed"]
-    reports = [verb("cutover", mirror.data_dir)]
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    reports = [run_subcommand("cutover", mirror.data_dir)]
     password = file.read_text().strip()
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
-    reports += [mirror.status(), verb("stop", mirror.data_dir, "--complete")]
+    reports += [mirror.status(), run_subcommand("stop", mirror.data_dir, "--complete")]
     assert all(str(file) in report["old_cluster"] for report in reports)
     with pytest.raises(grpc.RpcError):
         Client(source.endpoint).put(b"k", b"2")
     assert etcdctl(source.endpoint, f"--user=root:{password}", "get", "k").stdout == b"k\n1\n"
     mirror.kill()
-    reports.append(verb("status", mirror.data_dir))  # the saved status, after the process has exited
+    reports.append(run_subcommand("status", mirror.data_dir))  # the saved status, after the process has exited
     assert password not in json.dumps(reports) + mirror.log.read_text()
 
 
 @pytest.mark.parametrize("way_back", ["rollback", "stop"])
 def test_unfencing_restores_auth_settings_of_old_cluster(source: Server, mirror: Mirror, way_back: str) -> None:
-    assert verb("verify", mirror.data_dir)["passed"]
-    verb("cutover", mirror.data_dir)
-    report = verb(way_back, mirror.data_dir, *(("--complete", "--unfence") if way_back == "stop" else ()))
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    run_subcommand("cutover", mirror.data_dir)
+    report = run_subcommand(way_back, mirror.data_dir, *(("--complete", "--unfence") if way_back == "stop" else ()))
     assert report["old_cluster"] == "not fenced, and accepts writes from clients"
     Client(source.endpoint).put(b"k", b"2")
     assert etcdctl(source.endpoint, "user", "list").stdout == b""

@@ -13,7 +13,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.migrate.migration_process import Mirror, verb
+from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.workload import KV, Client, Watcher, Writer, until
 from tests.servers import Server
 from tests.upstream_tools import need
@@ -40,11 +40,11 @@ def test_forwarded_writes_never_fail_during_cutover_and_rollback(source: Server,
     watcher = Watcher(mirror.endpoint, revision)
     for thread in (*writers, watcher):
         thread.start()
-    assert verb("verify", mirror.data_dir)["passed"]
-    report = verb("cutover", mirror.data_dir, "--fence", "none")
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    report = run_subcommand("cutover", mirror.data_dir, "--fence", "none")
     assert until(lambda: here.revision() > report["revision"] + 100)
     assert until(lambda: mirror.status()["reverse"]["lag_revisions"] < 100)
-    back = verb("rollback", mirror.data_dir)
+    back = run_subcommand("rollback", mirror.data_dir)
     assert until(lambda: there.revision() > back["revision"] + 100)
     for writer in writers:
         writer.finish()
@@ -96,9 +96,9 @@ def test_renewed_lease_survives_cutover_and_rollback(source: Server, mirror: Mir
     keeper = subprocess.Popen(command, stdout=subprocess.PIPE)
     try:
         assert keeper.stdout is not None and b"keepalived" in keeper.stdout.readline()
-        assert verb("verify", mirror.data_dir)["passed"]
+        assert run_subcommand("verify", mirror.data_dir)["passed"]
         for switch in (("cutover", "--fence", "none"), ("rollback",)):
-            verb(switch[0], mirror.data_dir, *switch[1:])
+            run_subcommand(switch[0], mirror.data_dir, *switch[1:])
             time.sleep(LIFE + 3)  # longer than the TTL
             assert b"held" in {each.key for each in here.get_all().kvs}, switch
     finally:
@@ -114,12 +114,12 @@ def test_lease_granted_just_before_rollback_exists_after_it(source: Server, mirr
         while not over.is_set():
             granted.append(here.grant(600))
 
-    assert verb("verify", mirror.data_dir)["passed"]
-    verb("cutover", mirror.data_dir, "--fence", "none")
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    run_subcommand("cutover", mirror.data_dir, "--fence", "none")
     with ThreadPoolExecutor() as beside:
         granting = beside.submit(grant)
         try:
-            verb("rollback", mirror.data_dir)
+            run_subcommand("rollback", mirror.data_dir)
         finally:
             over.set()  # otherwise a failed test would wait for the thread forever
         granting.result()
@@ -142,11 +142,11 @@ def test_lockstep_holds_when_leases_expire_during_cutover(source: Server, mirror
         coming = [beside.submit(come_and_go, ttl) for ttl in (9, 11, 13)]
         try:
             assert until(lambda: some_have_ended(Client(mirror.endpoint).get_all()))
-            assert verb("verify", mirror.data_dir)["passed"]
+            assert run_subcommand("verify", mirror.data_dir)["passed"]
             for _ in range(2):
-                switched = verb("cutover", mirror.data_dir, "--fence", "none")["revision"]
+                switched = run_subcommand("cutover", mirror.data_dir, "--fence", "none")["revision"]
                 assert until(lambda last=switched: Client(mirror.endpoint).revision() > last + 50)
-                assert verb("rollback", mirror.data_dir)["lockstep"]
+                assert run_subcommand("rollback", mirror.data_dir)["lockstep"]
         finally:
             over.set()
         for each in coming:

@@ -18,7 +18,7 @@ import pytest
 from pyetcd.migrate.control_socket import ask
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.migrate.migration_process import Mirror, official, verb
+from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.proxy import Proxy
 from tests.migrate.workload import Client, until
 from tests.servers import NotReady, Server, etcdctl, our_command
@@ -45,7 +45,7 @@ def twin(tmp_path: Path) -> Iterator[Server]:
 
 
 def a_bystander(folder: Path, *flags: str) -> Iterator[Server]:
-    server = official(folder, *flags)
+    server = upstream_server(folder, *flags)
     server.start()
     client = Client(server.endpoint)
     lease = client.grant(100_000, 99)
@@ -105,11 +105,11 @@ def test_wrong_cluster_is_rejected_at_startup_in_every_state(source: Server, bys
     refused(wrong, *named)
 
     right.start()
-    assert verb("verify", right.data_dir)["passed"]
+    assert run_subcommand("verify", right.data_dir)["passed"]
     up = tmp_path / "up"
     hanging = ("--fence", "command", "--fence-command", f"touch {up}; sleep 60", "--unfence-command", f"rm -f {up}")
     with ThreadPoolExecutor() as beside:
-        beside.submit(verb, "cutover", right.data_dir, *hanging, check=False)
+        beside.submit(run_subcommand, "cutover", right.data_dir, *hanging, check=False)
         assert until(up.exists)
         right.kill()
     refused(wrong, *named)
@@ -118,7 +118,7 @@ def test_wrong_cluster_is_rejected_at_startup_in_every_state(source: Server, bys
     right.start()
     assert until(lambda: not up.exists())
     assert until(lambda: right.status()["state"] == "following")
-    verb("cutover", right.data_dir, "--fence", "auth")
+    run_subcommand("cutover", right.data_dir, "--fence", "auth")
     Client(right.endpoint).put(b"app/new", b"2")
     right.kill()
     refused(wrong, *named)
@@ -144,28 +144,30 @@ def test_replication_pauses_while_address_leads_to_wrong_cluster(
     mirror.start()
     here, there = Client(mirror.endpoint), Client(source.endpoint)
     try:
-        assert verb("verify", mirror.data_dir)["passed"]
+        assert run_subcommand("verify", mirror.data_dir)["passed"]
         way.lead(bystander.endpoint)
         with pytest.raises(grpc.RpcError):
             here.put(b"app/forwarded", b"2")
         assert until(lambda: "is not the cluster of this migration" in mirror.status().get("last_error", ""))
-        assert "is not the cluster" in verb("verify", mirror.data_dir, check=False)["stderr"]
-        assert verb("cutover", mirror.data_dir, "--fence", "auth", check=False)["exit_status"] == 1
+        assert "is not the cluster" in run_subcommand("verify", mirror.data_dir, check=False)["stderr"]
+        assert run_subcommand("cutover", mirror.data_dir, "--fence", "auth", check=False)["exit_status"] == 1
         assert mirror.status()["state"] == "following"
         way.lead(source.endpoint)
         revision = there.put(b"app/2", b"2")
         assert until(lambda: mirror.has(revision))
-        assert verb("verify", mirror.data_dir)["passed"]
+        assert run_subcommand("verify", mirror.data_dir)["passed"]
 
-        verb("cutover", mirror.data_dir, "--fence", "auth")
+        run_subcommand("cutover", mirror.data_dir, "--fence", "auth")
         lease = here.grant(500)
         way.lead(bystander.endpoint)
         here.put(b"app/3", b"2", lease)
         here.delete(b"app/4")
         assert until(lambda: "is not the cluster" in mirror.status()["reverse"].get("last_error", ""))
-        assert verb("rollback", mirror.data_dir, "--max-pause=1", "--max-lag=0", check=False)["exit_status"] == 1
+        assert (
+            run_subcommand("rollback", mirror.data_dir, "--max-pause=1", "--max-lag=0", check=False)["exit_status"] == 1
+        )
         way.lead(source.endpoint)
-        back = verb("rollback", mirror.data_dir)
+        back = run_subcommand("rollback", mirror.data_dir)
         assert back["lockstep"] and back["hash"]["equal"] is True
         assert there.get_all().kvs == here.get_all().kvs
     finally:
@@ -190,7 +192,7 @@ def test_endpoint_list_with_two_clusters_is_rejected(source: Server, bystander: 
 def test_restored_backup_of_source_is_rejected_as_different_cluster(source: Server, tmp_path: Path) -> None:
     """The backup has the source's ID and old keys, but its history has diverged since."""
     source.stop()
-    backup = official(tmp_path / "backup")
+    backup = upstream_server(tmp_path / "backup")
     shutil.copytree(source.data_dir, backup.data_dir)
     source.start()
     backup.start()
@@ -207,8 +209,8 @@ def test_restored_backup_of_source_is_rejected_as_different_cluster(source: Serv
         right.kill()
         refused(wrong, backup.endpoint, "did not change the key")
         right.start()
-        assert verb("verify", right.data_dir)["passed"]
-        verb("cutover", right.data_dir, "--fence", "nospace")
+        assert run_subcommand("verify", right.data_dir)["passed"]
+        run_subcommand("cutover", right.data_dir, "--fence", "nospace")
         right.kill()
         refused(wrong, backup.endpoint, "did not change the key")
         assert state_of(backup) == before
@@ -225,10 +227,10 @@ def test_overwrite_accepts_a_different_cluster(source: Server, twin: Server, tmp
     other = Mirror([twin.endpoint], tmp_path / "mirror", "--overwrite")
     other.start()
     assert Client(other.endpoint).get_all().kvs == Client(twin.endpoint).get_all().kvs
-    assert verb("verify", other.data_dir)["passed"]
+    assert run_subcommand("verify", other.data_dir)["passed"]
     for each in (twin, other):  # the alarm was also copied
         assert etcdctl(each.endpoint, "alarm", "disarm").returncode == 0
-    verb("cutover", other.data_dir, "--fence", "corrupt")
+    run_subcommand("cutover", other.data_dir, "--fence", "corrupt")
     other.kill()
     refused(right, source.endpoint, "replace its keys with the keys of this member")
     back = Mirror([source.endpoint], tmp_path / "mirror", "--overwrite")
@@ -276,8 +278,8 @@ def test_old_cluster_is_recognized_after_lockstep_ends(source: Server, twin: Ser
     """Other clients write to the old cluster, which also compacts. The migration is killed and restarted."""
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()
-    assert verb("verify", mirror.data_dir)["passed"]
-    verb("cutover", mirror.data_dir, "--fence", "nospace")
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    run_subcommand("cutover", mirror.data_dir, "--fence", "nospace")
     here, there = Client(mirror.endpoint), Client(source.endpoint)
     there.put(b"app/1", b"stray")
     here.put(b"app/2", b"2")
@@ -314,7 +316,7 @@ def refused_export(*arguments: Any) -> str:
 
 @pytest.fixture
 def target(tmp_path: Path) -> Iterator[Server]:
-    server = official(tmp_path / "target")
+    server = upstream_server(tmp_path / "target")
     server.start()
     yield server
     server.kill()

@@ -13,14 +13,14 @@ from typing import Any
 
 import grpc
 import pytest
-from pyetcd.migrate.control_socket import end
+from pyetcd.migrate.control_socket import stop_process
 from pyetcd.migrate.errors import MigrateError
 
 from pyetcd.cli.migrate.command import main
-from pyetcd.cli.migrate.lookup import answer_of
+from pyetcd.cli.migrate.lookup import retry_while_starting
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.auth_client import AUTH, User, add_user, ask
-from tests.migrate.migration_process import Mirror, official, verb
+from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.proxy import Proxy
 from tests.migrate.workload import Client, until
 from tests.plugins.cleanup import after_test
@@ -47,7 +47,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def source(folder: Path) -> Iterator[Server]:
     need("etcd")
-    server = official(folder / "source")
+    server = upstream_server(folder / "source")
     server.start()
     Client(server.endpoint).put(b"k", b"v")
     yield server
@@ -59,7 +59,7 @@ def shared(source: Server, folder: Path) -> Iterator[Mirror]:
     """Return a migration that all tests share. Each test leaves it either replicating or killed."""
     server = Mirror([source.endpoint], folder / "mirror")
     server.start()
-    assert verb("verify", server.data_dir)["passed"]
+    assert run_subcommand("verify", server.data_dir)["passed"]
     yield server
     server.kill()
 
@@ -85,14 +85,14 @@ def beside() -> Iterator[ThreadPoolExecutor]:
 def cut_over(mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor) -> Future[dict[str, Any]]:
     """Start a cutover, and return during its write pause, while the source is fenced."""
     gate.held.touch()
-    said = beside.submit(verb, "cutover", mirror.data_dir, *gate.terms, check=False)
+    said = beside.submit(run_subcommand, "cutover", mirror.data_dir, *gate.terms, check=False)
     assert until(lambda: gate.closed.exists() or said.done())
     assert not said.done(), said.result()
     return said
 
 
 def status(data_dir: Path) -> dict[str, Any]:
-    return verb("status", data_dir)
+    return run_subcommand("status", data_dir)
 
 
 @pytest.mark.all
@@ -102,7 +102,7 @@ def test_graceful_stop_during_cutover_unfences_source_and_reports_it(
 ) -> None:
     said = cut_over(mirror, gate, beside)
     assert mirror.process is not None
-    stopped = beside.submit(end, mirror.data_dir) if how == "stop" else None
+    stopped = beside.submit(stop_process, mirror.data_dir) if how == "stop" else None
     if stopped is None:
         mirror.process.send_signal(getattr(signal, how))
     assert until(lambda: b"closing etcd server" in mirror.log.read_bytes()[mirror.log_start :])
@@ -170,7 +170,7 @@ def test_any_command_unfences_the_source_after_sigkill(
 def test_command_removes_auth_fence_after_crash_without_stored_password(tmp_path: Path) -> None:
     """Authentication was already enabled. The fence has revoked permissions, and no process knows a password."""
     need("etcd")
-    source = official(tmp_path / "source")
+    source = upstream_server(tmp_path / "source")
     source.start()
     client = Client(source.endpoint)
     for name in ("root", "ann"):
@@ -182,10 +182,10 @@ def test_command_removes_auth_fence_after_crash_without_stored_password(tmp_path
     mirror = Mirror([network.endpoint], tmp_path / "mirror", "--user=root:secret")
     mirror.start()
     try:
-        assert verb("verify", mirror.data_dir)["passed"]
+        assert run_subcommand("verify", mirror.data_dir)["passed"]
         network.stall_at(AUTH.encode() + b"UserRevokeRole")
         with ThreadPoolExecutor() as beside:
-            beside.submit(verb, "cutover", mirror.data_dir, check=False)
+            beside.submit(run_subcommand, "cutover", mirror.data_dir, check=False)
             assert until(lambda: not may_write(source, "ann"))
             mirror.kill()
         network.cut()
@@ -229,15 +229,15 @@ def test_stop_takes_effect_while_process_restarts_on_new_copy(source: Server, tm
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()
     try:
-        assert verb("verify", mirror.data_dir)["passed"]
-        verb("cutover", mirror.data_dir, "--fence=command", "--fence-command=true", "--unfence-command=true")
+        assert run_subcommand("verify", mirror.data_dir)["passed"]
+        run_subcommand("cutover", mirror.data_dir, "--fence=command", "--fence-command=true", "--unfence-command=true")
         Client(source.endpoint).put(b"k", b"stray")  # forces the rollback to copy the data again
         Client(mirror.endpoint).put(b"k", b"carried back")
         assert until(lambda: mirror.status()["reverse"].get("foreign_writes"))
-        assert until(lambda: not verb("rollback", mirror.data_dir, "--dry-run")["obstacles"])
-        verb("rollback", mirror.data_dir)
+        assert until(lambda: not run_subcommand("rollback", mirror.data_dir, "--dry-run")["obstacles"])
+        run_subcommand("rollback", mirror.data_dir)
         assert until(lambda: b"closing etcd server" in mirror.log.read_bytes()[mirror.log_start :])
-        answer_of(mirror.data_dir, lambda: end(mirror.data_dir))
+        retry_while_starting(mirror.data_dir, lambda: stop_process(mirror.data_dir))
         assert mirror.process is not None and mirror.process.poll() is not None
     finally:
         mirror.kill()
@@ -247,10 +247,10 @@ def test_stop_ends_the_process_during_the_initial_copy(tmp_path: Path) -> None:
     mirror = Mirror(["127.0.0.1:1"], tmp_path)
     mirror.launch()
     assert until(lambda: b"waiting for the source" in mirror.log.read_bytes())
-    assert end(mirror.data_dir)["state"] == "copying"
+    assert stop_process(mirror.data_dir)["state"] == "copying"
     assert mirror.process is not None and mirror.process.poll() is not None
     with pytest.raises(MigrateError, match="no migration is running"):
-        end(mirror.data_dir)
+        stop_process(mirror.data_dir)
 
 
 def test_status_without_migration_prints_no_fence_warning(tmp_path: Path) -> None:

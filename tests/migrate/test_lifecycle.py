@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from tests.migrate import events
-from tests.migrate.lifecycle import RULES, Life
+from tests.migrate.lifecycle import RULES, MigrationLifecycle
 from tests.migrate.unrelated_clusters import Bystanders
 
 TABLE = """
@@ -46,13 +46,13 @@ EVENTS = {
     "disk full for seconds": events.disk_full,
     "--from another id": events.another_cluster,
     "--from an equal id": events.the_same_id,
-    "--from unreachable": events.nobody_there,
-    "address is rerouted": events.led_elsewhere,
+    "--from unreachable": events.unreachable_address,
+    "address is rerouted": events.address_rerouted,
     "a second process": events.second_process,
-    "source restarts": events.source_gone,
+    "source restarts": events.source_restarts,
     "compacted too far": events.compacted,
     "clock jumps by a day": events.clock_jumps,
-    "the same command again": events.again,
+    "the same command again": events.repeat_command,
 }
 
 
@@ -82,14 +82,16 @@ def bystanders(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Bystanders]
 
 
 @pytest.fixture(scope="module")
-def life(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Life]:
-    found = Life(tmp_path_factory.mktemp("life"))
+def life(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MigrationLifecycle]:
+    found = MigrationLifecycle(tmp_path_factory.mktemp("life"))
     yield found
     found.close()
 
 
 @pytest.mark.parametrize(("state", "event", "after"), cells())
-def test_event_leads_to_expected_state(life: Life, bystanders: Bystanders, state: str, event: str, after: str) -> None:
+def test_event_leads_to_expected_state(
+    life: MigrationLifecycle, bystanders: Bystanders, state: str, event: str, after: str
+) -> None:
     try:
         life.reach(state)
         with life.ledger.refused_at(*closed(state, after)):

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.migrate.reverse.client_writes import Changes
 from pyetcd.migrate.reverse.leases import ReverseLeases
-from pyetcd.migrate.reverse.lockstep import MOST, LockstepWriter, next_window, step_of
+from pyetcd.migrate.reverse.lockstep import MAX_IN_FLIGHT, LockstepWriter, make_step, next_window
 
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
@@ -67,7 +67,7 @@ class Cluster:
 
 
 class NoLeases:
-    def have(self, ids: set[int]) -> None:
+    def ensure_granted(self, ids: set[int]) -> None:
         assert not ids
 
 
@@ -98,7 +98,7 @@ def test_any_order_ends_in_the_same_history(transactions: list[list[tuple[bytes,
     history, held = history_of(transactions)
     cluster = Cluster(order)
     way = way_to(cluster)
-    told = list(way.carry(history))
+    told = list(way.write_all(history))
     assert told == [(revision, revision) for revision, _ in history]
     assert cluster.held == held
     assert cluster.calls <= 2 * len(history) + 1
@@ -116,9 +116,9 @@ class Recognised(AnyCluster):
 def test_no_transaction_of_a_window_is_carried_out_by_a_copy(transactions: list[list[tuple[bytes, bool]]]) -> None:
     """The connection can switch to a copy between two transactions, so the copy must reject each one on its own."""
     history, _ = history_of(transactions)
-    waiting = [step_of(revision, changes) for revision, changes in history]
+    waiting = [make_step(revision, changes) for revision, changes in history]
     while waiting:
-        window = next_window(waiting, MOST, [Recognised().condition()])
+        window = next_window(waiting, MAX_IN_FLIGHT, [Recognised().condition()])
         for step, guards in window:
             copy = Cluster(random.Random(1))
             copy.txn(rpc.TxnRequest(compare=guards, success=step.operations))
@@ -128,8 +128,8 @@ def test_no_transaction_of_a_window_is_carried_out_by_a_copy(transactions: list[
 
 def test_deletes_share_a_window_when_cluster_identity_is_checked() -> None:
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)] + [[(KEYS[n], True)] for n in range(4)])
-    deletes = [step_of(revision, changes) for revision, changes in history[4:]]
-    assert len(next_window(deletes, MOST, [Recognised().condition()])) == 4
+    deletes = [make_step(revision, changes) for revision, changes in history[4:]]
+    assert len(next_window(deletes, MAX_IN_FLIGHT, [Recognised().condition()])) == 4
 
 
 def test_transactions_that_arrive_in_order_are_sent_once() -> None:
@@ -141,9 +141,9 @@ def test_transactions_that_arrive_in_order_are_sent_once() -> None:
 
     cluster = Cluster(InOrder())
     way = way_to(cluster)
-    assert len(list(way.carry(history))) == 200
+    assert len(list(way.write_all(history))) == 200
     assert cluster.calls == 200
-    assert way.together == MOST
+    assert way.together == MAX_IN_FLIGHT
 
 
 class Lost(grpc.RpcError):
@@ -170,6 +170,6 @@ def test_lost_response_stops_pipeline_even_if_earlier_transaction_is_retryable()
     way.together = 4
     told = []
     with pytest.raises(Unanswered):
-        for revision, _ in way.carry(history):
+        for revision, _ in way.write_all(history):
             told.append(revision)
     assert told == [2]

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.migrate.migration_process import Mirror, verb
+from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.workload import LEASE, Client, until
 from tests.migrate.write_ledger import Ledger
 from tests.servers import Server, etcdctl
@@ -30,7 +30,7 @@ def rivals(source: Server, tmp_path: Path) -> Iterator[tuple[Mirror, Mirror]]:
     """Return a migration, and a second migration that runs on a copy of its directory."""
     first, second = (Mirror([source.endpoint], tmp_path / name) for name in ("first", "second"))
     first.start()
-    assert verb("verify", first.data_dir)["passed"]
+    assert run_subcommand("verify", first.data_dir)["passed"]
     first.stop()
     shutil.copytree(first.data_dir, second.data_dir)
     for each in (first, second):
@@ -55,24 +55,26 @@ def test_second_cutover_is_rejected_and_names_the_lock_holder(
     held.touch()
     waits = f"--fence-command=touch {closed}; while [ -e {held} ]; do sleep 0.05; done"
     with ThreadPoolExecutor() as beside:
-        switch = beside.submit(verb, "cutover", first.data_dir, "--fence=command", waits, "--unfence-command=true")
+        switch = beside.submit(
+            run_subcommand, "cutover", first.data_dir, "--fence=command", waits, "--unfence-command=true"
+        )
         assert until(closed.exists)
-        in_the_pause = verb("cutover", second.data_dir, *OPEN, check=False)["stderr"]
+        in_the_pause = run_subcommand("cutover", second.data_dir, *OPEN, check=False)["stderr"]
         held.unlink()
         switch.result(120)
-    afterwards = verb("cutover", second.data_dir, *OPEN, check=False)["stderr"]
+    afterwards = run_subcommand("cutover", second.data_dir, *OPEN, check=False)["stderr"]
     for said in (in_the_pause, afterwards):
         assert "held by the member default at http://127.0.0.1:2379 since 20" in said, said
-    assert "is held by" in verb("cutover", second.data_dir, "--dry-run")["obstacles"][0]
+    assert "is held by" in run_subcommand("cutover", second.data_dir, "--dry-run")["obstacles"][0]
     assert Ledger({"first": first.endpoint, "second": second.endpoint}).writable() == "first"
 
     first.kill()  # a restart on the same directory keeps the migration lock
     first.start()
     assert until(lambda: "reverse" in first.status() and first.status()["reverse"]["lag_revisions"] == 0)
-    assert verb("rollback", first.data_dir)["lockstep"]
+    assert run_subcommand("rollback", first.data_dir)["lockstep"]
     assert until(lambda: claims(source) == claims(second) == 0)
-    assert verb("verify", second.data_dir)["passed"]
-    verb("cutover", second.data_dir, *OPEN)
+    assert run_subcommand("verify", second.data_dir)["passed"]
+    run_subcommand("cutover", second.data_dir, *OPEN)
 
 
 @pytest.mark.all
@@ -80,12 +82,12 @@ def test_stale_migration_lock_can_be_removed_with_suggested_command(
     source: Server, rivals: tuple[Mirror, Mirror]
 ) -> None:
     gone, left = rivals
-    verb("cutover", gone.data_dir, *OPEN)
+    run_subcommand("cutover", gone.data_dir, *OPEN)
     gone.kill()
-    said = verb("cutover", left.data_dir, *OPEN, check=False)["stderr"]
+    said = run_subcommand("cutover", left.data_dir, *OPEN, check=False)["stderr"]
     etcdctl(source.endpoint, *said.split("etcdctl ")[1].split())
     assert until(lambda: claims(left) == 0)
-    verb("cutover", left.data_dir, *OPEN)
+    run_subcommand("cutover", left.data_dir, *OPEN)
 
 
 @pytest.mark.all
@@ -94,19 +96,19 @@ def test_completion_keeps_migration_lock_only_on_fenced_old_cluster(
     source: Server, rivals: tuple[Mirror, Mirror], unfence: bool
 ) -> None:
     first, _ = rivals
-    verb("cutover", first.data_dir, *OPEN)
+    run_subcommand("cutover", first.data_dir, *OPEN)
     assert claims(first) == claims(source) == 1
-    verb("stop", first.data_dir, "--complete", *(["--unfence"] if unfence else []))
+    run_subcommand("stop", first.data_dir, "--complete", *(["--unfence"] if unfence else []))
     assert (claims(first), claims(source)) == (0, 0 if unfence else 1)
 
 
 @pytest.mark.all
 def test_failed_cutover_releases_migration_lock(source: Server, rivals: tuple[Mirror, Mirror]) -> None:
     first, second = rivals
-    undone = verb("cutover", first.data_dir, "--fence=command", "--fence-command=false", check=False)
+    undone = run_subcommand("cutover", first.data_dir, "--fence=command", "--fence-command=false", check=False)
     assert "undone" in undone["stderr"]
     assert until(lambda: claims(source) == claims(second) == 0)
-    verb("cutover", second.data_dir, *OPEN)
+    run_subcommand("cutover", second.data_dir, *OPEN)
 
 
 @pytest.mark.all
@@ -114,8 +116,8 @@ def test_copy_of_primary_data_directory_cannot_start_while_original_runs(source:
     first, copy = (Mirror([source.endpoint], tmp_path / name) for name in ("first", "copy"))
     first.start()
     try:
-        assert verb("verify", first.data_dir)["passed"]
-        verb("cutover", first.data_dir, *OPEN)
+        assert run_subcommand("verify", first.data_dir)["passed"]
+        run_subcommand("cutover", first.data_dir, *OPEN)
         first.kill()
         shutil.copytree(first.data_dir, copy.data_dir, ignore=shutil.ignore_patterns("control"))
         first.start()

@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 from pyetcd.migrate.control_socket import NotRunning, ask
-from pyetcd.migrate.cutover.health import problems_of
+from pyetcd.migrate.cutover.health import find_problems
 from pyetcd.migrate.cutover.options import CutoverOptions
-from pyetcd.migrate.cutover.preconditions import Condition, before_cutover, may_pass
+from pyetcd.migrate.cutover.preconditions import Condition, all_blockers_transient, cutover_preconditions
 from pyetcd.migrate.states import State
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.cluster_contents import ALARM
-from tests.migrate.migration_process import Mirror, verb
+from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.workload import Client, Writer, until
 from tests.servers import Server
 
@@ -33,7 +33,7 @@ def source(source: Server) -> Server:
 
 @pytest.fixture
 def mirror(mirror: Mirror) -> Mirror:
-    assert verb("verify", mirror.data_dir)["passed"]
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
     return mirror
 
 
@@ -52,9 +52,9 @@ def refused(name: str, mirror: Mirror) -> str:
     said: dict[str, Any] = {}
 
     def in_the_same_words() -> bool:
-        said.update(verb(name, mirror.data_dir, check=False))
+        said.update(run_subcommand(name, mirror.data_dir, check=False))
         assert said["exit_status"] == 1
-        return "; ".join(verb(name, mirror.data_dir, "--dry-run")["obstacles"]) in said["stderr"]
+        return "; ".join(run_subcommand(name, mirror.data_dir, "--dry-run")["obstacles"]) in said["stderr"]
 
     assert until(in_the_same_words)
     return str(said["stderr"])
@@ -68,7 +68,7 @@ def test_nospace_alarm_blocks_cutover_and_rollback(source: Server, mirror: Mirro
     alarm(mirror, ACTIVATE)
     assert "this member is full" in refused("cutover", mirror)
     alarm(mirror, DEACTIVATE)
-    verb("cutover", mirror.data_dir, "--fence=command", "--fence-command=true", "--unfence-command=true")
+    run_subcommand("cutover", mirror.data_dir, "--fence=command", "--fence-command=true", "--unfence-command=true")
 
     writer = Writer("w", mirror.endpoint)
     writer.start()
@@ -83,8 +83,8 @@ def test_nospace_alarm_blocks_cutover_and_rollback(source: Server, mirror: Mirro
     alarm(source, DEACTIVATE)
     writer.finish()
     assert until(lambda: mirror.status()["reverse"]["lag_revisions"] == 0)
-    assert until(lambda: not verb("rollback", mirror.data_dir, "--dry-run")["obstacles"])
-    verb("rollback", mirror.data_dir)
+    assert until(lambda: not run_subcommand("rollback", mirror.data_dir, "--dry-run")["obstacles"])
+    run_subcommand("rollback", mirror.data_dir)
 
 
 @pytest.mark.parametrize(
@@ -99,7 +99,7 @@ def test_nospace_alarm_blocks_cutover_and_rollback(source: Server, mirror: Mirro
     ],
 )
 def test_member_status_is_translated_into_problems(status: dict[str, Any], says: list[str]) -> None:
-    found = problems_of(rpc.StatusResponse(**status))
+    found = find_problems(rpc.StatusResponse(**status))
     assert len(found) == len(says)
     assert all(text.startswith(start) for text, start in zip(found, says, strict=True))
 
@@ -128,8 +128,10 @@ def says(server: Mirror) -> str:
 
 def test_only_temporary_blockers_are_waited_for() -> None:
     behind, full = Condition(False, "3 s behind", passing=True), Condition(False, "is full")
-    assert may_pass([Condition(True, "well"), behind])
-    assert not may_pass([behind, full]) and not may_pass([Condition(True, "well", passing=True)])
+    assert all_blockers_transient([Condition(True, "well"), behind])
+    assert not all_blockers_transient([behind, full]) and not all_blockers_transient(
+        [Condition(True, "well", passing=True)]
+    )
 
 
 def test_migration_lock_seen_in_mirror_is_a_temporary_blocker() -> None:
@@ -138,4 +140,4 @@ def test_migration_lock_seen_in_mirror_is_a_temporary_blocker() -> None:
     follower = SimpleNamespace(lag=SimpleNamespace(revisions=0, seconds=0.0))
     replication: Any = SimpleNamespace(follower=follower, health=health, troubles=SimpleNamespace(standing=list))
     verification: Any = SimpleNamespace(last=lambda: {"passed": True, "finished": time.time()})
-    assert may_pass(before_cutover(State.FOLLOWING, replication, verification, CutoverOptions()))
+    assert all_blockers_transient(cutover_preconditions(State.FOLLOWING, replication, verification, CutoverOptions()))

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from pyetcd.migrate.control_socket import NotRunning, ask
 
-from tests.migrate.migration_process import Mirror, official, verb
+from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, Writer, until
 from tests.upstream_tools import need
 
@@ -17,7 +17,7 @@ from tests.upstream_tools import need
 @pytest.mark.all
 def test_range_copy_resumes_after_kill(tmp_path: Path) -> None:
     need("etcd")
-    source = official(tmp_path / "source")
+    source = upstream_server(tmp_path / "source")
     source.start()
     client = Client(source.endpoint)
     for n in range(60):
@@ -36,7 +36,7 @@ def test_range_copy_resumes_after_kill(tmp_path: Path) -> None:
         mirror.start()
         assert until(lambda: mirror.has(client.revision() - 50))
         here = Client(mirror.endpoint)
-        outcome = verb("verify", mirror.data_dir)
+        outcome = run_subcommand("verify", mirror.data_dir)
         assert outcome["passed"] and outcome["hash"]["equal"] is None
         writer.finish()
         last = client.revision()
@@ -45,7 +45,7 @@ def test_range_copy_resumes_after_kill(tmp_path: Path) -> None:
         # the copy kept its pinned revision across the kill
         assert here.get_all(pinned).kvs == client.get_all(pinned).kvs
         assert here.time_to_live(lease).keys == [b"held"]
-        assert verb("cutover", mirror.data_dir, "--fence", "corrupt")["revision"] >= last
+        assert run_subcommand("cutover", mirror.data_dir, "--fence", "corrupt")["revision"] >= last
         revision = here.put(b"new", b"1")
         assert until(lambda: client.revision() >= revision and b"new" in {kv.key for kv in client.get_all().kvs})
     finally:

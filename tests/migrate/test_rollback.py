@@ -10,7 +10,7 @@ import pytest
 from pyetcd.migrate.cutover.rollback import Rollback
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.replication import Replication
-from pyetcd.migrate.reverse.mirror import Reverse
+from pyetcd.migrate.reverse.mirror import ReverseReplicator
 from pyetcd.migrate.states import State
 
 
@@ -33,7 +33,7 @@ class Sides:
         return lambda *_: (self.did.append(name), answer)[1]
 
     def roll_back(self, max_pause: float) -> None:
-        sides = cast(Replication, self.replication), cast(Reverse, self.reverse)
+        sides = cast(Replication, self.replication), cast(ReverseReplicator, self.reverse)
         Rollback(*sides, max_lag=10, max_pause=max_pause).run()
 
 

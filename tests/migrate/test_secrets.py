@@ -13,7 +13,7 @@ from pyetcd.migrate.status import without_passwords
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.cli.exposed_arguments import exposed_command_lines
 from tests.migrate.auth_client import User, add_user, ask
-from tests.migrate.migration_process import Mirror, official, verb
+from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, until
 from tests.servers import Server
 from tests.upstream_tools import need
@@ -25,7 +25,7 @@ SECRET = "geheim"
 def source(tmp_path: Path) -> Iterator[Server]:
     """Return an etcd server that has authentication enabled and only the root user."""
     need("etcd")
-    server = official(tmp_path / "source")
+    server = upstream_server(tmp_path / "source")
     server.start()
     client = Client(server.endpoint)
     add_user(client, "root", SECRET)
@@ -67,9 +67,9 @@ def test_failed_fence_command_is_reported_without_its_arguments(source: Server, 
     mirror = Mirror([source.endpoint], tmp_path / "mirror", f"--user=root:{SECRET}", "--enable-pprof")
     mirror.start()
     try:
-        assert verb("verify", mirror.data_dir)["passed"]
+        assert run_subcommand("verify", mirror.data_dir)["passed"]
         fence = f"--fence-command=false --password {SECRET}"
-        refused = verb("cutover", mirror.data_dir, "--fence=command", fence, check=False)
+        refused = run_subcommand("cutover", mirror.data_dir, "--fence=command", fence, check=False)
         assert "the command false … exited with status 1" in refused["stderr"]
         assert places_of_the_secret(mirror) == []
     finally:
@@ -114,7 +114,7 @@ def test_mirror_keeps_password_when_it_restarts_on_new_copy(source: Server, tmp_
 
 
 def test_missing_password_without_tty_suggests_env_variable(source: Server, tmp_path: Path) -> None:
-    refused = verb("plan", tmp_path / "mirror", f"--from={source.endpoint}", "--user=root", check=False)
+    refused = run_subcommand("plan", tmp_path / "mirror", f"--from={source.endpoint}", "--user=root", check=False)
     assert refused["exit_status"] == 1 and "ETCDCTL_PASSWORD" in refused["stderr"]
 
 

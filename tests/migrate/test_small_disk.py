@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.migrate.migration_process import Mirror, verb
+from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.proxy import Proxy
 from tests.migrate.small_disk import SmallDisk
 from tests.migrate.workload import Client, until
@@ -80,15 +80,15 @@ def test_migration_recovers_from_full_disk_in_every_state(source: Server, mirror
     assert "pyetcd_migrate_standstill_seconds{" not in metrics(mirror)
 
     disk.fill()
-    assert verb("verify", mirror.data_dir)["passed"]
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
     assert "verify.json" in standing(mirror)["the notes of the verification"]
-    refused = verb("cutover", mirror.data_dir, check=False)
+    refused = run_subcommand("cutover", mirror.data_dir, check=False)
     assert is_full(refused, "state.json"), refused
     revision = there.put(b"k", b"not switched")
     assert until(lambda: mirror.has(revision))
     disk.free()
     assert until(lambda: not standing(mirror)) and mirror.status()["state"] == "following"
-    verb("cutover", mirror.data_dir)
+    run_subcommand("cutover", mirror.data_dir)
 
     disk.fill()  # state reversing: the position can be recovered from the old cluster
     here.put(b"k", b"switched")
@@ -96,15 +96,15 @@ def test_migration_recovers_from_full_disk_in_every_state(source: Server, mirror
     here.put(b"k", b"switched, again")
     assert until(lambda: mirror.status()["reverse"]["lag_revisions"] == 0)
     assert mirror.status()["reverse"]["lockstep"]
-    refused = verb("rollback", mirror.data_dir, check=False)
+    refused = run_subcommand("rollback", mirror.data_dir, check=False)
     assert is_full(refused, "state.json") and "undone" not in refused["stderr"], refused
-    refused = verb("stop", mirror.data_dir, "--complete", check=False)
+    refused = run_subcommand("stop", mirror.data_dir, "--complete", check=False)
     assert is_full(refused, "state.json"), refused
     last = here.put(b"k", b"not rolled back")
     assert until(lambda: mirror.status()["reverse"]["position"] == last)
     disk.free()
     assert until(lambda: not standing(mirror)) and mirror.status()["state"] == "reversing"
-    assert verb("rollback", mirror.data_dir)["lockstep"]
+    assert run_subcommand("rollback", mirror.data_dir)["lockstep"]
     revision = there.put(b"k", b"rolled back")
     assert until(lambda: mirror.has(revision))
 

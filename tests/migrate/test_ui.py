@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
-from pyetcd.migrate.ui.access_token import lasting_key
+from pyetcd.migrate.ui.access_token import load_or_create_token
 
 from tests.migrate.migration_process import Mirror
 from tests.migrate.workload import until
@@ -72,8 +72,8 @@ def test_api_requires_the_access_token(owner: Visitor) -> None:
 
 def test_empty_access_token_file_is_regenerated(tmp_path: Path) -> None:
     (tmp_path / "ui-key").touch()
-    assert len(key := lasting_key(tmp_path)) >= 32
-    assert lasting_key(tmp_path) == key
+    assert len(key := load_or_create_token(tmp_path)) >= 32
+    assert load_or_create_token(tmp_path) == key
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ import pytest
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.auth_client import User, add_user, ask
-from tests.migrate.migration_process import Mirror, official, verb
+from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, until
 from tests.servers import Server
 from tests.upstream_tools import need
@@ -23,7 +23,7 @@ READWRITE = authpb.Permission.READWRITE
 def source(tmp_path: Path) -> Iterator[Server]:
     """Return an etcd server with root and a user ann, who has access to /ann/. Auth tokens expire after 3 seconds."""
     need("etcd")
-    server = official(tmp_path / "source", "--auth-token-ttl=3")
+    server = upstream_server(tmp_path / "source", "--auth-token-ttl=3")
     server.start()
     client = Client(server.endpoint)
     add_user(client, "root", "secret")
@@ -60,27 +60,27 @@ def test_users_and_passwords_are_replicated(source: Server, tmp_path: Path) -> N
         assert not can_log_in(mirror.endpoint, "ann", "first")
         revision = User(source.endpoint, "ann", "second").put(b"/ann/2", b"2")
         assert until(lambda: mirror.has(revision))
-        assert verb("verify", mirror.data_dir)["passed"]  # by now, the mirror's first auth token has expired
-        report = verb("cutover", mirror.data_dir)
+        assert run_subcommand("verify", mirror.data_dir)["passed"]  # by now, the mirror's first auth token has expired
+        report = run_subcommand("cutover", mirror.data_dir)
         with pytest.raises(grpc.RpcError) as refused:
             User(source.endpoint, "ann", "second").put(b"/ann/3", b"3")
         assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
         here = User(mirror.endpoint, "ann", "second")
         assert here.put(b"/ann/3", b"3") == report["revision"] + 1
         assert until(lambda: User(source.endpoint, "root", "secret").revision() == report["revision"] + 1)
-        assert verb("rollback", mirror.data_dir)["lockstep"]
+        assert run_subcommand("rollback", mirror.data_dir)["lockstep"]
         # the deletion of the migration lock used one revision
         assert User(source.endpoint, "ann", "second").put(b"/ann/4", b"4") == report["revision"] + 3
         assert until(lambda: mirror.has(report["revision"] + 3))
-        assert verb("verify", mirror.data_dir)["passed"]
+        assert run_subcommand("verify", mirror.data_dir)["passed"]
     finally:
         mirror.kill()
 
 
 def test_plan_needs_root_credentials_and_creates_no_directory(source: Server, tmp_path: Path) -> None:
-    blind = verb("plan", tmp_path / "mirror", f"--from={source.endpoint}", check=False)
+    blind = run_subcommand("plan", tmp_path / "mirror", f"--from={source.endpoint}", check=False)
     assert blind["exit_status"] == 1 and not blind["possible"]
-    seeing = verb("plan", tmp_path / "mirror", f"--from={source.endpoint}", "--user=root:secret")
+    seeing = run_subcommand("plan", tmp_path / "mirror", f"--from={source.endpoint}", "--user=root:secret")
     assert seeing["possible"], seeing
     assert {each["what"] for each in seeing["findings"]} >= {"base copy", "alarms", "auth", "leases", "disk", "quota"}
     assert not (tmp_path / "mirror").exists()

@@ -21,7 +21,7 @@ from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
-from tests.migrate.migration_process import Mirror, official, verb
+from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, Writer, until
 from tests.upstream_tools import need
 
@@ -76,7 +76,7 @@ def test_corrupt_result_file_counts_as_no_verification(tmp_path: Path, text: str
 @pytest.mark.all
 def test_verification_passes_under_load_and_resumes_after_crash(tmp_path: Path) -> None:
     need("etcd")
-    source = official(tmp_path / "source")
+    source = upstream_server(tmp_path / "source")
     source.start()
     client = Client(source.endpoint)
     for n in range(40):
@@ -87,7 +87,7 @@ def test_verification_passes_under_load_and_resumes_after_crash(tmp_path: Path) 
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()
     try:
-        outcome = verb("verify", mirror.data_dir)
+        outcome = run_subcommand("verify", mirror.data_dir)
         assert outcome["passed"], outcome
         assert outcome["hash"]["equal"] is True
         assert outcome["keys"]["compared"] >= 4000
@@ -98,7 +98,7 @@ def test_verification_passes_under_load_and_resumes_after_crash(tmp_path: Path) 
         mirror.start()
         assert until(lambda: "verify" in mirror.status())
         assert mirror.status()["verify"]["unfinished"] == 3000
-        outcome = verb("verify", mirror.data_dir)
+        outcome = run_subcommand("verify", mirror.data_dir)
         assert outcome["passed"]
         assert 3000 < outcome["keys"]["compared"] < 4000
         writer.finish()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from tests.migrate.cluster_contents import Bystander, furnish
+from tests.migrate.cluster_contents import Bystander, write_sample_data
 from tests.migrate.workload import Client
 from tests.servers import Server, free_ports, our_command
 
@@ -19,7 +19,7 @@ class Bystanders:
         self.nobody = f"127.0.0.1:{next(free_ports)}"
         for server in (self.twin, self.other):
             server.start()
-            furnish(Client(server.endpoint), server.folder.name, keys=200)
+            write_sample_data(Client(server.endpoint), server.folder.name, keys=200)
         self._bystanders = [Bystander(server.endpoint) for server in (self.twin, self.other)]
 
     def check(self) -> None:
@@ -32,11 +32,11 @@ class Bystanders:
         self.other.kill()
 
 
-def go_its_own_way(copy: Server, member: Server, keys: int) -> Bystander:
+def start_diverged_copy(copy: Server, member: Server, keys: int) -> Bystander:
     """Start a server on a copy of the member's data and modify it, as someone might do for a staging cluster."""
     member.kill()
     shutil.copytree(member.data_dir, copy.data_dir)
     copy.start()
     member.start()
-    furnish(Client(copy.endpoint), "copy", keys=keys)
+    write_sample_data(Client(copy.endpoint), "copy", keys=keys)
     return Bystander(copy.endpoint)

@@ -21,9 +21,9 @@ from tests.upgrades.versions import installed
 
 RECORDED = Path(__file__).with_name("recorded")
 ANSWERS = RECORDED / "answers.json"
-LANDED = ("8640cb0", "23369e8", "0e9b803", "ed6ae40", "64d4dd2", "afc8b6a", "4289078", "0b724d7", "6d66bbd")
+RECORDED_COMMITS = ("8640cb0", "23369e8", "0e9b803", "ed6ae40", "64d4dd2", "afc8b6a", "4289078", "0b724d7", "6d66bbd")
 """The commits that users could have installed, and the commits between major changes."""
-AMONG_OTHERS = LANDED[LANDED.index("4289078") :]
+MULTI_NODE_COMMITS = RECORDED_COMMITS[RECORDED_COMMITS.index("4289078") :]
 """The commits that support multi-node clusters. One member of a three-member cluster is also recorded for each."""
 
 
@@ -31,10 +31,10 @@ def main() -> None:
     RECORDED.mkdir(exist_ok=True)
     expected = record(OFFICIAL)
     ANSWERS.write_text(json.dumps(expected, indent=1) + "\n")
-    for version in sys.argv[1:] or LANDED:
+    for version in sys.argv[1:] or RECORDED_COMMITS:
         archive = RECORDED / f"{version}.tar.xz"
         assert record(installed(version), archive) == expected, f"the responses of {version} differ from those of etcd"
-        if version in AMONG_OTHERS:
+        if version in MULTI_NODE_COMMITS:
             record_one_of_three(installed(version, engine=True), RECORDED / f"{version}-member.tar.xz")
         print(f"{version}: {archive.stat().st_size} bytes", flush=True)
 

@@ -21,7 +21,7 @@ from pyetcd.conformance.stress.traffic import Load
 
 from tests.clusters.cluster import Cluster, eventually
 from tests.servers import our_command
-from tests.upgrades.record import LANDED
+from tests.upgrades.record import RECORDED_COMMITS
 from tests.upgrades.versions import installed
 
 HEALTH, SNAPSHOT = "endpoint health --cluster", "snapshot save before.db"
@@ -30,7 +30,9 @@ HEALTH, SNAPSHOT = "endpoint health --cluster", "snapshot save before.db"
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--from", dest="version", default=LANDED[-1], metavar="COMMIT", help="Commit to upgrade from.")
+    parser.add_argument(
+        "--from", dest="version", default=RECORDED_COMMITS[-1], metavar="COMMIT", help="Commit to upgrade from."
+    )
     parser.add_argument("--seconds", type=float, default=10, help="Seconds of load between two restarts (default: 10).")
     parser.add_argument("--folder", type=Path, help="Keep the data and logs in this directory.")
     options = parser.parse_args()
@@ -53,7 +55,7 @@ def roll(cluster: Cluster, title: str, command: Sequence[str], seconds: float) -
     seen = traffic(endpoints, None, load, lambda: replace_all(cluster, command, seconds))
     broken = verdicts(seen)
     same = eventually(cluster.in_step)
-    print(f"  {account(seen)}; HashKV equal: {same}; {broken or 'no violations'}", flush=True)
+    print(f"  {summarize(seen)}; HashKV equal: {same}; {broken or 'no violations'}", flush=True)
     return not broken
 
 
@@ -74,7 +76,7 @@ def replace_all(cluster: Cluster, command: Sequence[str], seconds: float) -> Non
         time.sleep(seconds)
 
 
-def account(seen: Run) -> str:
+def summarize(seen: Run) -> str:
     """Summarize the clients' requests and the longest gap between acknowledged writes."""
     writes = sorted(one.end for one in seen.history if one.kind == "put" and one.seen)
     gap = max(late - early for early, late in pairwise(writes))

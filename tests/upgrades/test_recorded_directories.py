@@ -13,9 +13,9 @@ import pytest
 from tests.servers import WITHOUT_ENGINE, Server, our_command
 from tests.unpacking import unpack
 from tests.upgrades import contents
-from tests.upgrades.record import AMONG_OTHERS, ANSWERS, LANDED, RECORDED
+from tests.upgrades.record import ANSWERS, MULTI_NODE_COMMITS, RECORDED, RECORDED_COMMITS
 
-BETWEEN = [pytest.param(version, marks=pytest.mark.all) for version in LANDED[1:-1]]
+BETWEEN = [pytest.param(version, marks=pytest.mark.all) for version in RECORDED_COMMITS[1:-1]]
 
 
 @pytest.fixture
@@ -31,7 +31,7 @@ def unpacked(name: str, server: Server) -> Server:
     return server
 
 
-@pytest.mark.parametrize("version", [LANDED[0], *BETWEEN, LANDED[-1]])
+@pytest.mark.parametrize("version", [RECORDED_COMMITS[0], *BETWEEN, RECORDED_COMMITS[-1]])
 def test_directory_of_earlier_version_keeps_data_and_accepts_writes(version: str, told: Any, tmp_path: Path) -> None:
     with unpacked(version, Server(our_command(), tmp_path)) as server:
         assert contents.answers(server.endpoint) == told
@@ -41,7 +41,7 @@ def test_directory_of_earlier_version_keeps_data_and_accepts_writes(version: str
         assert contents.next_revision(server.endpoint) == written + 1
 
 
-@pytest.mark.parametrize("version", AMONG_OTHERS)
+@pytest.mark.parametrize("version", MULTI_NODE_COMMITS)
 @pytest.mark.parametrize("command", [our_command(), WITHOUT_ENGINE], ids=["as installed", "without the Raft extension"])
 def test_cluster_member_of_earlier_version_starts_with_force_new_cluster(
     version: str, command: Sequence[str], told: Any, tmp_path: Path

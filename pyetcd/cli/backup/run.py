@@ -22,10 +22,10 @@ from pyetcd.cli.backup.archive import read_encryption_key
 from pyetcd.cli.backup.base_snapshot import BaseMaker
 from pyetcd.cli.backup.log import PlainLog
 from pyetcd.cli.backup.status import Status
-from pyetcd.cli.migrate.flags import access_of, endpoints_in
+from pyetcd.cli.migrate.flags import access_from_args, split_endpoints
 from pyetcd.cli.shutdown_signals import SHUTDOWN_SIGNALS
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.client import LOGIN_ADVICE, ClusterClient, details
+from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, details
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError, SourceLost
 from pyetcd.server.datadir.state_at_revision import read_revision_range
@@ -51,7 +51,7 @@ def run_backup(args: argparse.Namespace) -> int:
 def _recorder(
     args: argparse.Namespace, location: ArchiveLocation, log: PlainLog
 ) -> Iterator[tuple[Recorder, Writable]]:
-    source = PinnedClient(endpoints_in(args.source), access_of(args))
+    source = PinnedClient(split_endpoints(args.source), access_from_args(args))
     cluster, errors, stopped = _cluster_id(source, log), ErrorTracker(log, "backup"), Event()
     with location.writable(cluster, args.spool_bytes, errors, stopped.set) as writable:
         _stop_on_signals(stopped)
@@ -84,7 +84,7 @@ def _cluster_id(source: ClusterClient, log: PlainLog) -> int:
         except SourceLost as problem:
             log.warn("cannot reach the cluster yet; retrying", problem=problem)
         except grpc.RpcError as refusal:
-            advice = f": {LOGIN_ADVICE}" if refusal.code() is grpc.StatusCode.PERMISSION_DENIED else ""
+            advice = f": {AUTH_ADVICE}" if refusal.code() is grpc.StatusCode.PERMISSION_DENIED else ""
             raise SourceError(f"{source.endpoint} rejected a read request: {details(refusal)}{advice}") from None
 
 

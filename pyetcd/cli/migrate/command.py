@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any
 
 from pyetcd.cli.argv_secrets import reexecute
 from pyetcd.cli.migrate.export import export
-from pyetcd.cli.migrate.flags import access_of, endpoints_in, parser_of_verbs, with_login
-from pyetcd.cli.migrate.replace_flags import parser_of_replace
+from pyetcd.cli.migrate.flags import access_from_args, build_migrate_parser, split_endpoints, with_credentials
+from pyetcd.cli.migrate.replace_flags import build_replace_parser
 from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.command_line.redact_args import without_secrets
@@ -52,9 +52,9 @@ def main(arguments: Sequence[str]) -> int:
 
     try:
         if args.verb not in ("start", "export"):
-            from pyetcd.cli.migrate.lookup import open_what_was_left_closed
+            from pyetcd.cli.migrate.lookup import remove_leftover_fence
 
-            open_what_was_left_closed(Path(args.data_dir))
+            remove_leftover_fence(Path(args.data_dir))
         return RUN[args.verb](args, rest)
     except MigrateError as error:
         print(f"Error: {error}", file=sys.stderr)
@@ -65,8 +65,8 @@ def main(arguments: Sequence[str]) -> int:
 
 def build_parser() -> CommandParser:
     """Return the parser of ``pyetcd migrate``."""
-    parser = parser_of_verbs()
-    parser.attach("replace", "Migrate by replacing the members of a cluster one at a time", parser_of_replace())
+    parser = build_migrate_parser()
+    parser.attach("replace", "Migrate by replacing the members of a cluster one at a time", build_replace_parser())
     return parser
 
 
@@ -74,11 +74,11 @@ def _options(given: argparse.Namespace, config: Config, flags: Sequence[str]) ->
     from pyetcd.migrate.options import Options
 
     return Options(
-        endpoints=tuple(endpoints_in(given.source)),
+        endpoints=tuple(split_endpoints(given.source)),
         name=config.name,
         serves=tuple(map(str, config.advertise_client_urls)),
         data_dir=Path(given.data_dir),
-        access=access_of(given),
+        access=access_from_args(given),
         max_rate=given.max_rate,
         copy=given.copy,
         overwrite=given.overwrite,
@@ -97,7 +97,7 @@ def _format_command(words: Sequence[str]) -> str:
 
 
 def _plan(given: argparse.Namespace, rest: list[str]) -> int:
-    from pyetcd.cli.migrate.config import member_config, obstacle
+    from pyetcd.cli.migrate.config import data_dir_problem, member_config
     from pyetcd.migrate.plan import make_plan
     from pyetcd.operations.config.settings import FatalExit
     from pyetcd.remote_cluster.client import ClusterClient
@@ -106,8 +106,8 @@ def _plan(given: argparse.Namespace, rest: list[str]) -> int:
         config, _ = member_config("plan", given.data_dir, rest, quiet=True)
     except FatalExit as ending:
         return report_fatal_exit(ending)
-    source = ClusterClient(endpoints_in(given.source), access_of(given))
-    plan = make_plan(source, Path(given.data_dir), config.quota_backend_bytes, "auth", obstacle(given.data_dir))
+    source = ClusterClient(split_endpoints(given.source), access_from_args(given))
+    plan = make_plan(source, Path(given.data_dir), config.quota_backend_bytes, "auth", data_dir_problem(given.data_dir))
     print(json.dumps(plan.as_dict(), indent=1) if given.json else plan.text())
     return 0 if plan.possible else FAILED
 
@@ -126,11 +126,11 @@ def _status(given: argparse.Namespace, _: list[str]) -> int:
 
 def _read_status(data_dir: Path) -> dict[str, Any]:
     """Return the status of the running migration, or the saved status if no process is running."""
-    from pyetcd.cli.migrate.lookup import asked
+    from pyetcd.cli.migrate.lookup import send_with_retry
     from pyetcd.migrate.control_socket import NotRunning
 
     try:
-        return asked(data_dir, "status", timeout=30)
+        return send_with_retry(data_dir, "status", timeout=30)
     except NotRunning:
         from pyetcd.migrate.status import recorded_status
 
@@ -138,42 +138,46 @@ def _read_status(data_dir: Path) -> dict[str, Any]:
 
 
 def _verify(given: argparse.Namespace, _: list[str]) -> int:
-    from pyetcd.cli.migrate.lookup import asked
+    from pyetcd.cli.migrate.lookup import send_with_retry
     from pyetcd.migrate.control_socket import ask
-    from pyetcd.migrate.ui.progress_bar import bar, of_verify
+    from pyetcd.migrate.ui.progress_bar import bar, verify_progress
 
     data_dir = Path(given.data_dir)
-    with bar(lambda: of_verify(ask(data_dir, "status", timeout=30))):
-        outcome = asked(data_dir, "verify", restart=given.restart)
+    with bar(lambda: verify_progress(ask(data_dir, "status", timeout=30))):
+        outcome = send_with_retry(data_dir, "verify", restart=given.restart)
     _print(outcome, given.json)
     return 0 if outcome["passed"] else FAILED
 
 
 def _cutover(given: argparse.Namespace, _: list[str]) -> int:
-    from pyetcd.cli.migrate.lookup import asked
+    from pyetcd.cli.migrate.lookup import send_with_retry
 
     names = ("dry_run", "fence", "command", "undo", "max_lag", "max_lag_seconds", "verify_age", "max_pause")
-    _print(asked(Path(given.data_dir), "cutover", **{name: getattr(given, name) for name in names}), given.json)
+    _print(
+        send_with_retry(Path(given.data_dir), "cutover", **{name: getattr(given, name) for name in names}), given.json
+    )
     return 0
 
 
 def _rollback(given: argparse.Namespace, _: list[str]) -> int:
-    from pyetcd.cli.migrate.lookup import asked
+    from pyetcd.cli.migrate.lookup import send_with_retry
 
     names = ("dry_run", "max_lag", "max_pause")
-    _print(asked(Path(given.data_dir), "rollback", **{name: getattr(given, name) for name in names}), given.json)
+    _print(
+        send_with_retry(Path(given.data_dir), "rollback", **{name: getattr(given, name) for name in names}), given.json
+    )
     return 0
 
 
 def _stop(given: argparse.Namespace, _: list[str]) -> int:
-    from pyetcd.cli.migrate.lookup import answer_of, asked
-    from pyetcd.migrate.control_socket import end
+    from pyetcd.cli.migrate.lookup import retry_while_starting, send_with_retry
+    from pyetcd.migrate.control_socket import stop_process
 
     data_dir = Path(given.data_dir)
     if given.complete:
-        done = asked(data_dir, "stop", complete=True, unfence=given.unfence)
+        done = send_with_retry(data_dir, "stop", complete=True, unfence=given.unfence)
     else:
-        done = answer_of(data_dir, lambda: end(data_dir))
+        done = retry_while_starting(data_dir, lambda: stop_process(data_dir))
     _print(done, given.json)
     return 0
 
@@ -182,10 +186,10 @@ def _print(result: dict[str, Any], as_json: bool) -> None:
     if as_json:
         print(json.dumps(result))
         return
-    from pyetcd.migrate.cutover.fence_recovery import clock
+    from pyetcd.migrate.cutover.fence_recovery import format_time
 
     for name, value in result.items():
-        text = clock(value) if name.endswith("_at") else value
+        text = format_time(value) if name.endswith("_at") else value
         print(f"{name}: {text if isinstance(text, (str, int, float)) else json.dumps(text)}")
 
 
@@ -193,9 +197,9 @@ def _print(result: dict[str, Any], as_json: bool) -> None:
 
 
 def _start(given: argparse.Namespace, rest: list[str]) -> int:
-    from pyetcd.cli.migrate.config import claim_for, member_config
+    from pyetcd.cli.migrate.config import lock_data_dir, member_config
     from pyetcd.cli.shutdown_signals import exit_on_next_signal
-    from pyetcd.migrate.cutover.fence_recovery import left_closed
+    from pyetcd.migrate.cutover.fence_recovery import leftover_fence_message
     from pyetcd.operations.config.settings import FatalExit
     from pyetcd.server.datadir.contents import MIGRATED
     from pyetcd.server.process.signals import end_process
@@ -206,15 +210,15 @@ def _start(given: argparse.Namespace, rest: list[str]) -> int:
         config, log = member_config("start", given.data_dir, rest)
     except FatalExit as ending:
         return report_fatal_exit(ending)
-    lock_fd = claim_for(given.data_dir, MIGRATED)
+    lock_fd = lock_data_dir(given.data_dir, MIGRATED)
     migration = _migration(given, config, rest, log)
     status = _run(migration, config, log)
     exit_on_next_signal()
-    if migration.restart_needed and not migration.told_to_end and status == 0:
+    if migration.restart_needed and not migration.shutdown_requested and status == 0:
         log.info("mirror: restarting to load the new copy")
         pass_on_lock(lock_fd)
-        reexecute(["migrate", *with_login(given.words, migration.options.access)])
-    if closed := left_closed(migration.journal):
+        reexecute(["migrate", *with_credentials(given.words, migration.options.access)])
+    if closed := leftover_fence_message(migration.journal):
         log.error(f"mirror: {closed}; run 'pyetcd migrate status' on this data directory to remove the fence")
     end_process(status)
 
@@ -230,41 +234,41 @@ def _migration(given: argparse.Namespace, config: Config, flags: Sequence[str], 
 def _run(migration: Migration, config: Config, log: Logger) -> int:
     """Copy the source, and then serve until a signal arrives or a new copy requires a restart."""
     from pyetcd.cli.shutdown_signals import terminate_after_close
-    from pyetcd.migrate.control_socket import Control, Verb
-    from pyetcd.migrate.states import TAKES_WRITES
-    from pyetcd.migrate.status import status_of
-    from pyetcd.migrate.ui.progress_bar import bar, of_copy
+    from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
+    from pyetcd.migrate.states import PRIMARY_STATES
+    from pyetcd.migrate.status import build_status
+    from pyetcd.migrate.ui.progress_bar import bar, copy_progress
 
     m = migration
-    handlers: dict[str, Verb] = {
-        "status": lambda _: status_of(m),
+    handlers: dict[str, CommandHandler] = {
+        "status": lambda _: build_status(m),
         "verify": m.verify,
         "cutover": m.cutover,
         "rollback": m.rollback,
         "stop": m.stop,
     }
     with ExitStack() as closing:
-        control = Control(m.options.data_dir, handlers, m.troubles)
+        control = ControlSocket(m.options.data_dir, handlers, m.troubles)
         closing.callback(control.close)
-        m.end_copying = partial(terminate_after_close, control.close)
+        m.abort_copy = partial(terminate_after_close, control.close)
         show_page: Callable[[], object] = _no_page
         if m.options.ui:
-            from pyetcd.migrate.ui.server import Site
-            from pyetcd.migrate.ui.view_model import subject
+            from pyetcd.migrate.ui.server import WebServer
+            from pyetcd.migrate.ui.view_model import build_page_model
 
-            site = Site(m.options.ui, subject(m, handlers), m.journal.folder, m.troubles)
+            site = WebServer(m.options.ui, build_page_model(m, handlers), m.journal.folder, m.troubles)
             closing.callback(site.close)
             if sys.stdout.isatty():  # Scripts read the URL from the log instead.
                 show_page = partial(print, f"\nWeb UI of this migration:\n{site.url}\n", flush=True)
         show_page()
-        with bar(lambda: of_copy(m.progress.as_dict())):
+        with bar(lambda: copy_progress(m.progress.as_dict())):
             m.prepare()
         from pyetcd.server.process.unused_libraries import block_unused_libraries
 
         block_unused_libraries()
         from pyetcd.server.process.serve import serve
 
-        return serve(config, log, partial(_build, m, show_page, m.journal.state in TAKES_WRITES))
+        return serve(config, log, partial(_build, m, show_page, m.journal.state in PRIMARY_STATES))
 
 
 def _no_page() -> None:
@@ -276,7 +280,7 @@ def _build(migration: Migration, show_page: Callable[[], object], takes_writes: 
     from pyetcd.server.mirror.server import MirrorServer
 
     def serving(control: MirrorControl) -> None:
-        on_shutdown(migration.is_told_to_end)
+        on_shutdown(migration.request_shutdown)
         migration.begin(control)
         process.reactor.callLater(SETTLED_SECONDS, show_page)  # Repeat the URL after the startup log lines.
 

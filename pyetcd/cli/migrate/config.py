@@ -93,7 +93,7 @@ def _check_supported(config: Config) -> None:
         )
 
 
-def claim_for(data_dir: str, allowed: frozenset[DirKind]) -> int:
+def lock_data_dir(data_dir: str, allowed: frozenset[DirKind]) -> int:
     """Lock the data directory, and return a file descriptor. Closing the descriptor releases the lock.
 
     Raises MigrateError if another process holds the lock, or if the directory is not of an ``allowed`` kind.
@@ -110,11 +110,11 @@ def claim_for(data_dir: str, allowed: frozenset[DirKind]) -> int:
     return lock_fd
 
 
-def obstacle(data_dir: str) -> str:
+def data_dir_problem(data_dir: str) -> str:
     """Return why ``migrate start`` would reject the directory, or "" if it is usable. The directory is not created."""
     if os.path.exists(data_dir):
         try:
-            os.close(claim_for(data_dir, MIGRATED))
+            os.close(lock_data_dir(data_dir, MIGRATED))
         except MigrateError as error:
             return str(error)
     return ""

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 UI_HELP = "Serve a web UI and Prometheus metrics at this address. Without HOST, listen on localhost (default: off)."
 
 
-def parser_of_verbs() -> CommandParser:
+def build_migrate_parser() -> CommandParser:
     """Return the parser of ``pyetcd migrate``, without the ``replace`` subcommand."""
     parser = CommandParser(
         "pyetcd migrate",
@@ -253,7 +253,7 @@ def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> 
     add(f"--{prefix}key", default="", metavar="FILE", help=f"Private key for --{prefix}cert.")
 
 
-def access_of(given: argparse.Namespace, prefix: str = "") -> Access:
+def access_from_args(given: argparse.Namespace, prefix: str = "") -> Access:
     """Return the credentials and TLS files from the options of ``access_flags``. Raises MigrateError or OSError."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.remote_cluster.client import Access
@@ -266,12 +266,12 @@ def access_of(given: argparse.Namespace, prefix: str = "") -> Access:
     return Access(user=user, password=password, ca=ca, certificate=certificate, key=key)
 
 
-def endpoints_in(text: str) -> list[str]:
+def split_endpoints(text: str) -> list[str]:
     """Split a comma-separated list of URLs. A password in a URL is redacted, so it is neither used nor saved."""
     return [each for part in without_url_passwords(text).split(",") if (each := part.strip())]
 
 
-def with_login(words: Sequence[str], access: Access) -> list[str]:
+def with_credentials(words: Sequence[str], access: Access) -> list[str]:
     """Return the arguments with the credentials appended, so that a restarted process does not prompt again."""
     if not access.password:
         return list(words)

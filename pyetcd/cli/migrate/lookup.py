@@ -10,26 +10,26 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, ask
-from pyetcd.migrate.cutover.fence_recovery import left_closed, open_again
+from pyetcd.migrate.cutover.fence_recovery import leftover_fence_message, unfence_source
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.states import State
 
 START_SECONDS = 60.0  # The maximum wait for a response from the process that holds the directory.
 PAUSE_SECONDS = 0.05
-Question = Callable[[], dict[str, Any]]
+PendingRequest = Callable[[], dict[str, Any]]
 
 
-def asked(data_dir: Path, verb: str, timeout: float | None = None, **arguments: Any) -> dict[str, Any]:
+def send_with_retry(data_dir: Path, verb: str, timeout: float | None = None, **arguments: Any) -> dict[str, Any]:
     """Send a request to the migration process, and return its response.
 
-    Raises the same errors as ``answer_of``.
+    Raises the same errors as ``retry_while_starting``.
     """
     once = verb in ("cutover", "rollback") or "complete" in arguments
-    return answer_of(data_dir, lambda: ask(data_dir, verb, timeout, **arguments), once=once)
+    return retry_while_starting(data_dir, lambda: ask(data_dir, verb, timeout, **arguments), once=once)
 
 
-def answer_of(data_dir: Path, request: Question, *, once: bool = False) -> dict[str, Any]:
+def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool = False) -> dict[str, Any]:
     """Call ``request`` and return its result. Retry while the migration process restarts on a new copy.
 
     If ``once`` is true, an interrupted request is not repeated. Raises NotRunning if no process is going to respond.
@@ -59,29 +59,29 @@ def _is_starting(data_dir: Path) -> bool:
         return False
 
 
-def open_what_was_left_closed(data_dir: Path) -> None:
+def remove_leftover_fence(data_dir: Path) -> None:
     """Remove a fence that a killed cutover or rollback left in place, and report this on standard error.
 
     The function does nothing if the migration is running, because that process removes the fence itself.
     """
     try:
-        if not left_closed(Journal(data_dir)):
+        if not leftover_fence_message(Journal(data_dir)):
             return
     except MigrateError:  # The subcommand reports the error itself.
         return
-    from pyetcd.cli.migrate.config import claim_for
+    from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.operations.logs.logger import Logger, LogOutput
     from pyetcd.server.datadir.contents import MIGRATED
 
     try:
-        lock_fd = claim_for(str(data_dir), MIGRATED)
+        lock_fd = lock_data_dir(str(data_dir), MIGRATED)
     except MigrateError:
         return
     try:
         journal = Journal(data_dir)  # Read the state again, now that the directory is locked.
-        if closed := left_closed(journal):
+        if closed := leftover_fence_message(journal):
             print(f"Warning: {closed}; removing the fence", file=sys.stderr, flush=True)
-            problem = open_again(journal, Logger(LogOutput(())))
+            problem = unfence_source(journal, Logger(LogOutput(())))
             print(
                 f"Warning: failed to remove the fence: {problem}" if problem else "The fence has been removed",
                 file=sys.stderr,

@@ -12,23 +12,23 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pyetcd.cli.migrate.replace_flags import parser_of_replace
+from pyetcd.cli.migrate.replace_flags import build_replace_parser
 from pyetcd.cli.migrate.replace_restart import restart
-from pyetcd.cli.migrate.replace_status import membership_of, show_status
+from pyetcd.cli.migrate.replace_status import connect_membership, show_status
 from pyetcd.launch.command import words_of
 from pyetcd.launch.python import python_module
 
 if TYPE_CHECKING:
-    from pyetcd.migrate.replace.cluster_view import Exchange
+    from pyetcd.migrate.replace.cluster_view import MemberPair
     from pyetcd.migrate.replace.command_line import Program
     from pyetcd.migrate.replace.membership import Membership
     from pyetcd.migrate.replace.replacement import Replacement
     from pyetcd.migrate.replace.state_file import ReplaceRecord
-    from pyetcd.migrate.ui.server import Site
+    from pyetcd.migrate.ui.server import WebServer
 
 FAILED = 1
-OVER = "finished: all members have been replaced"
-BACK = "finished: the cluster has only etcd members again"
+REPLACED_MESSAGE = "finished: all members have been replaced"
+ROLLED_BACK_MESSAGE = "finished: the cluster has only etcd members again"
 COMPLETE = "complete: the cluster version will rise to 3.7 within a few seconds"
 
 
@@ -37,11 +37,11 @@ def replace_members(arguments: Sequence[str]) -> int:
     import grpc
 
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.remote_cluster.error_tracker import described
+    from pyetcd.remote_cluster.error_tracker import describe_error
 
     if arguments[:1] == ["restart"]:  # Used by `complete`. The arguments are a member's command line.
         return restart(arguments[1:])
-    parser = parser_of_replace()
+    parser = build_replace_parser()
     args, rest = parser.parse_known_args(list(arguments))
     if rest and (args.verb in ("status", "stop") or not rest[0].startswith("--")):
         command = parser.selected_by(arguments)
@@ -50,7 +50,7 @@ def replace_members(arguments: Sequence[str]) -> int:
     try:
         return RUN[args.verb](args, rest)
     except (MigrateError, grpc.RpcError) as error:
-        print(f"Error: {described(error)}", file=sys.stderr)
+        print(f"Error: {describe_error(error)}", file=sys.stderr)
     return FAILED
 
 
@@ -64,16 +64,18 @@ def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord,
     }
 
 
-def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[Exchange]) -> Program:
+def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberPair]) -> Program:
     """Return the program of the new members. Raises MigrateError if it is needed on this machine and is missing."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.command_line import Program
-    from pyetcd.migrate.replace.launch import is_here
-    from pyetcd.migrate.replace.member_pairs import host_of
-    from pyetcd.migrate.replace.state_file import TO_OURS
+    from pyetcd.migrate.replace.launch import is_local_host
+    from pyetcd.migrate.replace.member_pairs import peer_host
+    from pyetcd.migrate.replace.state_file import TO_PYETCD
 
-    is_ours, argv = towards == TO_OURS, words_of(settings["program"])
-    starts_here = not settings["run"] and any(is_here(host_of(each.joins)) for each in exchanges if not each.stays)
+    is_ours, argv = towards == TO_PYETCD, words_of(settings["program"])
+    starts_here = not settings["run"] and any(
+        is_local_host(peer_host(each.joins)) for each in exchanges if not each.stays
+    )
     name = "pyetcd" if is_ours else "etcd"
     argv = argv or (_find_program(name) if starts_here else [name])
     if not argv:
@@ -97,51 +99,51 @@ def _find_program(name: str) -> list[str]:
 
 def _plan(given: argparse.Namespace, rest: list[str]) -> int:
     from pyetcd.migrate.replace.plan import make_replace_plan
-    from pyetcd.migrate.replace.state_file import TO_OURS, exchanges_for, read_replacement
+    from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement, resolve_pairs
 
     record = read_replacement(Path(given.data_dir))
-    membership = membership_of(given, record)
+    membership = connect_membership(given, record)
     view = membership.poll()
-    exchanges = exchanges_for(record, TO_OURS, view, given.new)
+    exchanges = resolve_pairs(record, TO_PYETCD, view, given.new)
     plan = make_replace_plan(membership, view, exchanges, Path(given.data_dir))
     print(json.dumps(plan.as_dict(), indent=1) if given.json else plan.text())
     return 0 if plan.possible else FAILED
 
 
 def _start(given: argparse.Namespace, rest: list[str]) -> int:
-    from pyetcd.migrate.replace.state_file import TO_OURS
+    from pyetcd.migrate.replace.state_file import TO_PYETCD
 
-    return _run(given, rest, TO_OURS)
+    return _run(given, rest, TO_PYETCD)
 
 
 def _rollback(given: argparse.Namespace, rest: list[str]) -> int:
-    from pyetcd.migrate.replace.state_file import TO_OFFICIAL
+    from pyetcd.migrate.replace.state_file import TO_UPSTREAM
 
     _stop_running(Path(given.data_dir))
-    return _run(given, rest, TO_OFFICIAL)
+    return _run(given, rest, TO_UPSTREAM)
 
 
 def _complete(given: argparse.Namespace, rest: list[str]) -> int:
-    from pyetcd.migrate.replace.state_file import TO_OURS
+    from pyetcd.migrate.replace.state_file import TO_PYETCD
 
-    return _run(given, rest, TO_OURS, _prepare_completion)
+    return _run(given, rest, TO_PYETCD, _prepare_completion)
 
 
-def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Begun | None = None) -> int:
+def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: PrepareStep | None = None) -> int:
     """Replace members until all are replaced or a signal arrives. ``prepare`` overrides the preparation step."""
-    from pyetcd.cli.migrate.config import claim_for
-    from pyetcd.migrate.control_socket import Control, Verb
+    from pyetcd.cli.migrate.config import lock_data_dir
+    from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
     from pyetcd.migrate.replace.launch import Launcher
     from pyetcd.migrate.replace.replacement import Replacement
-    from pyetcd.migrate.replace.state_file import TO_OURS, read_replacement
+    from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement
     from pyetcd.migrate.ui.progress_bar import bar
     from pyetcd.remote_cluster.error_tracker import ErrorTracker
     from pyetcd.server.datadir.contents import REPLACED
 
     data_dir = Path(given.data_dir)
-    claim_for(given.data_dir, REPLACED)  # The directory stays locked until the process exits.
+    lock_data_dir(given.data_dir, REPLACED)  # The directory stays locked until the process exits.
     record = read_replacement(data_dir)
-    membership = membership_of(given, record)
+    membership = connect_membership(given, record)
     settings = _settings(given, rest, record, towards)
     if not (prepare or _prepare_replacement)(record, membership, towards, settings, given):
         return FAILED
@@ -151,24 +153,30 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Begu
     )
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: replacement.stop())
-    handlers: dict[str, Verb] = {"status": lambda _: replacement.status(), "stop": replacement.end}
+    handlers: dict[str, CommandHandler] = {"status": lambda _: replacement.status(), "stop": replacement.end}
     with ExitStack() as closing:
-        closing.callback(Control(data_dir, handlers, errors).close)
+        closing.callback(ControlSocket(data_dir, handlers, errors).close)
         if given.ui:
             closing.callback(_start_web_ui(given.ui, replacement, data_dir).close)
         closing.enter_context(bar(replacement.progress))
         is_over = replacement.run()
-    ends = COMPLETE if prepare is _prepare_completion else OVER if towards == TO_OURS else BACK
+    ends = (
+        COMPLETE
+        if prepare is _prepare_completion
+        else REPLACED_MESSAGE
+        if towards == TO_PYETCD
+        else ROLLED_BACK_MESSAGE
+    )
     _print_line(ends if is_over else "stopped: run the same command again to resume")
     return 0
 
 
-def _start_web_ui(address: str, replacement: Replacement, data_dir: Path) -> Site:
-    from pyetcd.migrate.journal import FOLDER
-    from pyetcd.migrate.replace.web_ui import subject
-    from pyetcd.migrate.ui.server import Site
+def _start_web_ui(address: str, replacement: Replacement, data_dir: Path) -> WebServer:
+    from pyetcd.migrate.journal import STATE_DIR
+    from pyetcd.migrate.replace.web_ui import build_page_model
+    from pyetcd.migrate.ui.server import WebServer
 
-    return Site(address, subject(replacement), data_dir / FOLDER, replacement.troubles)
+    return WebServer(address, build_page_model(replacement), data_dir / STATE_DIR, replacement.troubles)
 
 
 def _prepare_replacement(
@@ -177,10 +185,10 @@ def _prepare_replacement(
     """Resume the saved replacement or begin a new one. If the preflight checks fail, print them and return False."""
     from pyetcd.migrate.replace.addresses import with_addresses
     from pyetcd.migrate.replace.plan import make_replace_plan
-    from pyetcd.migrate.replace.state_file import exchanges_for
+    from pyetcd.migrate.replace.state_file import resolve_pairs
 
     view = membership.poll()
-    found = exchanges_for(record, towards, view, given.new)
+    found = resolve_pairs(record, towards, view, given.new)
     _program(settings, towards, found)  # Fail early if the program is missing.
     exchanges = with_addresses(found, view, membership.command_of)
     if found == record.exchanges and record.towards == towards:
@@ -190,7 +198,7 @@ def _prepare_replacement(
     if not plan.possible:
         print(plan.text(), file=sys.stderr)
         return False
-    record.saw(view, given.source)
+    record.record_addresses(view, given.source)
     record.begin(towards, exchanges, settings)
     return True
 
@@ -204,8 +212,8 @@ def _prepare_completion(
     """
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.addresses import with_addresses
-    from pyetcd.migrate.replace.completion import completed
-    from pyetcd.migrate.replace.state_file import exchanges_for
+    from pyetcd.migrate.replace.completion import mark_for_completion
+    from pyetcd.migrate.replace.state_file import resolve_pairs
 
     if record.exchanges and record.towards != towards:
         raise MigrateError(
@@ -218,25 +226,25 @@ def _prepare_completion(
             "--compat-release"
         )
     view = membership.poll()
-    exchanges = completed(view, exchanges_for(record, towards, view, given.new))
+    exchanges = mark_for_completion(view, resolve_pairs(record, towards, view, given.new))
     exchanges = with_addresses(exchanges, view, membership.command_of)
-    record.saw(view, given.source)
+    record.record_addresses(view, given.source)
     record.begin(towards, exchanges, settings)
     return True
 
 
 def _stop_running(data_dir: Path) -> None:
     """Stop the replacement process if it is running, so that a rollback can begin."""
-    from pyetcd.migrate.control_socket import NotRunning, end
+    from pyetcd.migrate.control_socket import NotRunning, stop_process
 
     with suppress(NotRunning):
-        end(data_dir)
+        stop_process(data_dir)
 
 
 def _stop(given: argparse.Namespace, _: list[str]) -> int:
-    from pyetcd.migrate.control_socket import end
+    from pyetcd.migrate.control_socket import stop_process
 
-    end(Path(given.data_dir))
+    stop_process(Path(given.data_dir))
     return 0
 
 
@@ -257,7 +265,7 @@ class _StderrLogger:
         print(f"{text.removeprefix('mirror: ')}: {', '.join(map(repr, fields.values()))}", file=sys.stderr, flush=True)
 
 
-Begun = Callable[["ReplaceRecord", "Membership", str, dict[str, Any], argparse.Namespace], bool]
+PrepareStep = Callable[["ReplaceRecord", "Membership", str, dict[str, Any], argparse.Namespace], bool]
 RUN: dict[str, Callable[[argparse.Namespace, list[str]], int]] = {
     "plan": _plan,
     "start": _start,

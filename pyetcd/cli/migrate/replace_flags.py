@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import argparse
 
-from pyetcd.cli.migrate.flags import UI_HELP, access_flags, endpoints_in
+from pyetcd.cli.migrate.flags import UI_HELP, access_flags, split_endpoints
 from pyetcd.command_line.parser import CommandParser
 
 
-def parser_of_replace() -> CommandParser:
+def build_replace_parser() -> CommandParser:
     """Return the parser of ``pyetcd migrate replace``."""
     parser = CommandParser(
         "pyetcd migrate replace",
@@ -139,7 +139,7 @@ def _cluster_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--from",
         dest="source",
-        type=endpoints_in,
+        type=split_endpoints,
         default=[],
         metavar="URL[,URL]",
         help="Client URLs of the cluster. One URL is enough (default: the URLs that are saved in --data-dir).",

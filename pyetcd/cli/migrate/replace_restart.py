@@ -15,7 +15,7 @@ from pyetcd.errors import sentence
 from pyetcd.storage.directory import DirectoryInUse, lock_directory, lock_holder, pass_on_lock
 
 FAILED = 1
-PATIENCE_SECONDS = 60.0
+TIMEOUT_SECONDS = 60.0
 PAUSE_SECONDS = 0.02
 FLAG = "--data-dir="
 
@@ -37,9 +37,9 @@ def restart(command: Sequence[str]) -> int:
 def _stop_holder_and_lock(path: str) -> int:
     """Send SIGTERM to the process that holds the directory, wait for the lock, and return its file descriptor.
 
-    Raises DirectoryInUse if the directory is still locked after ``PATIENCE_SECONDS``.
+    Raises DirectoryInUse if the directory is still locked after ``TIMEOUT_SECONDS``.
     """
-    end, signaled_pid = time.monotonic() + PATIENCE_SECONDS, 0
+    end, signaled_pid = time.monotonic() + TIMEOUT_SECONDS, 0
     while True:
         try:
             return lock_directory(path)

@@ -8,22 +8,22 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pyetcd.cli.migrate.flags import access_of
+from pyetcd.cli.migrate.flags import access_from_args
 
 if TYPE_CHECKING:
     from pyetcd.migrate.replace.membership import Membership
     from pyetcd.migrate.replace.state_file import ReplaceRecord
 
 
-def membership_of(given: argparse.Namespace, record: ReplaceRecord) -> Membership:
+def connect_membership(given: argparse.Namespace, record: ReplaceRecord) -> Membership:
     """Return a client for the cluster's membership API, using the saved endpoints or those of ``--from``."""
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.membership import Membership
 
-    endpoints = record.way_in(given.source)
+    endpoints = record.resolve_endpoints(given.source)
     if not endpoints:
         raise MigrateError("no cluster specified; pass --from with the client URL of a member")
-    return Membership(endpoints, access_of(given), record.cluster_id)
+    return Membership(endpoints, access_from_args(given), record.cluster_id)
 
 
 def show_status(given: argparse.Namespace, _: list[str]) -> int:
@@ -62,7 +62,7 @@ def _status_from_cluster(given: argparse.Namespace) -> dict[str, Any]:
     record = read_replacement(Path(given.data_dir))
     if not record.exchanges:
         raise MigrateError(f"no replacement found in {given.data_dir}")
-    membership = membership_of(given, record)
+    membership = connect_membership(given, record)
     try:
         return summary(record, membership.poll())
     except MigrateError as error:

@@ -17,9 +17,9 @@ from tests.backup.load import Load
 from tests.backup.programs import source_program
 from tests.backup.storage.bad_gateway import BadGateway
 from tests.backup.storage.object_store import ObjectStore
-from tests.migrate.cluster_contents import Bystander, furnish
+from tests.migrate.cluster_contents import Bystander, write_sample_data
 from tests.migrate.proxy import Proxy
-from tests.migrate.source_clusters import cluster
+from tests.migrate.source_clusters import three_member_cluster
 from tests.migrate.workload import Client
 from tests.servers import OFFICIAL, Server
 
@@ -72,7 +72,8 @@ class FaultEnvironment:
 
     def _start_source(self) -> None:
         self.members = [
-            self.stack.enter_context(closing(each)) for each in cluster(source_program(self.program), self.folder)
+            self.stack.enter_context(closing(each))
+            for each in three_member_cluster(source_program(self.program), self.folder)
         ]
         with ThreadPoolExecutor() as together:
             list(together.map(Server.start, self.members))
@@ -82,7 +83,7 @@ class FaultEnvironment:
 
     def _start_bystanders(self, store: ObjectStore) -> None:
         self.other = self.stack.enter_context(EtcdProcess(OFFICIAL, self.folder / "other", ["--unsafe-no-fsync"]))
-        furnish(Client(self.other.endpoint), "other", keys=200)
+        write_sample_data(Client(self.other.endpoint), "other", keys=200)
         self._bystander = Bystander(self.other.endpoint)
         self._unrelated_prefix = Objects(f"{self.bucket or store.new_url()}-old")
         self._unrelated_prefix.put(UNRELATED_OBJECT, b"mine")

@@ -33,7 +33,7 @@ def _start(world: FaultEnvironment) -> None:
 
 
 def leader_killed(world: FaultEnvironment) -> None:
-    world.source.to_the_leader()
+    world.source.switch_to_leader()
     leader = next(each for each in world.members if each.endpoint == world.source.endpoint)
     leader.kill()
     _sleep_randomly(world)

@@ -20,8 +20,8 @@ from pyetcd.compat.model import NotRun
 
 from tests.migrate.kubernetes.by_mirroring import Mirrored
 from tests.migrate.kubernetes.by_replacement import Replaced
-from tests.migrate.kubernetes.environment import EVENTS, World
-from tests.migrate.kubernetes.invariants import complaints
+from tests.migrate.kubernetes.environment import EVENTS, Environment
+from tests.migrate.kubernetes.invariants import find_violations
 from tests.migrate.kubernetes.phases import Phase, Phases
 from tests.migrate.kubernetes.report import report
 
@@ -36,9 +36,9 @@ def main() -> int:
         return 2
     folder = Path(tempfile.mkdtemp(prefix="migrate-kubernetes-"))
     store = Replaced(folder) if args.replace else Mirrored(folder, args.haproxy)
-    world = World(programs, store.urls, folder, args.scale)
+    world = Environment(programs, store.urls, folder, args.scale)
     try:
-        found = play(world, store, args.seconds)
+        found = run_phases(world, store, args.seconds)
     finally:
         world.plane.stop()
         store.close()
@@ -62,7 +62,7 @@ def options() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def play(world: World, store: Mirrored | Replaced, seconds: float) -> list[str]:
+def run_phases(world: Environment, store: Mirrored | Replaced, seconds: float) -> list[str]:
     """Run all phases, and return the violations."""
     print(f"API server ready after {world.plane.start():.1f} s", flush=True)
     world.populate()
@@ -72,17 +72,17 @@ def play(world: World, store: Mirrored | Replaced, seconds: float) -> list[str]:
     normal = store.play(phases)
     reference = next(row for row in phases.rows if row.name == normal)
     print("\n".join(report(phases.rows, reference)), flush=True)
-    return judge(world, [row for row in phases.rows if row is not reference])
+    return check_results(world, [row for row in phases.rows if row is not reference])
 
 
-def judge(world: World, moved: list[Phase]) -> list[str]:
+def check_results(world: Environment, moved: list[Phase]) -> list[str]:
     """Return the violations. ``moved`` has all phases except the baseline phase, in which relists are allowed."""
     for writer in world.writers:
         writer.finish()
     last = int(world.api.get("/api/v1/configmaps")["metadata"]["resourceVersion"])
     wait_until(lambda: all(each.has(last) for each in world.informers), "all informers have received all events", 150)
     wait_until(lambda: not world.api.get(EVENTS)["items"], "all Event objects have expired", 150)
-    found = complaints(world.api, world.informers, world.writers)
+    found = find_violations(world.api, world.informers, world.writers)
     return [
         *found,
         *(f"{row.name}: a client or a watch cache had to relist" for row in moved if row.listed or row.server.caches),

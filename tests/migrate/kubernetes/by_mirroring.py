@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.migrate.haproxy import HAProxy
 from tests.migrate.kubernetes.environment import PROGRESS
 from tests.migrate.kubernetes.phases import Phases
-from tests.migrate.migration_process import Mirror, official, verb
+from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.proxy import Proxy
 
 
@@ -18,7 +18,7 @@ class Mirrored:
     """
 
     def __init__(self, folder: Path, haproxy: str) -> None:
-        self.source = official(folder / "source", PROGRESS)
+        self.source = upstream_server(folder / "source", PROGRESS)
         self.source.start()
         there = self.source.endpoint
         self.address = HAProxy(haproxy, folder / "address", there) if haproxy else Proxy(there)
@@ -35,7 +35,7 @@ class Mirrored:
         mirror, normal = self.mirror, "etcd restarts"
         phases.go(normal, self._restart_source)
         phases.go("pyetcd replicates", mirror.start)
-        assert verb("verify", mirror.data_dir)["passed"]
+        assert run_subcommand("verify", mirror.data_dir)["passed"]
         phases.go("proxy switches to pyetcd", lambda: self.address.lead(mirror.endpoint))
         phases.go("cutover", lambda: self._switch("cutover", "--fence", "none"))
         phases.go("rollback", lambda: self._switch("rollback"))
@@ -49,5 +49,5 @@ class Mirrored:
 
     def _switch(self, name: str, *flags: str) -> None:
         """Run ``cutover`` or ``rollback``, and print its result."""
-        result = verb(name, self.mirror.data_dir, *flags)
+        result = run_subcommand(name, self.mirror.data_dir, *flags)
         print(f"{name}: pause {result['pause_ms']} ms, hashes equal: {result['hash']['equal']}", flush=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.clusters.cluster import Cluster
 from tests.migrate.kubernetes.environment import PROGRESS
 from tests.migrate.kubernetes.phases import Phases
-from tests.migrate.replace.harness import Replacing
+from tests.migrate.replace.harness import ReplaceCommand
 from tests.servers import OFFICIAL
 
 
@@ -17,7 +17,7 @@ class Replaced:
     def __init__(self, folder: Path) -> None:
         self._cluster = Cluster("ooo", folder, [PROGRESS])
         self._cluster.__enter__()
-        self._replacing = Replacing(self._cluster, folder, PROGRESS)
+        self._replacing = ReplaceCommand(self._cluster, folder, PROGRESS)
         self.urls = ",".join(f"http://{each}" for each in self._replacing.old)
 
     def close(self) -> None:

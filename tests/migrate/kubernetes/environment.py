@@ -24,7 +24,7 @@ EVENTS = "/api/v1/namespaces/moving/events"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/moving/leases"
 
 
-class World:
+class Environment:
     """The control plane and its clients. ``stores`` has the etcd URLs, and ``scale`` multiplies the object counts."""
 
     def __init__(self, programs: Path, stores: str, folder: Path, scale: float) -> None:

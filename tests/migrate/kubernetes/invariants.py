@@ -11,7 +11,7 @@ from tests.migrate.kubernetes.informers import Informer, Seen
 from tests.migrate.kubernetes.writers import Writer
 
 
-def complaints(api: Api, informers: list[Informer], writers: list[Writer]) -> list[str]:
+def find_violations(api: Api, informers: list[Informer], writers: list[Writer]) -> list[str]:
     """Return a message for each violation."""
     found = [complaint for informer in informers for complaint in _about(informer, writers)]
     return [*found, *(complaint for writer in writers for complaint in _lost(api, writer))]

@@ -10,7 +10,7 @@ from pyetcd.compat.kubernetes.error_log import Section
 from pyetcd.compat.kubernetes.processes import wait_until
 
 from tests.migrate.kubernetes.apiserver import Counters, counters
-from tests.migrate.kubernetes.environment import World
+from tests.migrate.kubernetes.environment import Environment
 
 PATIENCE = 120.0
 
@@ -39,7 +39,7 @@ class Phase:
 class Phases:
     """Runs phases that start with an action and last at least ``seconds``."""
 
-    def __init__(self, world: World, seconds: float) -> None:
+    def __init__(self, world: Environment, seconds: float) -> None:
         self.world, self.seconds = world, seconds
         self.rows: list[Phase] = []
         self._log = Section(world.plane.server.log)

@@ -24,7 +24,7 @@ from tests.bench.measure import Meter
 from tests.bench.tools import benchmark
 from tests.clusters.cluster import Cluster
 from tests.migrate.bench import fill
-from tests.migrate.replace.harness import Load, Replacing
+from tests.migrate.replace.harness import Load, ReplaceCommand
 from tests.migrate.workload import Client
 from tests.servers import OFFICIAL
 from tests.upstream_tools import ROOT
@@ -60,7 +60,7 @@ def measure(way: str, known: list[str], work: Callable[[], object], later: Calla
     return cost
 
 
-def among_official(cluster: Cluster) -> None:
+def change_etcd_membership(cluster: Cluster) -> None:
     """Run the baseline: transfer leadership, add member d and remove member c."""
     cluster.move_leader("b" if cluster.leader() == "a" else "a")
     cluster.add("d", "o", learner=True)
@@ -71,15 +71,15 @@ def among_official(cluster: Cluster) -> None:
     cluster.members.pop("c").kill()
 
 
-def there_and_back(keys: int, folder: Path) -> list[Cost]:
+def replace_and_roll_back(keys: int, folder: Path) -> list[Cost]:
     with Cluster("ooo", folder) as cluster:
         fill(Client(cluster.members["a"].endpoint), keys)
 
         def endpoints() -> list[str]:
             return [member.endpoint for member in cluster.members.values()]
 
-        costs = [measure("etcd membership change", endpoints(), lambda: among_official(cluster), endpoints)]
-        with Replacing(cluster, folder) as replacing:
+        costs = [measure("etcd membership change", endpoints(), lambda: change_etcd_membership(cluster), endpoints)]
+        with ReplaceCommand(cluster, folder) as replacing:
             old = replacing.old
             there = measure("replace with pyetcd", old, lambda: replacing.run("start", *replacing.flags), lambda: old)
             program = f"--program={OFFICIAL[0]}"
@@ -109,7 +109,7 @@ def main() -> int:
             with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder:
                 found.append(leader_cpu(followers, Path(folder)))
     with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder:
-        costs = there_and_back(args.keys, Path(folder))
+        costs = replace_and_roll_back(args.keys, Path(folder))
     rows = [
         (cost.way, f"{cost.seconds:.0f}", f"{cost.writes:,}", f"{cost.longest_gap * 1000:.0f}", str(cost.refused))
         for cost in costs

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from pyetcd.migrate.replace.cluster_view import ClusterView, Exchange, MemberAddress, MemberView, is_quorum
-from pyetcd.migrate.replace.steps import Action, next_exchange, next_step, successor
+from pyetcd.migrate.replace.cluster_view import ClusterView, MemberAddress, MemberPair, MemberView, is_quorum
+from pyetcd.migrate.replace.steps import Action, next_pair, next_step, successor
 
 
-def place(name: str, host: str = "10.0.0.1") -> MemberAddress:
+def make_address(name: str, host: str = "10.0.0.1") -> MemberAddress:
     """Return a member address whose ports are derived from the name."""
     port = 2000 + int.from_bytes(name.encode(), "big") % 50000
     return MemberAddress(name, (f"http://{host}:{port}",), (f"http://{host}:{port + 1}",))
@@ -22,13 +22,13 @@ def member(id: int, at: MemberAddress, **facts: object) -> MemberView:
 
 def cluster(names: Iterable[str], leader: int = 1) -> ClusterView:
     """Return a cluster whose members have these names and the IDs 1, 2, 3 and so on."""
-    return ClusterView(7, tuple(member(id, place(name)) for id, name in enumerate(names, 1)), leader)
+    return ClusterView(7, tuple(member(id, make_address(name)) for id, name in enumerate(names, 1)), leader)
 
 
 class FakeCluster:
     """A simulated cluster. ``turn`` updates ``view``, and a test can also modify ``view`` directly."""
 
-    def __init__(self, view: ClusterView, exchanges: Iterable[Exchange]) -> None:
+    def __init__(self, view: ClusterView, exchanges: Iterable[MemberPair]) -> None:
         self.view = view
         self.exchanges = list(exchanges)
         self.acts: list[str] = []
@@ -37,7 +37,7 @@ class FakeCluster:
 
     def turn(self) -> str:
         """Execute at most one step. Return the reason if the step must wait, "over" if all steps are done, or ""."""
-        exchange = next_exchange(self.view, self.exchanges)
+        exchange = next_pair(self.view, self.exchanges)
         if exchange is None:
             return "over"
         step = next_step(self.view, exchange)
@@ -49,8 +49,8 @@ class FakeCluster:
         self._must_be_well()
         return ""
 
-    def _do(self, act: Action, exchange: Exchange) -> None:
-        new = exchange.newcomer(self.view)
+    def _do(self, act: Action, exchange: MemberPair) -> None:
+        new = exchange.new_member(self.view)
         if act is Action.ADD:
             learner = member(next(self._ids), exchange.joins, name="", is_learner=True, answers=False, applied=0)
             self.view = replace(self.view, members=(*self.view.members, learner))

@@ -35,7 +35,7 @@ from pyetcd.migrate.replace.state_file import NAME
 
 from tests.clusters.cluster import eventually
 from tests.migrate.replace.harness import PATIENCE, Load
-from tests.migrate.unrelated_clusters import go_its_own_way
+from tests.migrate.unrelated_clusters import start_diverged_copy
 from tests.migrate.workload import Client, until
 from tests.namespaces import enter
 from tests.servers import OFFICIAL, Server, our_command
@@ -45,7 +45,7 @@ FAULTS = 6  # in each direction
 SIZES = (1, 3, 3, 3, 5)
 
 
-class World:
+class Scenario:
     """The simulated machines of one seed, and the faults that can be injected into them."""
 
     def __init__(self, seed: int, folder: Path) -> None:
@@ -65,7 +65,7 @@ class World:
         self.copy = Server(OFFICIAL, folder / "copy", [f"--name={node.name}", "--force-new-cluster"])
         self.copy.flags += (f"--advertise-client-urls=http://{self.copy.endpoint}",)
         # the copy's revision is lower or higher than the cluster's
-        self.bystander = go_its_own_way(self.copy, node, self.random.choice((1, 6000)))
+        self.bystander = start_diverged_copy(self.copy, node, self.random.choice((1, 6000)))
         self.command: subprocess.Popen[bytes] | None = None
 
     # -- the command --------------------------------------------------------------------------------------------------
@@ -95,7 +95,7 @@ class World:
         with (self.folder / f"{verb}.log").open("ab") as log:
             return subprocess.Popen([*argv, *self.flags(verb)], stdout=log, stderr=log)
 
-    def carry_out(self, verb: str) -> None:
+    def run_with_faults(self, verb: str) -> None:
         """Run the command while injecting faults, and repeat it until it succeeds."""
         faults = [
             self.random.choice(
@@ -186,13 +186,13 @@ class World:
         )
 
 
-def play(seed: int, folder: Path) -> str:
-    world = World(seed, folder)
+def run_scenario(seed: int, folder: Path) -> str:
+    world = Scenario(seed, folder)
     try:
         with Load(world.old) as load:
-            world.carry_out("start")
+            world.run_with_faults("start")
             assert until(lambda: {name for name, _ in world.running()} == {f"p{n}" for n in range(len(world.nodes))})
-            world.carry_out("rollback")
+            world.run_with_faults("rollback")
             assert until(lambda: {name for name, _ in world.running()} == {each.name for each in world.nodes})
             load.settle(world.old)
         world.bystander.check()
@@ -211,7 +211,7 @@ def main() -> int:
     args = parser.parse_args()
     if args.folder:
         enter(MODULE, sys.argv[1:], network=True)
-        print(play(args.first, args.folder), flush=True)
+        print(run_scenario(args.first, args.folder), flush=True)
         return 0
     failed = False
     for seed in range(args.first, args.first + args.seeds):

@@ -20,7 +20,7 @@ from tests.servers import free_ports, our_command
 PATIENCE = 600.0
 
 
-class RovingWatcher(Watcher):
+class FailoverWatcher(Watcher):
     """A watcher that fails over to the next endpoint after an error, and resumes from its last revision."""
 
     def __init__(
@@ -38,7 +38,7 @@ class RovingWatcher(Watcher):
             raise
 
 
-class Replacing:
+class ReplaceCommand:
     """Runs ``pyetcd migrate replace`` on a cluster. Leaving the ``with`` block kills the members that it started."""
 
     def __init__(self, cluster: Cluster, folder: Path, *flags: str, scheme: str = "http") -> None:
@@ -52,7 +52,7 @@ class Replacing:
             *flags,
         ]
 
-    def __enter__(self) -> Replacing:
+    def __enter__(self) -> ReplaceCommand:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -124,7 +124,7 @@ class Load:
             at = n % len(endpoints)
             known = (*endpoints[at:], *endpoints[:at])
             self.writers.append(Writer(f"w{n}", *known, seed=n + 1, pause=pause, credentials=credentials))
-        self.watcher = RovingWatcher(endpoints, self.start, credentials)
+        self.watcher = FailoverWatcher(endpoints, self.start, credentials)
 
     def __enter__(self) -> Load:
         for writer in self.writers:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from pyetcd.migrate.replace.addresses import urls_of, with_addresses
-from pyetcd.migrate.replace.cluster_view import Exchange, MemberView
-from pyetcd.migrate.replace.member_pairs import NOBODY
+from pyetcd.migrate.replace.addresses import parse_url_flag, with_addresses
+from pyetcd.migrate.replace.cluster_view import MemberPair, MemberView
+from pyetcd.migrate.replace.member_pairs import NO_ADDRESS
 
-from tests.migrate.replace.fake_cluster import cluster, place
+from tests.migrate.replace.fake_cluster import cluster, make_address
 
 FLAG = "listen-client-urls"
 
@@ -28,7 +28,7 @@ FLAG = "listen-client-urls"
     ],
 )
 def test_listen_urls_flag_is_parsed_as_etcd_parses_it(words: list[str], urls: str) -> None:
-    assert urls_of(words, FLAG) == tuple(urls.split())
+    assert parse_url_flag(words, FLAG) == tuple(urls.split())
 
 
 def test_listen_urls_are_found_for_current_and_removed_members() -> None:
@@ -41,7 +41,11 @@ def test_listen_urls_are_found_for_current_and_removed_members() -> None:
     def command_of(member: MemberView) -> list[str]:
         return told[member.name]
 
-    there = [Exchange(1, place("a"), place("q")), Exchange(0, NOBODY, place("p")), Exchange(0, place("b"), place("r"))]
+    there = [
+        MemberPair(1, make_address("a"), make_address("q")),
+        MemberPair(0, NO_ADDRESS, make_address("p")),
+        MemberPair(0, make_address("b"), make_address("r")),
+    ]
     first, second, third = with_addresses(there, cluster("ap"), command_of)
     assert first.old.listen_urls == ("http://127.0.0.1:1",)
     assert (second.old.peer_urls, second.old.listen_urls) == (("http://c:2380",), ("http://127.0.0.1:3",))

@@ -9,17 +9,17 @@ from pathlib import Path
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replace.cluster_view import Exchange, MemberAddress
+from pyetcd.migrate.replace.cluster_view import MemberAddress, MemberPair
 from pyetcd.migrate.replace.command_line import Program, command_line, oldest_release
-from pyetcd.migrate.replace.launch import Launcher, filled, is_here
-from pyetcd.migrate.replace.member_pairs import NOBODY
+from pyetcd.migrate.replace.launch import Launcher, fill_template, is_local_host
+from pyetcd.migrate.replace.member_pairs import NO_ADDRESS
 
-from tests.migrate.replace.fake_cluster import cluster, member, place
+from tests.migrate.replace.fake_cluster import cluster, make_address, member
 from tests.migrate.workload import until
 
 PLACE = MemberAddress("p", ("https://node-4:2379",), ("https://10.0.0.4:2380",))
 
-COMES = Exchange(0, NOBODY, PLACE)
+COMES = MemberPair(0, NO_ADDRESS, PLACE)
 
 
 def test_command_line_has_all_flags_needed_to_join() -> None:
@@ -65,40 +65,41 @@ def test_pyetcd_member_inherits_client_urls_of_old_member_on_same_host(
 ) -> None:
     """It inherits no other addresses, because other processes on that host may use them."""
     old = MemberAddress("a", (client_url,), ("https://10.0.0.4:3",), tuple(filter(None, listens.split(","))))
-    words = command_line(Program(["x"]), Exchange(1, old, PLACE), cluster("ab"), "/d")
+    words = command_line(Program(["x"]), MemberPair(1, old, PLACE), cluster("ab"), "/d")
     assert words[-2:] == [f"--inherited-client-urls={inherited}", "--inherited-from=https://10.0.0.4:3"]
     elsewhere = replace(old, peer_urls=("https://10.0.0.5:3",))
     assert not any(
-        "inherited" in each for each in command_line(Program(["x"]), Exchange(1, elsewhere, PLACE), cluster("ab"), "/d")
+        "inherited" in each
+        for each in command_line(Program(["x"]), MemberPair(1, elsewhere, PLACE), cluster("ab"), "/d")
     )
-    back = command_line(Program(["x"], is_ours=False), Exchange(1, PLACE, old), cluster("ab"), "/d")
+    back = command_line(Program(["x"], is_ours=False), MemberPair(1, PLACE, old), cluster("ab"), "/d")
     assert f"--listen-client-urls={inherited}" in back
 
 
 def test_remote_command_is_shell_quoted_twice() -> None:
-    run = filled("ssh {host} {command}", PLACE, ["etcd", "--name=p", "--x=a b"])
+    run = fill_template("ssh {host} {command}", PLACE, ["etcd", "--name=p", "--x=a b"])
     assert shlex.split(run) == ["ssh", "10.0.0.4", "etcd --name=p '--x=a b'"]
 
 
 def test_only_local_addresses_count_as_local_host() -> None:
-    assert is_here("127.0.0.1")
-    assert is_here("localhost")
-    assert not is_here("192.0.2.1")  # an address that is reserved for documentation
-    assert not is_here("no such host")
+    assert is_local_host("127.0.0.1")
+    assert is_local_host("localhost")
+    assert not is_local_host("192.0.2.1")  # an address that is reserved for documentation
+    assert not is_local_host("no such host")
 
 
 def test_manual_start_instructions_for_remote_member_are_printed_once(tmp_path: Path) -> None:
     told: list[str] = []
     launcher = Launcher(tmp_path, "", told.append)
     for _ in range(2):
-        launcher.start(place("p", "192.0.2.1"), ["etcd", "--name=p"])
+        launcher.start(make_address("p", "192.0.2.1"), ["etcd", "--name=p"])
     assert len(told) == 1
     assert "run this command on 192.0.2.1" in told[0]
     assert "    etcd --name=p\n" in told[0]
 
 
 def test_launcher_reports_unresponsive_or_exited_member(tmp_path: Path) -> None:
-    launcher, here, gate = Launcher(tmp_path, "", print), place("p", "127.0.0.1"), tmp_path / "gate"
+    launcher, here, gate = Launcher(tmp_path, "", print), make_address("p", "127.0.0.1"), tmp_path / "gate"
     os.mkfifo(gate)
     words = ["sh", "-c", f"read line < {gate}; echo no such flag; exit 1", "--data-dir=/d/p-1.etcd"]
 
@@ -119,13 +120,13 @@ def test_launcher_reports_unresponsive_or_exited_member(tmp_path: Path) -> None:
 
 def test_missing_binary_is_named_in_error(tmp_path: Path) -> None:
     with pytest.raises(MigrateError, match=r"cannot start /no/etcd: No such file"):
-        Launcher(tmp_path, "", print).start(place("p", "127.0.0.1"), ["/no/etcd"])
+        Launcher(tmp_path, "", print).start(make_address("p", "127.0.0.1"), ["/no/etcd"])
 
 
 def test_launcher_detects_finished_restart_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The user's command must not be run repeatedly."""
     launcher = Launcher(tmp_path, "true", print)
     launcher.start(PLACE, ["etcd"], ["before"])
-    assert not launcher.has_done_its_part(PLACE)  # the member may still be starting
-    monkeypatch.setattr("pyetcd.migrate.replace.launch.LEFT_SECONDS", 0)
-    assert until(lambda: launcher.has_done_its_part(PLACE))
+    assert not launcher.start_command_finished(PLACE)  # the member may still be starting
+    monkeypatch.setattr("pyetcd.migrate.replace.launch.START_GRACE_SECONDS", 0)
+    assert until(lambda: launcher.start_command_finished(PLACE))

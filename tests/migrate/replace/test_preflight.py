@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 from pyetcd.migrate.replace.cluster_view import ClusterView
-from pyetcd.migrate.replace.preflight import versions_of
+from pyetcd.migrate.replace.preflight import check_versions
 
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.bbolt.writer import Image
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.conftest import programs
-from tests.migrate.replace.fake_cluster import member, place
-from tests.migrate.replace.harness import Replacing
+from tests.migrate.replace.fake_cluster import make_address, member
+from tests.migrate.replace.harness import ReplaceCommand
 from tests.servers import free_ports
 
 __all__ = ["programs"]
@@ -34,7 +34,7 @@ def bring_back(database: Path) -> None:
     database.write_bytes(b"".join(image.pages()))
 
 
-def finding(replacing: Replacing, what: str) -> str:
+def finding(replacing: ReplaceCommand, what: str) -> str:
     plan = json.loads(replacing.run("plan", "--json", *replacing.flags, status=1))
     text: str = next(each["text"] for each in plan["findings"] if each["what"] == what)
     return text
@@ -43,7 +43,7 @@ def finding(replacing: Replacing, what: str) -> str:
 @pytest.mark.all  # requires an earlier etcd version
 def test_plan_warns_against_removing_stale_member_listed_by_etcd_3_6(tmp_path: Path) -> None:
     """Removing that member crashes etcd 3.6 permanently. The last lines check that this is still the case."""
-    with Cluster("6", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
+    with Cluster("6", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         member = cluster.members["a"]
         member.stop()
         bring_back(member.data_dir / "member/snap/db")
@@ -60,7 +60,7 @@ def test_plan_warns_against_removing_stale_member_listed_by_etcd_3_6(tmp_path: P
 
 @pytest.mark.all  # requires an earlier etcd version
 def test_plan_suggests_removing_member_that_is_down(tmp_path: Path) -> None:
-    with Cluster("666", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
+    with Cluster("666", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         id = cluster.id_of("c")
         cluster.members["c"].kill()
         assert f"or remove it (ID {id})" in finding(replacing, "member c")
@@ -70,5 +70,5 @@ def test_plan_suggests_removing_member_that_is_down(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(("version", "levels"), [("3.5.25", ["warning", "ok"]), ("3.5.26", ["ok"]), ("3.6.0", ["ok"])])
 def test_plan_warns_about_etcd_versions_that_keep_removed_members(version: str, levels: list[str]) -> None:
-    view = ClusterView(7, (member(1, place("a"), version=version),), 1)
-    assert [each.level for each in versions_of(view)] == levels
+    view = ClusterView(7, (member(1, make_address("a"), version=version),), 1)
+    assert [each.level for each in check_versions(view)] == levels

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pyetcd.migrate.replace.cluster_view import Exchange
+from pyetcd.migrate.replace.cluster_view import MemberPair
 from pyetcd.migrate.replace.state_file import ReplaceRecord
-from pyetcd.migrate.replace.status import acts, summary
+from pyetcd.migrate.replace.status import action_names, summary
 from pyetcd.migrate.replace.steps import STEPS
 from pyetcd.migrate.replace.terminal import ReplacementRows
 from rich.console import Console
@@ -17,8 +17,8 @@ from rich.console import Console
 from tests.browser import Browser
 from tests.clusters.cluster import Cluster
 from tests.clusters.conftest import programs
-from tests.migrate.replace.fake_cluster import FakeCluster, cluster, place
-from tests.migrate.replace.harness import Replacing
+from tests.migrate.replace.fake_cluster import FakeCluster, cluster, make_address
+from tests.migrate.replace.harness import ReplaceCommand
 from tests.servers import free_ports, our_command
 
 STEP = "document.getElementById('step').innerText"
@@ -28,14 +28,16 @@ def shown(status: dict[str, Any]) -> str:
     """Return the terminal view as plain text."""
     console = Console(width=120, no_color=True)
     with console.capture() as captured:
-        console.print(ReplacementRows().drawn(status))
+        console.print(ReplacementRows().render(status))
     return captured.get()
 
 
 def test_terminal_view_shows_finished_steps_of_each_member() -> None:
-    exchanges = [Exchange(id, place(old), place(new)) for id, old, new in ((1, "a", "p"), (2, "b", "q"))]
+    exchanges = [
+        MemberPair(id, make_address(old), make_address(new)) for id, old, new in ((1, "a", "p"), (2, "b", "q"))
+    ]
     record, fake = ReplaceRecord(Path("replace.json"), exchanges=exchanges), FakeCluster(cluster("ab"), exchanges)
-    assert acts("complete") == [each.act.value for each in STEPS]
+    assert action_names("complete") == [each.act.value for each in STEPS]
     while "remove" not in fake.acts:
         fake.turn()
     lines = [each.rstrip() for each in shown(summary(record, fake.view)).splitlines()]
@@ -54,7 +56,7 @@ def test_web_ui_shows_replacement_progress_until_finished(browser: Browser, tmp_
     held = f"until [ -e {shlex.quote(str(may_start))} ]; do sleep 0.1; done; exec sh -c {{command}}"
     with (
         Cluster("o", tmp_path) as members,
-        Replacing(members, tmp_path, f"--run={held}", f"--program={shlex.join(our_command())}") as replacing,
+        ReplaceCommand(members, tmp_path, f"--run={held}", f"--program={shlex.join(our_command())}") as replacing,
     ):
         process = replacing.launch("start", *replacing.flags, f"--ui=:{port}")
         assert process.stdout is not None

@@ -11,7 +11,7 @@ import pytest
 
 from tests.clusters.cluster import RELEASES, Cluster, eventually
 from tests.clusters.conftest import programs
-from tests.migrate.replace.harness import Load, Replacing
+from tests.migrate.replace.harness import Load, ReplaceCommand
 from tests.servers import etcdctl, free_ports
 
 __all__ = ["programs"]
@@ -37,7 +37,7 @@ def test_replacement_and_rollback_resume_after_random_kills(kinds: str, tmp_path
     Clients know only the old addresses. The new members inherit these addresses and release them on rollback.
     """
     chance = random.Random(len(kinds))
-    with Cluster(kinds, tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
+    with Cluster(kinds, tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         with Load(replacing.old) as load:
             text = replacing.run_killed("start", [chance.uniform(0.5, 6) for _ in kinds * 2], *replacing.flags)
             assert "finished: all members have been replaced" in text
@@ -50,14 +50,14 @@ def test_replacement_and_rollback_resume_after_random_kills(kinds: str, tmp_path
 
 
 def test_no_member_is_added_when_binary_is_missing(tmp_path: Path) -> None:
-    with Cluster("ooo", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
+    with Cluster("ooo", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         said = replacing.run("start", *replacing.flags, f"--program={tmp_path / 'mistyped'}", status=1)
         assert "cannot find the executable" in said
         assert len(cluster.ask("a", "member", "list").splitlines()) == 3
 
 
 def test_rollback_of_partial_replacement_restores_original_members(tmp_path: Path) -> None:
-    with Cluster("ooo", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
+    with Cluster("ooo", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         process = replacing.launch("start", *replacing.flags)
         assert process.stdout is not None
         while "which stops its process" not in process.stdout.readline():
@@ -75,7 +75,7 @@ def test_old_listen_addresses_work_after_replacement_and_rollback(tmp_path: Path
     cluster = Cluster("o", tmp_path)
     (old,) = cluster.members.values()
     old.flags += (f"--listen-client-urls=http://{old.endpoint},http://{local}",)
-    with cluster, Replacing(cluster, tmp_path) as replacing:
+    with cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         replacing.run("start", *replacing.flags)
         eventually(lambda: etcdctl(local, "put", "key", "there").returncode == 0)
         replacing.run("rollback", program("o"))
@@ -87,7 +87,7 @@ def test_old_listen_addresses_work_after_replacement_and_rollback(tmp_path: Path
 @pytest.mark.all
 def test_replacement_requires_root_when_auth_is_enabled(tmp_path: Path) -> None:
     """A learner cannot issue auth tokens, so requests to a learner are sent without credentials."""
-    with Cluster("o", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
+    with Cluster("o", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         for words in ("user add root:word", "user grant-role root root", "put key value", "auth enable"):
             cluster.ask("a", *words.split())
         assert "pass --user with" in replacing.run("plan", *replacing.flags, status=1)
@@ -100,7 +100,7 @@ def test_replacement_requires_root_when_auth_is_enabled(tmp_path: Path) -> None:
 def test_complete_raises_the_cluster_version(tmp_path: Path) -> None:
     """The command fails while upstream etcd members remain, and it resumes after being killed at any point."""
     chance = random.Random(6)
-    with Cluster("666", tmp_path) as cluster, Replacing(cluster, tmp_path) as replacing:
+    with Cluster("666", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         process = replacing.launch("start", *replacing.flags)
         assert process.stdout is not None
         while "which stops its process" not in process.stdout.readline():

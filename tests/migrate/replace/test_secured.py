@@ -10,7 +10,7 @@ import pytest
 from pyetcd.launch.certificates import Authority
 from tests.clusters.cluster import Cluster
 from tests.clusters.conftest import programs
-from tests.migrate.replace.harness import Load, Replacing
+from tests.migrate.replace.harness import Load, ReplaceCommand
 from tests.upstream_tools import need
 
 __all__ = ["programs"]
@@ -37,7 +37,7 @@ def test_replacement_and_rollback_work_with_mtls_and_auth(tmp_path: Path) -> Non
     for member in cluster.members.values():
         url = f"https://{member.endpoint}"
         member.flags += (f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
-    with cluster, Replacing(cluster, tmp_path, *flags, scheme="https") as replacing:
+    with cluster, ReplaceCommand(cluster, tmp_path, *flags, scheme="https") as replacing:
         for words in ("user add root:word", "user grant-role root root", "auth enable"):
             cluster.ask("a", *access, *words.split())
         access.append("--user=root:word")

@@ -7,19 +7,19 @@ from dataclasses import replace
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replace.cluster_view import Exchange
-from pyetcd.migrate.replace.completion import completed
-from pyetcd.migrate.replace.member_pairs import exchanges_of, turned_round
-from pyetcd.migrate.replace.steps import Action, next_exchange, next_step
+from pyetcd.migrate.replace.cluster_view import MemberPair
+from pyetcd.migrate.replace.completion import mark_for_completion
+from pyetcd.migrate.replace.member_pairs import pair_members, reverse_pairs
+from pyetcd.migrate.replace.steps import Action, next_pair, next_step
 
-from tests.migrate.replace.fake_cluster import FakeCluster, cluster, member, place
+from tests.migrate.replace.fake_cluster import FakeCluster, cluster, make_address, member
 
 WHOLE = ["add", "start", "catch up", "promote", "compare", "remove"]
 
 
 def _fake(size: int, leader: int = 1) -> FakeCluster:
     view = cluster("abcde"[:size], leader)
-    return FakeCluster(view, exchanges_of(view, [place(f"p{number}") for number in range(size)]))
+    return FakeCluster(view, pair_members(view, [make_address(f"p{number}") for number in range(size)]))
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])
@@ -35,7 +35,7 @@ def test_rollback_from_any_step_restores_original_members(turns: int) -> None:
     fake = _fake(3)
     for _ in range(turns):
         fake.turn()
-    fake.exchanges = turned_round(fake.view, fake.exchanges)
+    fake.exchanges = reverse_pairs(fake.view, fake.exchanges)
     fake.finish()
     assert fake.names() == set("abc")
 
@@ -49,7 +49,7 @@ def test_repeated_changes_of_direction_end_with_expected_members(seed: int) -> N
     for _ in range(chance.randint(1, 5)):
         for _ in range(chance.randint(0, 20)):
             fake.turn()
-        fake.exchanges, goes_there = turned_round(fake.view, fake.exchanges), not goes_there
+        fake.exchanges, goes_there = reverse_pairs(fake.view, fake.exchanges), not goes_there
     fake.finish()
     assert fake.names() == ({"p0", "p1", "p2"} if goes_there else set("abc"))
 
@@ -81,7 +81,7 @@ def test_replacement_keeps_quorum_while_members_fail_and_return(seed: int) -> No
 def test_member_that_is_down_is_replaced_first() -> None:
     fake = _fake(3)
     fake.fail(2)
-    chosen = next_exchange(fake.view, fake.exchanges)
+    chosen = next_pair(fake.view, fake.exchanges)
     assert chosen is not None and chosen.leaver == 2
 
 
@@ -91,7 +91,7 @@ def test_no_member_is_added_while_another_is_down_or_a_learner() -> None:
     fake.fail(3)
     assert fake.turn() == "c does not respond"
     fake = _fake(3)
-    fake.view = replace(fake.view, members=(*fake.view.members, member(9, place("x"), is_learner=True)))
+    fake.view = replace(fake.view, members=(*fake.view.members, member(9, make_address("x"), is_learner=True)))
     assert fake.turn() == "x is a learner; promote or remove it first"
 
 
@@ -102,7 +102,7 @@ def test_member_is_not_removed_if_the_rest_would_lose_quorum() -> None:
     fake.change(1, answers=False)  # a (the leader) and c go down, so only b and p0 respond
     fake.change(3, answers=False)
     fake.view = replace(fake.view, leader=100)
-    exchange = next(each for each in fake.exchanges if each.newcomer(fake.view))
+    exchange = next(each for each in fake.exchanges if each.new_member(fake.view))
     step = next_step(fake.view, exchange)
     assert step is not None and step.act is Action.REMOVE
     assert (
@@ -121,7 +121,7 @@ def test_failed_new_member_is_restarted_before_other_steps() -> None:
 
 def test_rollback_transfers_leadership_and_removes_new_member() -> None:
     view = cluster("abcp", leader=4)
-    fake = FakeCluster(view, [Exchange(4, place("p"), place("a"), stays=True)])
+    fake = FakeCluster(view, [MemberPair(4, make_address("p"), make_address("a"), stays=True)])
     fake.finish()
     assert fake.acts == ["hand over", "remove"]
 
@@ -139,7 +139,7 @@ def _over(size: int = 3) -> FakeCluster:
 def test_completion_restarts_all_members_with_leader_last() -> None:
     fake = _over()
     leader = fake.view.leader
-    fake.exchanges = completed(fake.view, fake.exchanges)
+    fake.exchanges = mark_for_completion(fake.view, fake.exchanges)
     fake.finish()
     assert fake.acts == ["restart"] * 3
     assert fake.restarted[-1] == leader
@@ -147,7 +147,7 @@ def test_completion_restarts_all_members_with_leader_last() -> None:
 
 def test_completion_starts_failed_member_before_restarting_others() -> None:
     fake = _over()
-    fake.exchanges = completed(fake.view, fake.exchanges)
+    fake.exchanges = mark_for_completion(fake.view, fake.exchanges)
     fake.fail(next(each.id for each in fake.view.members if each.name == "p1"))
     fake.turn()
     assert fake.acts == ["start"]
@@ -158,8 +158,8 @@ def test_completion_fails_while_etcd_members_remain_or_a_member_is_down() -> Non
     while "remove" not in fake.acts:
         fake.turn()
     with pytest.raises(MigrateError, match="etcd members remain: a, c"):
-        completed(fake.view, fake.exchanges)
+        mark_for_completion(fake.view, fake.exchanges)
     fake = _over()
     fake.change(fake.view.members[0].id, answers=False)
     with pytest.raises(MigrateError, match="while these members do not respond"):
-        completed(fake.view, fake.exchanges)
+        mark_for_completion(fake.view, fake.exchanges)

@@ -18,7 +18,7 @@ import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.frames import PREFACE
-from tests.migrate.migration_process import Mirror, official, verb
+from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.servers import OFFICIAL, Server, our_command
 from tests.upstream_tools import need
 
@@ -156,7 +156,7 @@ def test_sigterm_stops_the_server_cleanly_during_a_tls_handshake(tmp_path: Path)
 def test_mirror_exits_cleanly_on_sigterm_and_on_the_stop_command(tmp_path: Path) -> None:
     """A mirror is a member with additional replication threads."""
     need("etcd")
-    source = official(tmp_path / "source")
+    source = upstream_server(tmp_path / "source")
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     try:
         source.start()
@@ -168,7 +168,7 @@ def test_mirror_exits_cleanly_on_sigterm_and_on_the_stop_command(tmp_path: Path)
         mirror.start()
         with ExitStack() as opened:
             silent(mirror, opened)
-            verb("stop", mirror.data_dir)
+            run_subcommand("stop", mirror.data_dir)
             assert ended(mirror) == 0
         ends_in_order(mirror)
     finally:
