@@ -103,7 +103,7 @@ def _run(arguments: argparse.Namespace) -> int:
     from .client_list import select
     from .report import Report, show, write_html, write_json
     from .runner import Commands, run_client
-    from .server import version_of
+    from .server import read_version
 
     os.environ.update(exceptions(os.environ))  # The clients inherit these proxy exceptions.
     clients = select(arguments.only, arguments.skip, fast=arguments.fast)
@@ -111,7 +111,7 @@ def _run(arguments: argparse.Namespace) -> int:
         if path and path != "-":
             open(path, "a").close()  # Fail before the run if the report cannot be written.
     official, ours = arguments.official or _upstream_command(), arguments.ours or _pyetcd_command()
-    versions = version_of(official), version_of(ours)
+    versions = read_version(official), read_version(ours)
     console = Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
     tools = Path(shutil.which(words_of(official)[0]) or official).resolve().parent
     rows = []

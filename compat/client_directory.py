@@ -19,7 +19,7 @@ KEYS = {
 }  # fmt: skip
 
 
-class FolderClient:
+class DirectoryClient:
     """The client that one ``client.toml`` describes. Raises ValueError if the file has unknown keys."""
 
     def __init__(self, folder: Path) -> None:

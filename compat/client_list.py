@@ -5,7 +5,7 @@ from __future__ import annotations
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from .client_directory import FolderClient
+from .client_directory import DirectoryClient
 from .model import Client
 
 ROOT = Path(__file__).parent
@@ -14,7 +14,7 @@ CLIENT_PATTERNS = ("clients/*/client.toml", "applications/*/client.toml", "*/cli
 
 def all_clients() -> list[Client]:
     """Return the libraries and tools, then the applications, and then the remaining clients."""
-    return [FolderClient(path.parent) for pattern in CLIENT_PATTERNS for path in sorted(ROOT.glob(pattern))]
+    return [DirectoryClient(path.parent) for pattern in CLIENT_PATTERNS for path in sorted(ROOT.glob(pattern))]
 
 
 def select(names: list[str], without: list[str] | None = None, *, fast: bool = False) -> list[Client]:

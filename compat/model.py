@@ -128,7 +128,7 @@ class Row:
         return any(cell.ran for cell in self.cells)
 
 
-def judge(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell, ...]:
+def compare_transcripts(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell, ...]:
     """Return the cells of a client that ran on both targets.
 
     A feature is not compared if neither side has a line for it, or if the program itself failed in that feature on

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from pyetcd.launch.program import NotReady
 
-from .model import Cell, Client, NotRun, Row, Transcript, judge
+from .model import Cell, Client, NotRun, Row, Transcript, compare_transcripts
 from .server import running
 
 
@@ -34,7 +34,13 @@ def run_client(client: Client, pair: Commands) -> Row:
     measurements = {
         name: (value, ours.measures[name]) for name, value in official.measures.items() if name in ours.measures
     }
-    return Row(client.name, client.title, judge(client, official, ours), measurements, time.monotonic() - started_at)
+    return Row(
+        client.name,
+        client.title,
+        compare_transcripts(client, official, ours),
+        measurements,
+        time.monotonic() - started_at,
+    )
 
 
 def not_run(client: Client, reason: str) -> tuple[Cell, ...]:

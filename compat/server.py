@@ -28,7 +28,7 @@ def running(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> 
             server.stop()
 
 
-def version_of(command: str) -> str:
+def read_version(command: str) -> str:
     """Return the version that a server command reports. Raises NotRun."""
     try:
         result = subprocess.run([*words_of(command), "--version"], capture_output=True, text=True, timeout=60)

@@ -27,14 +27,14 @@ def main(argv: Sequence[str]) -> int:
     with suppress(ValueError):  # Only the main thread can install signal handlers.
         _treat_signals_as_interrupts()
     from .commands import BadCertificate, CaseError
-    from .wire.probe import CannotJudge
+    from .wire.probe import CannotTest
 
     handler: Callable[[argparse.Namespace], int] = arguments.handler
     try:
         return handler(arguments)
     except BrokenPipeError:  # A closed pipe is not a test result. cli/main.py handles it.
         raise
-    except (CannotJudge, CaseError, BadCertificate, LookupError, OSError) as error:
+    except (CannotTest, CaseError, BadCertificate, LookupError, OSError) as error:
         print(f"pyetcd conformance: {sentence(error)}", file=sys.stderr)
         return CANNOT_TEST
     except KeyboardInterrupt:

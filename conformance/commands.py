@@ -20,15 +20,22 @@ from .case_format.parse import CaseError
 from .duel.command import duel
 from .execution.record import RELEASE
 from .execution.record import record as record_case
-from .execution.runner import CaseResult, play
+from .execution.runner import CaseResult, run_case
 from .hunt.command import hunt
 from .report import Report, write_html, write_json, write_junit
-from .report.files import must_be_writable, write_reports
+from .report.files import check_reports_writable, write_reports
 from .stress.command import stress
-from .targets.target import ManagedTarget, Target, given_back, remote_targets, started, version_of
+from .targets.target import (
+    ManagedTarget,
+    Target,
+    read_version,
+    remote_targets,
+    restore_external_servers,
+    temporary_server,
+)
 from .terminal import terminal
 from .wire.client import connect
-from .wire.probe import ONLY_KUBERNETES, CannotJudge, probe, serves_only_kubernetes
+from .wire.probe import ONLY_KUBERNETES, CannotTest, probe, serves_only_kubernetes
 
 MAX_UNRESPONSIVE_CASES = 3
 """A run is aborted after this many consecutive cases without any response."""
@@ -39,18 +46,18 @@ __all__ = ["BadCertificate", "CaseError", "duel", "hunt", "record", "run", "stre
 def run(arguments: argparse.Namespace) -> int:
     """Replay the cases and report. Exit status 0 means no differences, 1 differences, and 2 that nothing was tested."""
     cases = _cases(arguments)
-    must_be_writable(arguments)
+    check_reports_writable(arguments)
     target, version = _target(arguments)
     console = terminal()
-    with given_back(target):
+    with restore_external_servers(target):
         results = _run_all(arguments, cases, target, console)
     report = Report(arguments.title or target.name, version, results, arguments.kubernetes, _command(arguments))
     write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
     for case, effect, command in report.effects():
         console.print(f"{case}: {effect}\n  {command}")
     console.print("\n".join([report.summary(), *report.left_out()]))
-    if not report.judged:
-        raise CannotJudge("no case could run on this server: " + report.first_reason())
+    if not report.compared_steps:
+        raise CannotTest("no case could run on this server: " + report.first_reason())
     return 0 if report.same else 1
 
 
@@ -58,13 +65,13 @@ def _run_all(arguments: argparse.Namespace, cases: list[Case], target: Target, c
     """Run all cases. Raises CannotTest if the server stops responding."""
     jobs = arguments.jobs if target.managed else 1
     results: list[CaseResult] = []
-    for result in _progress(console, cases, lambda case: play(case, target, kubernetes=arguments.kubernetes), jobs):
+    for result in _progress(console, cases, lambda case: run_case(case, target, kubernetes=arguments.kubernetes), jobs):
         results.append(result)
         _print_result(console, result)
         if len(results) >= MAX_UNRESPONSIVE_CASES and all(
             one.broken and not one.steps for one in results[-MAX_UNRESPONSIVE_CASES:]
         ):
-            raise CannotJudge(f"the server stopped responding after {len(results)} cases: {result.broken}")
+            raise CannotTest(f"the server stopped responding after {len(results)} cases: {result.broken}")
     return results
 
 
@@ -74,9 +81,9 @@ def record(arguments: argparse.Namespace) -> int:
     if arguments.missing:
         cases = [case for case in cases if not case.recorded]
     target = ManagedTarget(arguments.server, arguments.server)
-    version = version_of(target)
+    version = read_version(target)
     if version != RELEASE:
-        raise CannotJudge(
+        raise CannotTest(
             f"cases must be recorded from upstream etcd {RELEASE}, but this server reports version {version}"
         )
     console = terminal()
@@ -90,17 +97,17 @@ def record(arguments: argparse.Namespace) -> int:
 def _cases(arguments: argparse.Namespace) -> list[Case]:
     root = Path(arguments.cases) if arguments.cases else CASES
     if not root.is_dir():
-        raise CannotJudge(f"--cases must be a directory of case files, but {root} is not a directory")
+        raise CannotTest(f"--cases must be a directory of case files, but {root} is not a directory")
     cases = [case for case in load_all(root, arguments.only) if not any(matches(case, name) for name in arguments.skip)]
     if not cases:
-        raise CannotJudge(f"no cases to run in {root}. Check --cases and --skip")
+        raise CannotTest(f"no cases to run in {root}. Check --cases and --skip")
     return cases
 
 
 def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
     if arguments.server:
         target = ManagedTarget(arguments.server, arguments.server)
-        with started(target) as channel:
+        with temporary_server(target) as channel:
             _detect_kubernetes_only(arguments, channel)
             return target, probe(channel).version
     url = arguments.endpoint
@@ -109,7 +116,7 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
     with connect(remote.address, remote.credentials) as channel:
         _detect_kubernetes_only(arguments, channel)
     if not (version.startswith("3.7.") or arguments.any_release or arguments.kubernetes):
-        raise CannotJudge(
+        raise CannotTest(
             f"{url} reports version {version}, but the cases were recorded from etcd 3.7.1. "
             "Pass --any-release to test it anyway"
         )
@@ -164,7 +171,7 @@ def _print_result(console: Console, result: CaseResult) -> None:
     """Print the error of a case that could not run, and the first differences of each step."""
     if result.broken:
         console.print(f"{result.case.name}: could not run: {result.broken}")
-    for results in result.judged:
+    for results in result.compared_steps:
         assert results.comparison is not None
         for difference in results.comparison.differences[:3]:
             console.print(

@@ -13,10 +13,10 @@ from pathlib import Path
 
 from pyetcd.launch.command import words_of
 
-from ..client_directory import FolderClient
+from ..client_directory import DirectoryClient
 from ..model import Row, Verdict
 from ..runner import Commands, run_client
-from ..server import version_of
+from ..server import read_version
 from . import build, report
 
 HERE = Path(__file__).parent
@@ -33,9 +33,9 @@ def main() -> int:
     load = os.getloadavg()[0]
     official, ours = _absolute(options.official), _absolute(options.ours)
     pair = Commands(official, ours, Path(words_of(official)[0]).parent)
-    rows = [run_client(FolderClient(PARTS[part]), pair) for part in options.only or PARTS]
+    rows = [run_client(DirectoryClient(PARTS[part]), pair) for part in options.only or PARTS]
     rows = _with_earlier(options.results, rows)
-    facts = report.Facts(build.version(), version_of(official), version_of(ours), load)
+    facts = report.RunConditions(build.version(), read_version(official), read_version(ours), load)
     text = report.page(rows, facts)
     print(text)
     if options.report:
@@ -70,7 +70,7 @@ def _with_earlier(results: Path | None, rows: list[Row]) -> list[Row]:
         return rows
     earlier = json.loads(results.read_text() or "[]") if results.exists() else []
     now = {row.client for row in rows}
-    kept = [report.row_of(fields) for fields in earlier if fields["client"] not in now]
+    kept = [report.row_from_json(fields) for fields in earlier if fields["client"] not in now]
     together = sorted([*rows, *kept], key=lambda row: row.client)
     results.write_text(json.dumps([asdict(row) for row in together], indent=1))
     return together

@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 
 Json = dict[str, Any]
 TIMEOUT_SECONDS = 60.0
-NO_ANSWER = 0
+NO_RESPONSE = 0
 MERGE_PATCH = "application/merge-patch+json"
 APPLY_PATCH = "application/apply-patch+yaml"
 
@@ -31,13 +31,13 @@ class Api:
     def call(
         self, method: str, path: str, body: Json | None = None, kind: str = "application/json", /, **query: str
     ) -> tuple[int, Json]:
-        """Return the HTTP status and the decoded body, or ``NO_ANSWER`` and ``{}`` if the connection failed."""
+        """Return the HTTP status and the decoded body, or ``NO_RESPONSE`` and ``{}`` if the connection failed."""
         try:
             response = self._send(self._connection(), method, _target(path, query), body, kind)
             text = response.read()
         except (OSError, http.client.HTTPException):
             self.forget()
-            return NO_ANSWER, {}
+            return NO_RESPONSE, {}
         return response.status, _decoded(text)
 
     def get(self, path: str, **query: str) -> Json:
@@ -50,7 +50,7 @@ class Api:
     def _call_or_raise(self, method: str, path: str, body: Json | None, **query: str) -> Json:
         status, response = self.call(method, path, body, **query)
         if not 200 <= status < 300:
-            raise Refused(f"{method} {path} failed with status {status}: {response.get('message', '')}")
+            raise RequestRejected(f"{method} {path} failed with status {status}: {response.get('message', '')}")
         return response
 
     def watch(self, path: str, seconds: int, **query: str) -> Iterator[Json]:
@@ -91,7 +91,7 @@ class Api:
         return connection.getresponse()
 
 
-class Refused(RuntimeError):
+class RequestRejected(RuntimeError):
     """The API server rejected a request that the scenario expects to succeed."""
 
 

@@ -40,7 +40,7 @@ def kinds(lines: Iterable[str]) -> set[str]:
     return found
 
 
-class Section:
+class ErrorLogReader:
     """Reads the part of a log that was added since the last read."""
 
     def __init__(self, log: Path) -> None:

@@ -9,7 +9,7 @@ from .api import Api, Json
 from .control_plane import COMPACTION_SECONDS, EVENT_SECONDS
 from .objects import config_map, config_maps
 from .processes import wait_until
-from .run import Run, at_once
+from .run import Run, run_concurrently
 
 EVENTS, DEPENDENTS, NAMESPACE_OBJECTS = 40, 30, 200
 TIMEOUT_SECONDS = 120.0
@@ -24,7 +24,7 @@ def put_events(run: Run) -> int:
         body: Json = {"apiVersion": "v1", "kind": "Event", "metadata": {"name": f"event-{number}"}}
         run.api.create(path, {**body, "involvedObject": involved, "reason": "Seen", "type": "Normal"})
 
-    at_once(create, range(EVENTS))
+    run_concurrently(create, range(EVENTS))
     return len(run.api.get(path)["items"])
 
 
@@ -55,7 +55,7 @@ def _delete_owner(run: Run, policy: str, left: int) -> tuple[int, float]:
     """
     path, name, prefix = config_maps("four"), f"owner-{policy.lower()}", f"dependent-{policy.lower()}-"
     owner = run.api.create(path, config_map(name))
-    at_once(lambda n: run.api.create(path, _dependent(f"{prefix}{n}", owner)), range(DEPENDENTS))
+    run_concurrently(lambda n: run.api.create(path, _dependent(f"{prefix}{n}", owner)), range(DEPENDENTS))
     status = run.api.call("DELETE", f"{path}/{name}", {"propagationPolicy": policy})[0]
     what = f"garbage collection with the {policy} policy has finished"
     return status, wait_until(lambda: _is_collected(run.api, path, name, prefix, left), what, TIMEOUT_SECONDS)
@@ -80,7 +80,7 @@ def _is_collected(api: Api, path: str, owner: str, prefix: str, left: int) -> bo
 def namespace(run: Run) -> None:
     """Delete a namespace that contains objects. The namespace controller deletes the objects first."""
     run.plane.kubectl("create", "namespace", "doomed")
-    at_once(lambda n: run.api.create(config_maps("doomed"), config_map(f"d-{n}")), range(NAMESPACE_OBJECTS))
+    run_concurrently(lambda n: run.api.create(config_maps("doomed"), config_map(f"d-{n}")), range(NAMESPACE_OBJECTS))
     output = run.plane.kubectl("delete", "namespace", "doomed", "--wait=true", "--timeout=120s").strip()
     run.say("garbage-collection", f"{output}; then {run.api.call('GET', '/api/v1/namespaces/doomed')[0]}")
     run.say("garbage-collection", f"{len(run.api.get(config_maps('doomed'))['items'])} objects remain")

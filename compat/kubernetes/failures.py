@@ -9,7 +9,7 @@ from .api import Api, Json
 from .objects import NAMESPACES, config_map, config_maps, revision
 from .processes import wait_until
 from .read_checks import names
-from .run import WORKERS, Run, at_once
+from .run import WORKERS, Run, run_concurrently
 
 LOAD_SECONDS, PROBE_SECONDS = 8.0, 0.2
 
@@ -137,7 +137,7 @@ def _check_after_kill(run: Run, load: Load, follower: Follower) -> None:
     run.say("kill-9", f"the watch had to relist: {follower.lost > 0}")
     follower.stop()
     loaded = [f"{config_maps('five')}/{name}" for name in stored if name.startswith("load-")]
-    deleted = at_once(lambda path: run.api.call("DELETE", path)[0], loaded)
+    deleted = run_concurrently(lambda path: run.api.call("DELETE", path)[0], loaded)
     run.say("kill-9", f"status codes for deleting all objects: {sorted(set(deleted))}")
     known = {item["metadata"]["name"] for item in run.api.get("/api/v1/namespaces")["items"]}
     run.say("kill-9", f"the namespaces still exist: {set(NAMESPACES) <= known}")

@@ -6,7 +6,7 @@ from collections import Counter
 
 from .api import APPLY_PATCH, MERGE_PATCH, Json
 from .processes import wait_until
-from .run import Run, at_once
+from .run import Run, run_concurrently
 
 NAMESPACES = ("one", "two", "three", "four", "five")
 CONFIG_MAPS, WIDGETS, INCREMENTS, CONFLICTING_UPDATES = 5000, 2000, 200, 50
@@ -76,7 +76,7 @@ def many_config_maps(run: Run) -> None:
         return revision(made)
 
     with run.timed("ConfigMap created", count):
-        revisions = at_once(create, range(count))
+        revisions = run_concurrently(create, range(count))
     listed = run.api.get("/api/v1/configmaps")
     run.say("configmaps", f"{len(listed['items'])} listed, {len(set(revisions))} resourceVersions")
     run.say("configmaps", f"the list includes the latest resourceVersion: {revision(listed) >= max(revisions)}")
@@ -96,7 +96,7 @@ def custom_objects(run: Run) -> None:
     )
     count = run.sized(WIDGETS)
     with run.timed("custom object created", count):
-        at_once(lambda n: run.api.create(WIDGET_PATH, widget(f"widget-{n:05}", n)), range(count))
+        run_concurrently(lambda n: run.api.create(WIDGET_PATH, widget(f"widget-{n:05}", n)), range(count))
     listed = run.api.get(WIDGET_PATH)["items"]
     run.say("custom-objects", f"{len(listed)} listed, sizes add up to {sum(item['spec']['size'] for item in listed)}")
     status, response = run.api.call("POST", WIDGET_PATH, widget("negative", -1))
@@ -119,11 +119,11 @@ def conflicts(run: Run) -> None:
             target = f"{path}/{read['metadata']['name']}"
             return run.api.call("PUT", target, {**read, "data": {**read["data"], "who": who}})[0]
 
-        outcomes[tuple(sorted(at_once(replace, ("a", "b"), 2)))] += 1
+        outcomes[tuple(sorted(run_concurrently(replace, ("a", "b"), 2)))] += 1
     run.say("conflicts", f"status codes for two concurrent updates: {sorted(outcomes)}")
     run.api.create(path, config_map("counter", count="0"))
     with run.timed("counted", run.sized(INCREMENTS)):
-        rounds = at_once(lambda _: _increment(run, f"{path}/counter"), range(run.sized(INCREMENTS)))
+        rounds = run_concurrently(lambda _: _increment(run, f"{path}/counter"), range(run.sized(INCREMENTS)))
     run.say("conflicts", f"counted to {run.api.get(f'{path}/counter')['data']['count']}")
     run.measure("conflicts while counting", sum(rounds))
     status, response = run.api.call("DELETE", f"{path}/counter", {"preconditions": {"resourceVersion": "1"}})

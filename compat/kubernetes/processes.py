@@ -13,7 +13,7 @@ STOP_SECONDS = 40.0
 TICKS = os.sysconf("SC_CLK_TCK")
 
 
-class Broken(RuntimeError):
+class ScenarioFailed(RuntimeError):
     """A process did not start, or an expected event did not occur. This ends the scenario."""
 
 
@@ -22,7 +22,7 @@ def wait_until(holds: Callable[[], bool], what: str, seconds: float, pause: floa
     started_at = time.monotonic()
     while not holds():
         if time.monotonic() - started_at > seconds:
-            raise Broken(f"timed out after {seconds:.0f} s waiting for this condition: {what}")
+            raise ScenarioFailed(f"timed out after {seconds:.0f} s waiting for this condition: {what}")
         time.sleep(pause)
     return time.monotonic() - started_at
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from ..model import NotRun
 from . import build, expiry_checks, failures, objects, read_checks
 from .control_plane import ControlPlane
-from .error_log import Section
+from .error_log import ErrorLogReader
 from .run import Run
 from .store import Store
 
@@ -54,7 +54,7 @@ def main() -> int:
 def script(run: Run) -> None:
     started_at = time.monotonic()
     run.measure("API server ready s", run.plane.start())
-    log = Section(run.plane.server.log)
+    log = ErrorLogReader(run.plane.server.log)
     prober = failures.Prober(run.api)
     _steps_without_faults(run)
     run.measure("/readyz ok %", prober.stop())
@@ -89,7 +89,7 @@ def _steps_without_faults(run: Run) -> None:
     expiry_checks.calls(run)
 
 
-def _print_errors(run: Run, log: Section, feature: str) -> None:
+def _print_errors(run: Run, log: ErrorLogReader, feature: str) -> None:
     for kind in log.kinds():
         run.say(feature, kind)
     run.say(feature, "(end)")

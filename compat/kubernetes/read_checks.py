@@ -10,7 +10,7 @@ from collections.abc import Callable
 from .api import MERGE_PATCH, Api, Json
 from .objects import NAMESPACES, WIDGET_PATH, config_map, config_maps, revision
 from .processes import wait_until
-from .run import Run, at_once
+from .run import Run, run_concurrently
 
 LISTS, PAGE = 7, 500
 WATCHES, CHANGES, WATCH_SECONDS = 50, 200, 45
@@ -148,7 +148,7 @@ def watches(run: Run) -> None:
     watchers = [Watcher(run.api, path, start) for _ in range(WATCHES)]
     count = run.sized(CHANGES)
     with run.timed("watched change", count):
-        at_once(lambda n: _create_update_delete(run, n), range(count))
+        run_concurrently(lambda n: _create_update_delete(run, n), range(count))
         wait_until(lambda: all(len(each.events) >= 3 * count for each in watchers), "every watch saw every change", 60)
     for watcher in watchers:
         watcher.join()

@@ -35,7 +35,7 @@ example, a restart after `kill -9` must wait for a free core to get 0.4 s of CPU
 
 
 @dataclass(frozen=True)
-class Facts:
+class RunConditions:
     """The conditions of the measurements. ``load`` is the system's load average before the run."""
 
     kubernetes: str
@@ -44,11 +44,11 @@ class Facts:
     load: float
 
 
-def page(rows: Sequence[Row], facts: Facts) -> str:
+def page(rows: Sequence[Row], facts: RunConditions) -> str:
     return "\n".join([*_head(facts), *(line for row in rows for line in _section(row)), METHOD])
 
 
-def _head(facts: Facts) -> Iterator[str]:
+def _head(facts: RunConditions) -> Iterator[str]:
     yield "# Kubernetes on pyetcd\n"
     yield "`make kubernetes` wrote this report. It ran the same script on upstream etcd and then on pyetcd, on one"
     yield "machine. Each store had its own API server.\n"
@@ -124,7 +124,7 @@ def _ratio(name: str, official: float, ours: float) -> str:
     return f"{ours / official if name.endswith(HIGHER_IS_BETTER) else official / ours:.2f}"
 
 
-def row_of(fields: dict[str, Any]) -> Row:
+def row_from_json(fields: dict[str, Any]) -> Row:
     """Rebuild a Row from the JSON form of ``dataclasses.asdict``."""
     cells = (
         Cell(**{**cell, "official": tuple(cell["official"]), "ours": tuple(cell["ours"])}) for cell in fields["cells"]

@@ -52,7 +52,7 @@ class Run:
         self.measure(f"store CPU ms per {name}", (self.store.cpu_seconds() - cpu) * 1000 / count)
 
 
-def at_once(work: Callable[[T], R], items: Iterable[T], workers: int = WORKERS) -> list[R]:
+def run_concurrently(work: Callable[[T], R], items: Iterable[T], workers: int = WORKERS) -> list[R]:
     """Run ``work`` for every item on ``workers`` threads. Return the results in order, or raise the first exception."""
     with ThreadPoolExecutor(workers) as pool:
         return list(pool.map(work, items))

@@ -13,7 +13,7 @@ from pyetcd.launch.command import words_of
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.ports import free_port
 
-from .processes import Broken, Process, wait_until
+from .processes import Process, ScenarioFailed, wait_until
 
 HEALTHY_SECONDS = 120.0
 
@@ -80,7 +80,7 @@ class Member(Process):
 
     def _healthy(self) -> bool:
         if not self.running:
-            raise Broken(
+            raise ScenarioFailed(
                 f"{self.command[0]} exited before it was healthy: {self.log.read_text(errors='replace')[-400:]}"
             )
         try:

@@ -14,7 +14,7 @@ SOURCE = Path(__file__).parent.with_name("declared.toml")
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class AllowedDifference:
     """One declared difference. ``path`` is the full name of a field."""
 
     path: str
@@ -52,21 +52,23 @@ class ComparisonContext:
 
 
 @cache
-def entries() -> tuple[Entry, ...]:
+def entries() -> tuple[AllowedDifference, ...]:
     with open(SOURCE, "rb") as file:
-        return tuple(Entry(**item) for item in tomllib.load(file)["may_differ"])
+        return tuple(AllowedDifference(**item) for item in tomllib.load(file)["may_differ"])
 
 
-def excuse(recorded: Message, actual: Message, context: ComparisonContext) -> list[Entry]:
+def apply_allowed_differences(
+    recorded: Message, actual: Message, context: ComparisonContext
+) -> list[AllowedDifference]:
     """Copy the declared fields that differ from ``recorded`` to ``actual``, and return the entries that were used."""
     known = {entry.path: entry for entry in entries() if entry.applies(context)}
-    used: list[Entry] = []
+    used: list[AllowedDifference] = []
     _copy_allowed_fields(recorded, actual, known, used, context.live)
     return used
 
 
 def _copy_allowed_fields(
-    recorded: Message, actual: Message, known: dict[str, Entry], used: list[Entry], live: bool
+    recorded: Message, actual: Message, known: dict[str, AllowedDifference], used: list[AllowedDifference], live: bool
 ) -> None:
     for descriptor in recorded.DESCRIPTOR.fields:
         entry = known.get(descriptor.full_name)
@@ -84,7 +86,7 @@ def _copy_allowed_fields(
             _copy_allowed_fields(old, new, known, used, live)
 
 
-def _allowed(entry: Entry, descriptor: Any, old: object, new: object, live: bool) -> bool:
+def _allowed(entry: AllowedDifference, descriptor: Any, old: object, new: object, live: bool) -> bool:
     if entry.how == "ignore":
         return True
     if isinstance(old, int) and isinstance(new, int):

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 
-class Verb(enum.Enum):
+class StepKind(enum.Enum):
     """The kinds of steps."""
 
     CALL = "call"  # a complete call, which blocks until it ends
@@ -29,12 +29,23 @@ class Verb(enum.Enum):
     SNAPSHOT = "snapshot"  # read an entire snapshot and summarize its properties
 
 
-RECORDED = frozenset({Verb.CALL, Verb.FILL, Verb.EXPECT, Verb.QUIET, Verb.END, Verb.HTTP, Verb.SETTLE, Verb.SNAPSHOT})
+RECORDED_KINDS = frozenset(
+    {
+        StepKind.CALL,
+        StepKind.FILL,
+        StepKind.EXPECT,
+        StepKind.QUIET,
+        StepKind.END,
+        StepKind.HTTP,
+        StepKind.SETTLE,
+        StepKind.SNAPSHOT,
+    }
+)
 """The kinds of steps that have an outcome to compare."""
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class ResponseMessage:
     """One message from the server. For a large message, only the size and SHA-256 are kept, and ``body`` is None."""
 
     body: bytes | None
@@ -54,7 +65,7 @@ class Status:
 class Outcome:
     """The messages of a step in order, and the status if the call ended during the step."""
 
-    answers: tuple[Answer, ...] = ()
+    answers: tuple[ResponseMessage, ...] = ()
     status: Status | None = None
 
 
@@ -66,7 +77,7 @@ class Step:
     blank lines and comments above the step.
     """
 
-    verb: Verb
+    verb: StepKind
     line: int
     source: list[str]
     before: list[str] = field(default_factory=list)
@@ -87,7 +98,7 @@ class Step:
     @property
     def sorts(self) -> bool:
         """Whether the messages are sorted by watch ID, because the order between different watchers is undefined."""
-        return self.any_order or self.verb is Verb.SETTLE
+        return self.any_order or self.verb is StepKind.SETTLE
 
 
 @dataclass(slots=True)
@@ -131,10 +142,10 @@ class Case:
         flags.
         """
         found = set(self.headers.get("needs", "").split())
-        if self.flags or self.members > 1 or any(step.verb is Verb.RESTART for step in self.steps):
+        if self.flags or self.members > 1 or any(step.verb is StepKind.RESTART for step in self.steps):
             found.add("managed")
         return found
 
     @property
     def recorded(self) -> bool:
-        return all(step.outcome is not None for step in self.steps if step.verb in RECORDED)
+        return all(step.outcome is not None for step in self.steps if step.verb in RECORDED_KINDS)

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError, Message
 
-from .allowed_differences import ComparisonContext, excuse
-from .case import Answer, Outcome, Status
+from .allowed_differences import ComparisonContext, apply_allowed_differences
+from .case import Outcome, ResponseMessage, Status
 from .number_mapping import NumberMapping
 
 
@@ -48,7 +48,7 @@ def compare(
     several = bool(numbers.members) or numbers.one_of_several
     where = ComparisonContext(numbers.shifted, bool(numbers.variables), live, several)
     found = Comparison()
-    pairs = [(normalise(response, kind, numbers), is_canonical(response, kind)) for response in actual.answers]
+    pairs = [(normalize(response, kind, numbers), is_canonical(response, kind)) for response in actual.answers]
     if any_order:
         pairs.sort(key=lambda pair: sort_key(pair[0], kind))
     found.normal = Outcome(tuple(response for response, _ in pairs), actual.status)
@@ -63,7 +63,7 @@ def compare(
     return found
 
 
-def normalise(answer: Answer, kind: type[Message] | None, numbers: NumberMapping) -> Answer:
+def normalize(answer: ResponseMessage, kind: type[Message] | None, numbers: NumberMapping) -> ResponseMessage:
     if answer.body is None:
         return answer
     body = (
@@ -71,10 +71,10 @@ def normalise(answer: Answer, kind: type[Message] | None, numbers: NumberMapping
         if kind is None
         else (numbers.answer(answer.body, kind))
     )
-    return Answer(body, len(body))
+    return ResponseMessage(body, len(body))
 
 
-def is_canonical(answer: Answer, kind: type[Message] | None) -> bool:
+def is_canonical(answer: ResponseMessage, kind: type[Message] | None) -> bool:
     """Return whether a message has the canonical encoding: only known fields, in order of field number."""
     if kind is None or answer.body is None:
         return True
@@ -86,7 +86,7 @@ def is_canonical(answer: Answer, kind: type[Message] | None) -> bool:
     return message.SerializeToString() == answer.body
 
 
-def sort_key(answer: Answer, kind: type[Message] | None) -> int:
+def sort_key(answer: ResponseMessage, kind: type[Message] | None) -> int:
     """Return the sort key for unordered messages, which is the watch ID. Each watcher's messages keep their order."""
     if kind is None or answer.body is None:
         return 0
@@ -107,7 +107,11 @@ def _compare_status(recorded: Outcome, actual: Outcome, numbers: NumberMapping, 
         left is None
         or right is None
         or left.code != right.code
-        or (left.text is not None and right.text is not None and fold(left.text) != fold(numbers.text(right.text)))
+        or (
+            left.text is not None
+            and right.text is not None
+            and normalize_spaces(left.text) != normalize_spaces(numbers.text(right.text))
+        )
     ):
         found.differences.append(Difference("status", _status(left), _status(right)))
 
@@ -117,12 +121,12 @@ def _ended_by_client(status: Status) -> bool:
     return status.text is None and status.code in ("DeadlineExceeded", "Canceled")
 
 
-def fold(text: str) -> str:
+def normalize_spaces(text: str) -> str:
     """Normalize the spaces that protobuf-go varies between builds (declared.toml: "error texts")."""
     return text.replace("\N{NO-BREAK SPACE}", " ")
 
 
-def web_body(body: bytes) -> tuple[str, list[str]]:
+def parse_http_response(body: bytes) -> tuple[str, list[str]]:
     """Return the head and the body lines of an HTTP response, with the whitespace in JSON normalized."""
     head, _, rest = body.partition(b"\n\n")
     return head.decode(errors="replace"), [_compact(line) for line in rest.decode("utf-8", "replace").split("\n")]
@@ -130,9 +134,9 @@ def web_body(body: bytes) -> tuple[str, list[str]]:
 
 def _compact(line: str) -> str:
     try:
-        return fold(json.dumps(json.loads(line), ensure_ascii=False))
+        return normalize_spaces(json.dumps(json.loads(line), ensure_ascii=False))
     except ValueError:
-        return fold(line)
+        return normalize_spaces(line)
 
 
 def _status(status: object) -> str:
@@ -140,7 +144,12 @@ def _status(status: object) -> str:
 
 
 def _compare_answers(
-    left: Answer, right: Answer, kind: type[Message] | None, where: ComparisonContext, prefix: str, found: Comparison
+    left: ResponseMessage,
+    right: ResponseMessage,
+    kind: type[Message] | None,
+    where: ComparisonContext,
+    prefix: str,
+    found: Comparison,
 ) -> None:
     assert right.body is not None
     if left.body is None:
@@ -156,7 +165,7 @@ def _compare_answers(
     if left.body == right.body:
         return
     if kind is None:
-        if web_body(left.body) == web_body(right.body):
+        if parse_http_response(left.body) == parse_http_response(right.body):
             found.declared.append("JSON blanks")
             return
         found.differences.append(
@@ -168,7 +177,7 @@ def _compare_answers(
     except DecodeError:
         found.differences.append(Difference(prefix + "bytes", left.body.hex(), right.body.hex()))
         return
-    used = excuse(old, new, where)
+    used = apply_allowed_differences(old, new, where)
     found.declared += [entry.path for entry in used]
     if old.SerializeToString() == new.SerializeToString():
         return

@@ -1,7 +1,7 @@
 """Translate between the IDs and counters of a server and those in the recordings.
 
 A recording has the identity and the counters of a new etcd member. Another server has its own IDs, and a store that has
-been used starts at a higher revision, term and log index. ``KINDS`` lists the fields that hold each counter.
+been used starts at a higher revision, term and log index. ``COUNTER_FIELDS`` lists the fields that hold each counter.
 Requests are shifted forward and responses are shifted back, so that the bytes can be compared exactly.
 """
 
@@ -18,7 +18,7 @@ from .text import CLUSTER_ID, MEMBER_ID
 
 _KV, _RPC, _ELECTION = "mvccpb.KeyValue.", "etcdserverpb.", "v3electionpb."
 
-KINDS: dict[str, str] = {
+COUNTER_FIELDS: dict[str, str] = {
     **dict.fromkeys(
         [
             _RPC + "ResponseHeader.revision",
@@ -124,7 +124,7 @@ class NumberMapping:
             _walk(message, self._to_server)
         if self.names:
             actual_names = {recorded: actual for actual, recorded in self.names.items()}
-            for holder, descriptor, value in leaves(message):
+            for holder, descriptor, value in scalar_fields(message):
                 if (
                     isinstance(value, str)
                     and (named := value.replace(*SINGLE_NODE_TO_FIRST_MEMBER) if self.members else value)
@@ -186,7 +186,7 @@ class NumberMapping:
     def _replace(self, message: Message) -> None:
         numbers = {v.actual: v.recorded for v in self.variables.values() if isinstance(v.actual, int)}
         texts = self._texts()
-        for holder, descriptor, value in leaves(message):
+        for holder, descriptor, value in scalar_fields(message):
             if isinstance(value, bool):
                 continue
             if isinstance(value, int):
@@ -213,7 +213,7 @@ def _hex(value: int) -> str:
     return format(value % 2**64, "x")
 
 
-def leaves(message: Message) -> list[tuple[Message, FieldDescriptor, object]]:
+def scalar_fields(message: Message) -> list[tuple[Message, FieldDescriptor, object]]:
     """Return all scalar values in a message, each with the message and the field that hold it."""
     found: list[tuple[Message, FieldDescriptor, object]] = []
     for descriptor, value in message.ListFields():
@@ -221,7 +221,7 @@ def leaves(message: Message) -> list[tuple[Message, FieldDescriptor, object]]:
             continue
         for item in value if descriptor.is_repeated else [value]:
             if descriptor.message_type is not None:
-                found += leaves(item)
+                found += scalar_fields(item)
             else:
                 found.append((message, descriptor, item))
     return found
@@ -236,8 +236,8 @@ def _store(holder: Message, descriptor: FieldDescriptor, old: object, new: objec
 
 
 def _walk(message: Message, change: Callable[[str, int], int]) -> None:
-    for holder, descriptor, value in leaves(message):
-        kind = KINDS.get(descriptor.full_name)
+    for holder, descriptor, value in scalar_fields(message):
+        kind = COUNTER_FIELDS.get(descriptor.full_name)
         if kind is not None and isinstance(value, int):
             new = change(kind, value)
             if new != value:

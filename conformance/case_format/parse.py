@@ -6,7 +6,7 @@ import json
 import re
 from pathlib import Path
 
-from .case import Answer, Case, Outcome, Status, Step, Verb
+from .case import Case, Outcome, ResponseMessage, Status, Step, StepKind
 from .schema import rpc_for
 
 _HEADER = re.compile(r"(group|rule|server|needs|members|kubernetes):\s*(.*)")
@@ -115,23 +115,23 @@ def parse_step(line: str) -> Step:
     """
     keyword, _, rest = line.partition(" ")
     if keyword == "sleep":
-        return Step(Verb.SLEEP, 0, [], seconds=float(rest))
+        return Step(StepKind.SLEEP, 0, [], seconds=float(rest))
     if keyword == "restart":
-        return Step(Verb.RESTART, 0, [])
+        return Step(StepKind.RESTART, 0, [])
     if keyword in _MEMBER:
-        return Step(Verb(keyword), 0, [], member=int(rest))
+        return Step(StepKind(keyword), 0, [], member=int(rest))
     if keyword == "http":
         return _http(rest)
     if keyword == "fill":
         return _fill(line)
     if keyword == "snapshot":
         step = _call("Maintenance.Snapshot " + rest)
-        step.verb = Verb.SNAPSHOT
+        step.verb = StepKind.SNAPSHOT
         return step
     if keyword == "open":
         name, _, call = rest.partition(" ")
         step = _call(call)
-        step.verb, step.name = Verb.OPEN, name
+        step.verb, step.name = StepKind.OPEN, name
         return step
     if stream := _STREAM.fullmatch(line):
         return _stream(*stream.groups())
@@ -144,7 +144,7 @@ def _call(text: str) -> Step:
         raise ValueError(f"invalid step: {text}. Expected a request such as KV.Range, or another kind of step")
     rpc_for(match["method"])
     return Step(
-        Verb.CALL,
+        StepKind.CALL,
         0,
         [],
         client=match["client"] or "a",
@@ -167,7 +167,7 @@ def _fill(line: str) -> Step:
     if match is None:
         raise ValueError('invalid fill step. Use this form: fill 0..9 KV.Put key: "k{i}"')
     step = _call(match[3])
-    step.verb, step.numbers = Verb.FILL, range(int(match[1]), int(match[2]) + 1)
+    step.verb, step.numbers = StepKind.FILL, range(int(match[1]), int(match[2]) + 1)
     return step
 
 
@@ -175,16 +175,16 @@ def _http(text: str) -> Step:
     match = re.fullmatch(r"([A-Z]+ \S+)(?:\s+\[([^\]]*)\])?\s*(.*)", text, re.S)
     if match is None:
         raise ValueError("invalid http step. Use this form: http POST /v3/kv/range {}")
-    return Step(Verb.HTTP, 0, [], method=match[1], options=_options(match[2] or ""), request=match[3])
+    return Step(StepKind.HTTP, 0, [], method=match[1], options=_options(match[2] or ""), request=match[3])
 
 
 def _stream(name: str, verb: str, rest: str) -> Step:
-    step = Step(Verb(verb), 0, [], name=name)
-    if step.verb is Verb.SEND:
+    step = Step(StepKind(verb), 0, [], name=name)
+    if step.verb is StepKind.SEND:
         step.request = rest
-    elif step.verb is Verb.QUIET:
+    elif step.verb is StepKind.QUIET:
         step.seconds = float(rest or "0.3")
-    elif step.verb is Verb.EXPECT:
+    elif step.verb is StepKind.EXPECT:
         match = re.fullmatch(r"(\d*)\s*(any order)?", rest)
         if match is None:
             raise ValueError("invalid expect step. Use this form: NAME expect 2 any order")
@@ -207,9 +207,9 @@ def _outcome(lines: list[str]) -> Outcome | None:
     return Outcome(tuple(responses), status)
 
 
-def _answer(words: list[str], text_line: str) -> Answer:
+def _answer(words: list[str], text_line: str) -> ResponseMessage:
     if words and words[0].startswith("sha256:"):
         size = _SIZE.search(text_line)
-        return Answer(None, int(size[1]) if size else 0, words[0][7:])
+        return ResponseMessage(None, int(size[1]) if size else 0, words[0][7:])
     body = bytes.fromhex("".join(words))
-    return Answer(body, len(body))
+    return ResponseMessage(body, len(body))

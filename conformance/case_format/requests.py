@@ -9,7 +9,7 @@ from google.protobuf import json_format
 from google.protobuf.message import DecodeError, Message
 from pyetcd.pb import rpc_pb2
 
-from .case import Step, Verb
+from .case import Step, StepKind
 from .schema import RPCS, Rpc, rpc_for
 from .text import TextError, parse
 
@@ -49,9 +49,9 @@ class _DummyVariables(dict[str, int | str]):
         return True
 
 
-def asked(step: Step) -> tuple[Rpc | None, Message | None]:
+def decode_request(step: Step) -> tuple[Rpc | None, Message | None]:
     """Return the RPC, or None if it is irrelevant, and the request, or None if it cannot be parsed."""
-    if step.verb is Verb.HTTP:
+    if step.verb is StepKind.HTTP:
         return _over_http(step)
     if not step.method:  # the step continues an open call
         return None, None
@@ -80,7 +80,7 @@ def _over_http(step: Step) -> tuple[Rpc | None, Message | None]:
         return found, None
 
 
-def guarded(key: bytes, revision: int, change: rpc_pb2.RequestOp) -> rpc_pb2.TxnRequest:
+def compare_and_swap_txn(key: bytes, revision: int, change: rpc_pb2.RequestOp) -> rpc_pb2.TxnRequest:
     """Return the transaction with which Kubernetes changes a key at a known revision, or creates it at revision 0."""
     condition = rpc_pb2.Compare(target="MOD", key=key, mod_revision=revision)
     read = [rpc_pb2.RequestOp(request_range={"key": key})] if revision else []

@@ -106,7 +106,7 @@ def _set(part: Message, field: FieldDescriptor, item: Any) -> None:
         setattr(part, field.name, item)
 
 
-def show(message: Message) -> str:
+def format_message(message: Message) -> str:
     """Format a message as text, wrapped between field values. The recorded member's IDs appear as variables.
 
     >>> from pyetcd.pb import rpc_pb2

@@ -6,9 +6,9 @@ import json
 
 from google.protobuf.message import DecodeError, Message
 
-from .case import RECORDED, Answer, Case, Outcome, Step, Verb
+from .case import RECORDED_KINDS, Case, Outcome, ResponseMessage, Step, StepKind
 from .schema import rpc_for
-from .text import show
+from .text import format_message
 
 HEX_WIDTH = 116
 
@@ -18,10 +18,10 @@ def render(case: Case) -> str:
     lines = list(case.preamble)
     opened: dict[str, str] = {}
     for step in case.steps:
-        if step.verb is Verb.OPEN:
+        if step.verb is StepKind.OPEN:
             opened[step.name] = step.method
         lines += step.before + _source(step)
-        if step.verb in RECORDED and step.outcome is not None:
+        if step.verb in RECORDED_KINDS and step.outcome is not None:
             lines += render_outcome(step.outcome, step.method or opened[step.name])
     return "\n".join(lines + case.after) + "\n"
 
@@ -51,7 +51,7 @@ def render_outcome(outcome: Outcome, method: str) -> list[str]:
     return lines or ["! nothing"]
 
 
-def _answer(answer: Answer, method: str) -> list[str]:
+def _answer(answer: ResponseMessage, method: str) -> list[str]:
     if answer.body is None:
         return [f"> ({answer.size} bytes)", f"= sha256:{answer.digest}"]
     plain = " " in method or (method == "Maintenance.Snapshot" and answer.body[:1].isalnum())
@@ -70,6 +70,6 @@ def _http(body: bytes) -> str:
 def describe(body: bytes, kind: type[Message]) -> str:
     """Return a message in text format, or a placeholder if it cannot be decoded."""
     try:
-        return show(kind.FromString(body))
+        return format_message(kind.FromString(body))
     except DecodeError:
         return "(not a message)"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from .generator import STREAMS, Draw, Lines, member_of
+from .generator import STREAMS, Lines, RequestGenerator, member_for_stream
 from .kv_requests import kv, txn
 from .values import ROLES, USERS
 
@@ -10,7 +10,7 @@ REJECTED_BY_SINGLE_NODE = ('Cluster.MemberAdd peerURLs: "http://localhost:2380"'
 """Requests that a single node rejects."""
 
 
-def maintenance(g: Draw) -> Lines:
+def maintenance(g: RequestGenerator) -> Lines:
     choices = [
         "Maintenance.Status",
         f"Maintenance.HashKV revision: {g.v.revision()}",
@@ -29,7 +29,7 @@ def maintenance(g: Draw) -> Lines:
     return [g.call(method, request)]
 
 
-def _alarm(g: Draw) -> Lines:
+def _alarm(g: RequestGenerator) -> Lines:
     """Raise an alarm, send a few requests, and disarm the alarm."""
     name = g.random.choice(["NOSPACE", "CORRUPT"])
     member = g.random.choice(["$member", "77"])
@@ -39,7 +39,7 @@ def _alarm(g: Draw) -> Lines:
     return [*lines, g.as_root("Maintenance.Alarm", f"action: DEACTIVATE memberID: {member} alarm: {name}")]
 
 
-def cluster(g: Draw) -> Lines:
+def cluster(g: RequestGenerator) -> Lines:
     choices = [
         "Cluster.MemberList",
         "Cluster.MemberList linearizable: true",
@@ -62,7 +62,7 @@ def cluster(g: Draw) -> Lines:
     return [g.call(method, request)]
 
 
-def auth(g: Draw) -> Lines:
+def auth(g: RequestGenerator) -> Lines:
     if g.world.auth and g.v.chance(0.1):
         g.world.auth = False
         tokens, g.world.tokens = g.world.tokens, []
@@ -97,7 +97,7 @@ def auth(g: Draw) -> Lines:
     return [g.call(method, request)]
 
 
-def _enable(g: Draw) -> Lines:
+def _enable(g: RequestGenerator) -> Lines:
     """Enable authentication with root and one ordinary user, and capture a token for each."""
     g.world.tokens = ["ROOT", "USER"]
     g.world.salted = True
@@ -116,7 +116,7 @@ def _enable(g: Draw) -> Lines:
     ]
 
 
-def members(g: Draw) -> Lines:
+def members(g: RequestGenerator) -> Lines:
     """Kill a member, restart it, or transfer leadership. Skipped with authentication, because tokens would be lost."""
     world = g.world
     if world.auth:
@@ -132,11 +132,11 @@ def members(g: Draw) -> Lines:
     return _kill(g, number)
 
 
-def _kill(g: Draw, number: int) -> Lines:
+def _kill(g: RequestGenerator, number: int) -> Lines:
     """Kill a member after all pending watch responses have been read."""
     world, lines = g.world, g.settle()
     world.down, world.keep_alive = number, False
     world.leader = world.running()[0] if world.leader == number else world.leader
-    for name in [name for name in world.watchers if member_of(name) == number]:
+    for name in [name for name in world.watchers if member_for_stream(name) == number]:
         del world.watchers[name]
     return [*lines, f"kill {number}"]

@@ -16,14 +16,14 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from ..case_format.parse import CaseError
 from ..case_format.text import TextError
 from ..case_format.write import render_outcome
-from ..targets.target import ManagedTarget, Target, given_back, remote_targets
+from ..targets.target import ManagedTarget, Target, remote_targets, restore_external_servers
 from ..terminal import pluralize, terminal
-from ..wire.probe import CannotJudge
-from .next_step import GROUPS, Grammar
-from .recorded import recorded
-from .server_pair import ServerPair, UnexpectedElection, script_case, undisturbed
+from ..wire.probe import CannotTest
+from .next_step import GROUPS, ScriptGenerator
+from .recorded import run_recorded_cases
+from .server_pair import ServerPair, UnexpectedElection, retry_after_election, script_case
 from .shrink import Blocks, shrink, split
-from .side_by_side import Divergence, Lockstep, parse_lines
+from .side_by_side import Divergence, SideBySideRunner, parse_lines
 
 _EMPTY_CASE = script_case("duel")
 INVALID_SCRIPT_ERRORS = (LookupError, TextError, CaseError, ValueError)
@@ -40,7 +40,7 @@ def duel(arguments: argparse.Namespace) -> int:
     try:
         return int(_duel(arguments, terminal()))
     except NotReady as error:
-        raise CannotJudge(error.sentence) from None
+        raise CannotTest(error.sentence) from None
 
 
 def _duel(arguments: argparse.Namespace, console: Console) -> bool:
@@ -48,12 +48,12 @@ def _duel(arguments: argparse.Namespace, console: Console) -> bool:
     groups = arguments.only or list(GROUPS)
     unknown = [name for name in groups if name not in GROUPS]
     if unknown:
-        raise CannotJudge(f"unknown request group {unknown[0]}; choose from {', '.join(GROUPS)}")
+        raise CannotTest(f"unknown request group {unknown[0]}; choose from {', '.join(GROUPS)}")
     reference, endpoint = (_target(name, arguments) for name in (arguments.reference, arguments.endpoint))
     servers = ServerPair(reference, endpoint, arguments.members)
-    with given_back(reference, endpoint):
+    with restore_external_servers(reference, endpoint):
         if arguments.cases:
-            return recorded(arguments.cases, arguments.seed, servers, console)
+            return run_recorded_cases(arguments.cases, arguments.seed, servers, console)
         different = _random(servers, groups, arguments, console)
     for reason, count in servers.left_out.items():
         console.print(f"  {pluralize(count, 'request sequence')} skipped because {reason}")
@@ -73,7 +73,7 @@ def _target(name: str, arguments: argparse.Namespace) -> Target:
     if not URL.match(name):
         return ManagedTarget(name, name, arguments.members)
     if arguments.members > 1:
-        raise CannotJudge(
+        raise CannotTest(
             f"--members {arguments.members} requires server commands for --reference and --endpoint, got the URL {name}"
         )
     (target,) = remote_targets([name], arguments)
@@ -85,8 +85,8 @@ def _one_seed(
     seed: int, servers: ServerPair, groups: list[str], arguments: argparse.Namespace, console: Console
 ) -> bool:
     start = time.monotonic()
-    script, divergence = undisturbed(
-        lambda: fight(seed, arguments.steps, servers, groups, console), f"seed {seed}", console
+    script, divergence = retry_after_election(
+        lambda: run_random_script(seed, arguments.steps, servers, groups, console), f"seed {seed}", console
     )
     rate = len(script) / max(0.001, time.monotonic() - start)
     if divergence is None:
@@ -94,9 +94,9 @@ def _one_seed(
         return False
     console.print(f"seed {seed}: the responses differ at step {divergence.at + 1} of {len(script)}")
     if arguments.shrink:
-        console.print(story(seed, script[divergence.at :], divergence) + "\nminimizing the script …")
-    short, last = reduce(script, servers, arguments.shrink, divergence)
-    text = story(seed, short, last)
+        console.print(format_script(seed, script[divergence.at :], divergence) + "\nminimizing the script …")
+    short, last = minimize_script(script, servers, arguments.shrink, divergence)
+    text = format_script(seed, short, last)
     console.print(text)
     if arguments.save:
         path = Path(arguments.save) / f"seed_{seed}.txt"
@@ -108,15 +108,17 @@ def _one_seed(
     return True
 
 
-def fight(
+def run_random_script(
     seed: int, count: int, servers: ServerPair, groups: list[str], console: Console | None = None
 ) -> tuple[Blocks, Divergence | None]:
     """Run up to ``count`` random steps, and return the script and the first difference. Raises UnexpectedElection."""
-    grammar = Grammar(Random(seed), groups, servers.members, servers.permits if servers.lent else None)
+    grammar = ScriptGenerator(
+        Random(seed), groups, servers.members, servers.permits if servers.external_surveys else None
+    )
     script: Blocks = split(grammar.opening())
     columns = (TextColumn("seed {task.fields[seed]}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
     progress = Progress(*columns, console=console, transient=True, disable=console is None, refresh_per_second=2)
-    with servers.fight(_EMPTY_CASE) as lockstep, progress as bar:
+    with servers.open_session(_EMPTY_CASE) as lockstep, progress as bar:
         task = bar.add_task("", total=count, seed=seed)
         played = 0
         while played < len(script) or len(script) < count:
@@ -131,11 +133,13 @@ def fight(
     return script, None
 
 
-def _run_move(lockstep: Lockstep, script: Blocks, at: int, grammar: Grammar | None) -> Divergence | None:
+def _run_move(
+    lockstep: SideBySideRunner, script: Blocks, at: int, grammar: ScriptGenerator | None
+) -> Divergence | None:
     """Run one move, and return its difference or None. Raises UnexpectedElection."""
     for step in parse_lines(script[at]):
         outcome, divergence = lockstep.step(step, at)
-        if divergence is not None and lockstep.disturbed():
+        if divergence is not None and lockstep.had_unexpected_election():
             raise UnexpectedElection
         if divergence is not None:
             return divergence
@@ -144,7 +148,9 @@ def _run_move(lockstep: Lockstep, script: Blocks, at: int, grammar: Grammar | No
     return None
 
 
-def reduce(script: Blocks, servers: ServerPair, attempts: int, divergence: Divergence) -> tuple[Blocks, Divergence]:
+def minimize_script(
+    script: Blocks, servers: ServerPair, attempts: int, divergence: Divergence
+) -> tuple[Blocks, Divergence]:
     """Shrink a script, and return it with the last difference that was observed."""
     last = divergence
 
@@ -162,13 +168,13 @@ def reduce(script: Blocks, servers: ServerPair, attempts: int, divergence: Diver
 def replay(blocks: Blocks, servers: ServerPair) -> Divergence | None:
     """Run a script on new servers. Return None if both agree or if the script cannot run."""
     try:
-        with servers.fight(_EMPTY_CASE) as lockstep:
+        with servers.open_session(_EMPTY_CASE) as lockstep:
             return next(filter(None, (_run_move(lockstep, blocks, at, None) for at in range(len(blocks)))), None)
     except (*INVALID_SCRIPT_ERRORS, grpc.RpcError, NotReady, UnexpectedElection):
         return None
 
 
-def story(seed: int, blocks: Blocks, divergence: Divergence) -> str:
+def format_script(seed: int, blocks: Blocks, divergence: Divergence) -> str:
     """Format a script as a case, with both outcomes of its last step as comments."""
     lines = [f"# Found by differential testing with seed {seed}", "rule: duel", ""]
     lines += [line for block in blocks for line in block]

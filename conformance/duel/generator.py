@@ -10,12 +10,12 @@ STREAMS = ["w0", "w1", "w2"]
 Lines = list[str]
 
 
-def member_of(stream: str) -> int:
+def member_for_stream(stream: str) -> int:
     """Return the number of the member that serves a stream in a multi-node cluster."""
     return STREAMS.index(stream) + 1
 
 
-class Draw:
+class RequestGenerator:
     """Generates requests from random values.
 
     ``v`` generates field values, and ``world`` is what the script knows about the stores. ``streams`` says whether the
@@ -31,7 +31,7 @@ class Draw:
     def open(self, name: str) -> Lines:
         """Open a watch stream. In a multi-node cluster, each stream goes to a different member."""
         self.world.watchers[name] = set()
-        client = f"@w{member_of(name)} " if self.world.members > 1 else ""
+        client = f"@w{member_for_stream(name)} " if self.world.members > 1 else ""
         create = 'create_request { key: "nothing" watch_id: 1000 }'
         return [f"open {name} {client}Watch.Watch {create}", f"{name} expect"]
 

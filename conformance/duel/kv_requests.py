@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from ..case_format.schema import rpc_for
 from ..case_format.text import parse
-from .generator import Draw, Lines
+from .generator import Lines, RequestGenerator
 from .messages import delete_request, put_request, range_request, txn_request, watch_create
 from .values import LEASES
 
 
-def kv(g: Draw) -> Lines:
+def kv(g: RequestGenerator) -> Lines:
     draw = g.random.random()
     if draw < 0.4:
         return [g.call("KV.Range", range_request(g.v))]
@@ -20,11 +20,11 @@ def kv(g: Draw) -> Lines:
     return [g.call("KV.RangeStream", range_request(g.v, sorting=g.v.chance(0.2)))]
 
 
-def txn(g: Draw) -> Lines:
+def txn(g: RequestGenerator) -> Lines:
     return [g.call("KV.Txn", txn_request(g.v))]
 
 
-def compact(g: Draw) -> Lines:
+def compact(g: RequestGenerator) -> Lines:
     """Compact after all pending watch responses have been read.
 
     Otherwise the compaction could cancel a lagging watcher on only one of the servers.
@@ -40,7 +40,7 @@ def compact(g: Draw) -> Lines:
     return lines if physical else [*lines, g.call("KV.Compact", f"revision: {target} physical: true")]
 
 
-def lease(g: Draw) -> Lines:
+def lease(g: RequestGenerator) -> Lines:
     draw = g.random.random()
     number = g.v.lease()
     if draw < 0.3:
@@ -60,7 +60,7 @@ def lease(g: Draw) -> Lines:
     return [f"k send ID: {number}", "k expect"]
 
 
-def _chosen_lease(g: Draw) -> Lines:
+def _chosen_lease(g: RequestGenerator) -> Lines:
     """Grant and revoke a lease with a server-chosen ID in one move. A key with that ID would make the hashes differ."""
     g.world.chosen += 1
     name = f"L{g.world.chosen}"
@@ -73,7 +73,7 @@ def _chosen_lease(g: Draw) -> Lines:
     ]
 
 
-def watch(g: Draw) -> Lines:
+def watch(g: RequestGenerator) -> Lines:
     """Create or cancel a watcher, with the stream settled before and after, so that both servers are in step."""
     name = g.random.choice(sorted(g.world.watchers))
     ids = g.world.watchers[name]
@@ -92,12 +92,12 @@ def watch(g: Draw) -> Lines:
     return [f"{name} settle"]
 
 
-def _create(g: Draw, name: str, start: int, watch_id: int) -> Lines:
+def _create(g: RequestGenerator, name: str, start: int, watch_id: int) -> Lines:
     text = watch_create(g.v, start) + (f" watch_id: {watch_id}" if watch_id else "")
     return [f"{name} settle", f"{name} send create_request {{ {text} }}", f"{name} expect", f"{name} settle"]
 
 
-def _unsynced(g: Draw, name: str) -> Lines:
+def _unsynced(g: RequestGenerator, name: str) -> Lines:
     """Create and cancel a watcher on a future or compacted revision in one move, because it suppresses progress."""
     start = g.random.choice([g.world.revision + 2, g.world.revision + 50, max(1, g.world.compacted - 1), -1])
     lines = _create(g, name, start, 500)
@@ -106,7 +106,7 @@ def _unsynced(g: Draw, name: str) -> Lines:
     return [*lines, f"{name} send cancel_request {{ watch_id: 500 }}", f"{name} settle"]
 
 
-def lock(g: Draw) -> Lines:
+def lock(g: RequestGenerator) -> Lines:
     """Lock or unlock. Each lease uses its own lock name, so no request has to wait."""
     number = g.random.choice(LEASES)
     if g.v.chance(0.6):
@@ -114,7 +114,7 @@ def lock(g: Draw) -> Lines:
     return [g.call("Lock.Unlock", f'key: "lock{number}/{number:x}"' if g.v.chance(0.9) else "")]
 
 
-def election(g: Draw) -> Lines:
+def election(g: RequestGenerator) -> Lines:
     number = g.random.choice(LEASES)
     name = f'name: "election{number}"'
     leader = f'leader {{ {name} key: "election{number}/{number:x}" rev: {g.v.revision()} lease: {number} }}'
@@ -131,11 +131,11 @@ def election(g: Draw) -> Lines:
     ]
 
 
-def health(g: Draw) -> Lines:
+def health(g: RequestGenerator) -> Lines:
     return [g.random.choice(["Health.Check", 'Health.Check service: "x"', "Health.List"])]
 
 
-def raw(g: Draw) -> Lines:
+def raw(g: RequestGenerator) -> Lines:
     """Send a slightly corrupted message, or call a method that does not exist."""
     if g.v.chance(0.1):
         return [g.random.choice(["/etcdserverpb.KV/Nope", "/nope.X/Y", "/etcdserverpb.Lease/", "/x"])]

@@ -7,7 +7,7 @@ from dataclasses import replace
 from itertools import groupby
 from random import Random
 
-from ..case_format.case import Step, Verb
+from ..case_format.case import Step, StepKind
 
 MIN_MEMBERS_FOR_KILL = 3
 """The smallest cluster that keeps its quorum when one member is down."""
@@ -19,7 +19,7 @@ NEEDS_ALL_MEMBERS = {
 """The requests that rule out killing a member during their case, with the reasons."""
 
 
-def spread(steps: list[Step], members: int, random: Random) -> list[Step]:
+def distribute_steps(steps: list[Step], members: int, random: Random) -> list[Step]:
     """Assign each step to a random member, and insert a kill and a restart that affect no open stream."""
     steps = [replace(step, client=f"{step.client}{random.randint(1, members)}") for step in steps]
     candidates = [
@@ -33,8 +33,8 @@ def spread(steps: list[Step], members: int, random: Random) -> list[Step]:
         return steps
     member, step_range = random.choice(candidates)
     kill_at, restart_at = sorted(random.sample(step_range, 2))
-    kill = Step(Verb.KILL, steps[kill_at].line, [], member=member)
-    start = Step(Verb.START, steps[restart_at].line, [], member=member)
+    kill = Step(StepKind.KILL, steps[kill_at].line, [], member=member)
+    start = Step(StepKind.START, steps[restart_at].line, [], member=member)
     return [*steps[:kill_at], kill, *steps[kill_at:restart_at], start, *steps[restart_at:]]
 
 
@@ -43,10 +43,10 @@ def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
     streams: set[str] = set()
     busy: list[bool] = []
     for step in steps:
-        if step.verb is Verb.OPEN and step.client.endswith(str(member)):
+        if step.verb is StepKind.OPEN and step.client.endswith(str(member)):
             streams.add(step.name)
         busy.append(bool(streams) or not busy)
-        if step.verb in (Verb.CANCEL, Verb.END):
+        if step.verb in (StepKind.CANCEL, StepKind.END):
             streams.discard(step.name)
     for is_busy, step_range in groupby(range(len(steps)), busy.__getitem__):
         found = list(step_range)

@@ -7,15 +7,15 @@ from copy import deepcopy
 from random import Random
 from typing import Any
 
-from ..case_format.case import Outcome, Step, Verb
+from ..case_format.case import Outcome, Step, StepKind
 from ..case_format.schema import rpc_for
-from ..wire.probe import CannotJudge
+from ..wire.probe import CannotTest
 from .admin_requests import auth, cluster, maintenance, members
-from .generator import STREAMS, Draw, Lines
+from .generator import STREAMS, Lines, RequestGenerator
 from .kv_requests import compact, election, health, kv, lease, lock, raw, txn, watch
 from .side_by_side import parse_lines
 
-GROUPS: dict[str, tuple[float, Callable[[Draw], Lines]]] = {
+GROUPS: dict[str, tuple[float, Callable[[RequestGenerator], Lines]]] = {
     "kv": (40, kv),
     "txn": (20, txn),
     "compact": (0.7, compact),
@@ -38,7 +38,7 @@ MAX_ATTEMPTS = 1000
 Permits = Callable[[list[Step]], bool]
 
 
-class Grammar(Draw):
+class ScriptGenerator(RequestGenerator):
     """Generates moves from the selected groups. ``learn`` updates it with the reference server's responses.
 
     ``permits`` returns whether the steps of a move may be sent. If it is None, all moves are permitted.
@@ -64,7 +64,7 @@ class Grammar(Draw):
             if self._permits(parse_lines(lines)):
                 return lines
             vars(self.world).update(before)
-        raise CannotJudge(
+        raise CannotTest(
             "no request in the selected groups is safe to send to an existing server. "
             "Select other groups with --only, or pass server commands instead of URLs"
         )
@@ -78,7 +78,7 @@ class Grammar(Draw):
 
     def learn(self, step: Step, method: str, outcome: Outcome) -> None:
         """Track the reference server's revision, for use in later moves."""
-        if not outcome.answers or outcome.answers[-1].body is None or step.verb in (Verb.HTTP, Verb.SNAPSHOT):
+        if not outcome.answers or outcome.answers[-1].body is None or step.verb in (StepKind.HTTP, StepKind.SNAPSHOT):
             return
         response = rpc_for(method).response.FromString(outcome.answers[-1].body)
         header: Any = getattr(response, "header", None)

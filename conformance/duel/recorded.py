@@ -15,13 +15,13 @@ from rich.console import Console
 from ..case_format.case import Case, Step
 from ..case_format.case_files import load_all
 from ..case_format.text import TextError
-from ..targets.shared_cluster import KeptClusters
+from ..targets.shared_cluster import SharedClusterTarget
 from ..targets.target import ManagedTarget
 from ..terminal import pluralize
-from ..wire.probe import CannotJudge
-from .member_failures import spread
-from .server_pair import ServerPair, UnexpectedElection, undisturbed
-from .side_by_side import Divergence, Lockstep
+from ..wire.probe import CannotTest
+from .member_failures import distribute_steps
+from .server_pair import ServerPair, UnexpectedElection, retry_after_election
+from .side_by_side import Divergence, SideBySideRunner
 
 CASE_ERRORS = (LookupError, ValueError, TextError, grpc.RpcError)
 """The errors of a case that cannot run. A single-node case can crash a cluster member or make no sense there."""
@@ -43,16 +43,16 @@ Members update their versions only every few seconds.
 """
 
 
-def recorded(names: list[str], seed: int, servers: ServerPair, console: Console) -> bool:
+def run_recorded_cases(names: list[str], seed: int, servers: ServerPair, console: Console) -> bool:
     """Run the named cases, and return whether any of them differs. Raises CannotTest if the run is inconclusive."""
     with _with_shared_clusters(servers) as kept:
         outcomes = {case.name: _outcome(case, seed, kept, console) for case in load_all(only=names)}
     if DIFFERENT in outcomes.values():
         return True
     if ended := [name for name, outcome in outcomes.items() if outcome == ENDED]:
-        raise CannotJudge(f"a cluster did not start or had no leader in these cases: {', '.join(ended)}")
+        raise CannotTest(f"a cluster did not start or had no leader in these cases: {', '.join(ended)}")
     if SAME not in outcomes.values():
-        raise CannotJudge("none of the selected cases could run. The lines above give the reasons")
+        raise CannotTest("none of the selected cases could run. The lines above give the reasons")
     return False
 
 
@@ -60,7 +60,9 @@ def recorded(names: list[str], seed: int, servers: ServerPair, console: Console)
 def _with_shared_clusters(servers: ServerPair) -> Iterator[ServerPair]:
     """Yield a server pair that reuses one cluster per side for all cases that can share it."""
     kept = [
-        KeptClusters(target) for target in (servers.reference, servers.endpoint) if isinstance(target, ManagedTarget)
+        SharedClusterTarget(target)
+        for target in (servers.reference, servers.endpoint)
+        if isinstance(target, ManagedTarget)
     ]
     try:
         yield (
@@ -76,14 +78,16 @@ def _outcome(case: Case, seed: int, servers: ServerPair, console: Console) -> st
     if case.name in SKIPPED_CASES:
         console.print(f"{case.name}: skipped because {SKIPPED_CASES[case.name]}")
         return SKIPPED
-    selection = servers.story(case)
+    selection = servers.select_steps(case)
     if selection.skipped:
         console.print(f"{case.name}: skipped because {selection.skipped}")
         return SKIPPED
     for reason, count in selection.left_out.items():
         console.print(f"{case.name}: {pluralize(count, 'step')} skipped because {reason}")
     try:
-        divergence = undisturbed(lambda: play(replace(case, steps=selection.steps), servers, seed), case.name, console)
+        divergence = retry_after_election(
+            lambda: compare_case(replace(case, steps=selection.steps), servers, seed), case.name, console
+        )
     except NotReady as error:
         console.print(f"{case.name}: {error.sentence}")
         return ENDED
@@ -95,20 +99,20 @@ def _outcome(case: Case, seed: int, servers: ServerPair, console: Console) -> st
     return SAME if divergence is None else DIFFERENT
 
 
-def play(case: Case, servers: ServerPair, seed: int) -> Divergence | None:
+def compare_case(case: Case, servers: ServerPair, seed: int) -> Divergence | None:
     """Run a case, and return the first difference. Raises UnexpectedElection."""
     random = Random(f"{seed} {case.name}")
-    with servers.fight(case) as lockstep:
-        for at, step in enumerate(spread(case.steps, servers.members, random)):
+    with servers.open_session(case) as lockstep:
+        for at, step in enumerate(distribute_steps(case.steps, servers.members, random)):
             divergence = _step(lockstep, step, at)
-            if divergence is not None and lockstep.disturbed():
+            if divergence is not None and lockstep.had_unexpected_election():
                 raise UnexpectedElection
             if divergence is not None:
                 return divergence
     return None
 
 
-def _step(lockstep: Lockstep, step: Step, at: int) -> Divergence | None:
+def _step(lockstep: SideBySideRunner, step: Step, at: int) -> Divergence | None:
     _, divergence = lockstep.step(step, at)
     repeats = REPEATS if step.method == DEPENDS_ON_TIMING else 0
     while divergence is not None and repeats:

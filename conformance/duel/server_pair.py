@@ -13,13 +13,13 @@ from typing import TypeVar
 from rich.console import Console
 
 from ..case_format.case import Case, Step
-from ..execution.runner import story_for
+from ..execution.runner import select_steps
 from ..targets.external.preflight import Survey
-from ..targets.external.safe_requests import forbidden
-from ..targets.external.step_filter import Story
+from ..targets.external.safe_requests import skip_reason
+from ..targets.external.step_filter import StepSelection
 from ..targets.target import RemoteTarget, Target
-from ..wire.probe import CannotJudge
-from .side_by_side import Lockstep
+from ..wire.probe import CannotTest
+from .side_by_side import SideBySideRunner
 
 TRIES = 5
 Result = TypeVar("Result")
@@ -39,32 +39,32 @@ class ServerPair:
     left_out: Counter[str] = field(default_factory=Counter)
 
     @property
-    def lent(self) -> list[Survey]:
+    def external_surveys(self) -> list[Survey]:
         """The surveys of the sides that are external servers."""
         sides = (self.reference, self.endpoint)
         return [each.borrowed.survey for each in sides if isinstance(each, RemoteTarget) and each.borrowed is not None]
 
     def permits(self, steps: list[Step]) -> bool:
         """Return whether these steps may be sent to both sides. If not, count the reason."""
-        reasons = (forbidden(survey, step) for survey in self.lent for step in steps)
+        reasons = (skip_reason(survey, step) for survey in self.external_surveys for step in steps)
         reason = next(filter(None, reasons), "")
         self.left_out.update([reason] if reason else [])
         return not reason
 
-    def story(self, case: Case) -> Story:
+    def select_steps(self, case: Case) -> StepSelection:
         """Return the part of a case that may be sent to both sides."""
-        found = Story(case.steps)
+        found = StepSelection(case.steps)
         for target in (self.reference, self.endpoint):
-            found = found if found.skipped else story_for(replace(case, steps=found.steps), target)
+            found = found if found.skipped else select_steps(replace(case, steps=found.steps), target)
         return found
 
     @contextmanager
-    def fight(self, case: Case) -> Iterator[Lockstep]:
+    def open_session(self, case: Case) -> Iterator[SideBySideRunner]:
         """Run both sides, configured for this case, for the duration of the ``with`` block."""
         with ThreadPoolExecutor(2) as pool:
             starting = [pool.submit(target.session, case) for target in (self.reference, self.endpoint)]
             try:
-                lockstep = Lockstep(*(each.result() for each in starting))
+                lockstep = SideBySideRunner(*(each.result() for each in starting))
                 with closing(lockstep):
                     yield lockstep
             finally:  # also closes a side that started while the other failed, or during Ctrl-C
@@ -78,14 +78,14 @@ def script_case(name: str) -> Case:
     return Case(Path(name), name, "", {}, [], [])
 
 
-def undisturbed(play: Callable[[], Result], name: str, console: Console | None) -> Result:
+def retry_after_election(play: Callable[[], Result], name: str, console: Console | None) -> Result:
     """Call ``play``, and retry if it raises UnexpectedElection. Raises CannotTest if every attempt does."""
     for _ in range(TRIES):
         with suppress(UnexpectedElection):
             return play()
         if console is not None:
             console.print(f"{name}: a cluster held an unexpected election; retrying")
-    raise CannotJudge(
+    raise CannotTest(
         f"{name}: a cluster held an unexpected election in each of {TRIES} attempts. "
         "Reduce the load on this machine and try again"
     )

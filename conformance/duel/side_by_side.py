@@ -5,11 +5,11 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
-from ..case_format.case import RECORDED, Answer, Outcome, Step, Verb
-from ..case_format.compare import Comparison, compare, normalise, sort_key
+from ..case_format.case import RECORDED_KINDS, Outcome, ResponseMessage, Step, StepKind
+from ..case_format.compare import Comparison, compare, normalize, sort_key
 from ..case_format.number_mapping import NumberMapping
 from ..case_format.parse import parse_case
-from ..execution.step_runner import Player, StepResult
+from ..execution.step_runner import StepResult, StepRunner
 from ..targets.target import Session
 
 REPEATS = 10
@@ -32,12 +32,12 @@ class Divergence:
         return "; ".join(f"{item.where}: expected {item.recorded[:200]}, got {item.actual[:200]}" for item in found)
 
 
-class Lockstep:
+class SideBySideRunner:
     """Runs steps on both servers. ``reference`` defines the correct behavior."""
 
     def __init__(self, reference: Session, endpoint: Session) -> None:
-        self._reference = Player(reference, recording=True, lenient=True)
-        self._endpoint = Player(endpoint, recording=True, lenient=True)
+        self._reference = StepRunner(reference, recording=True, lenient=True)
+        self._endpoint = StepRunner(endpoint, recording=True, lenient=True)
         self._pool = ThreadPoolExecutor(1)
 
     def step(self, step: Step, at: int) -> tuple[Outcome | None, Divergence | None]:
@@ -49,10 +49,10 @@ class Lockstep:
         # Both servers run the step concurrently, and the next step waits for both.
         waiting = self._pool.submit(self._endpoint.step, right_step)
         left, right = self._reference.step(left_step), waiting.result()
-        if step.verb not in RECORDED:
+        if step.verb not in RECORDED_KINDS:
             return None, None
         assert left is not None and right is not None
-        if step.verb is Verb.SETTLE:
+        if step.verb is StepKind.SETTLE:
             self._wait_for_the_slower(step, left, right)
         kind = self._reference.kind(step)
         outcome = _normal(left.actual, kind, self._reference.numbers, step.sorts)
@@ -86,9 +86,9 @@ class Lockstep:
                 variable.recorded = known.actual
         return numbers
 
-    def disturbed(self) -> bool:
+    def had_unexpected_election(self) -> bool:
         """Return whether either side held an election that no step requested."""
-        return self._reference.session.disturbed() or self._endpoint.session.disturbed()
+        return self._reference.session.had_unexpected_election() or self._endpoint.session.had_unexpected_election()
 
     def method(self, step: Step) -> str:
         return self._reference.method(step)
@@ -105,7 +105,7 @@ def _copy(step: Step) -> Step:
 
 def _normal(outcome: Outcome, kind: type | None, numbers: NumberMapping, sorts: bool) -> Outcome:
     shifted = replace(numbers, variables={})
-    responses: list[Answer] = [normalise(answer, kind, shifted) for answer in outcome.answers]
+    responses: list[ResponseMessage] = [normalize(answer, kind, shifted) for answer in outcome.answers]
     if sorts:
         responses.sort(key=lambda answer: sort_key(answer, kind))
     return Outcome(tuple(responses), outcome.status)

@@ -9,13 +9,13 @@ from pyetcd.pb.rpc_pb2 import TxnResponse
 from ..case_format.compare import Difference
 from .step_runner import StepResult
 
-NOT_ITS_CALLS = "Kubernetes does not send these requests"
+NOT_USED_BY_KUBERNETES = "Kubernetes does not send these requests"
 COMPACTOR_KEY = "compact_rev_key"
 UNREAD = re.compile(r"(cluster_id|member_id|raft_term|watch_id|cancel_reason|version|prev_kv\.lease)$")
 UNREAD_BY_COMPACTOR = re.compile(r"(cluster_id|member_id|raft_term|_revision|response_range\.header\.revision)$")
 
 
-def drop_unread(result: StepResult) -> None:
+def ignore_unread_fields(result: StepResult) -> None:
     """Remove the differences in fields that the API server does not read."""
     if (found := result.comparison) is not None:
         found.differences = [each for each in found.differences if _is_read(each, result)]

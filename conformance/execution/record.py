@@ -8,7 +8,7 @@ from ..case_format.case import Case
 from ..case_format.parse import parse_case
 from ..case_format.write import render
 from ..targets.target import Target
-from .runner import CaseResult, play
+from .runner import CaseResult, run_case
 
 RELEASE = "3.7.1"
 
@@ -21,11 +21,11 @@ def record(case: Case, target: Target) -> CaseResult:
     fresh = copy.deepcopy(case)
     for step in fresh.steps:
         step.outcome, step.captured = None, {}
-    first = play(fresh, target, recording=True)
+    first = run_case(fresh, target, recording=True)
     if first.broken or first.skipped:
         return first
     text = render(fresh)
-    again = play(parse_case(text, case.path, case.name), target)
+    again = run_case(parse_case(text, case.path, case.name), target)
     if again.same:
         case.path.write_text(text, encoding="utf-8")
     return again

@@ -11,15 +11,15 @@ import grpc
 from pyetcd.launch.program import NotReady
 
 from ..case_format.case import Case, Step
-from ..targets.external.step_filter import Story, told
-from ..targets.server_process import has_own_flags
+from ..targets.external.step_filter import StepSelection, filter_steps
+from ..targets.server_process import has_placeholders
 from ..targets.target import ManagedTarget, RemoteTarget, Session, Target
 from ..terminal import pluralize
-from ..wire.client import status_of
-from ..wire.probe import InUse
-from .kubernetes import NOT_ITS_CALLS, drop_unread
+from ..wire.client import to_status
+from ..wire.probe import ServerInUse
+from .kubernetes import NOT_USED_BY_KUBERNETES, ignore_unread_fields
 from .machine_pause import MachinePause
-from .step_runner import Player, StepResult
+from .step_runner import StepResult, StepRunner
 
 TRIES = 5
 STALL_SECONDS = 0.5
@@ -42,7 +42,7 @@ class CaseResult:
     seconds: float = 0.0
 
     @property
-    def judged(self) -> list[StepResult]:
+    def compared_steps(self) -> list[StepResult]:
         return [result for result in self.steps if result.comparison is not None]
 
     @property
@@ -52,36 +52,36 @@ class CaseResult:
 
     @property
     def same(self) -> bool:
-        return not self.broken and all(r.comparison is not None and r.comparison.same for r in self.judged)
+        return not self.broken and all(r.comparison is not None and r.comparison.same for r in self.compared_steps)
 
 
-def play(case: Case, target: Target, recording: bool = False, *, kubernetes: bool = False) -> CaseResult:
+def run_case(case: Case, target: Target, recording: bool = False, *, kubernetes: bool = False) -> CaseResult:
     """Run one case. Server failures, including a failure to start, are reported in the result and not raised.
 
     A case that differs is repeated if the machine stalled during the run, because a stall expires leases and causes
     timeouts. With ``kubernetes``, only the requests and fields that the API server uses are tested.
     """
     if kubernetes and not case.kubernetes:
-        return CaseResult(case, skipped=NOT_ITS_CALLS)
+        return CaseResult(case, skipped=NOT_USED_BY_KUBERNETES)
     for _ in range(TRIES):
         with MachinePause() as pause:
             result = _play(case, target, recording)
         for step in result.steps if kubernetes else ():
-            drop_unread(step)
+            ignore_unread_fields(step)
         if result.same or recording or pause.late < STALL_SECONDS:
             break
     return result
 
 
 def _play(case: Case, target: Target, recording: bool) -> CaseResult:
-    selection = story_for(case, target)
+    selection = select_steps(case, target)
     result = CaseResult(case, skipped=selection.skipped, left_out=selection.left_out)
     if selection.skipped:
         return result
     start = time.monotonic()
     try:
         session = target.session(case)
-    except InUse:
+    except ServerInUse:
         raise
     except (RuntimeError, grpc.RpcError) as error:
         result.broken = _describe_error(error)
@@ -97,19 +97,19 @@ def _play(case: Case, target: Target, recording: bool) -> CaseResult:
     return result
 
 
-def story_for(case: Case, target: Target) -> Story:
+def select_steps(case: Case, target: Target) -> StepSelection:
     """Return the part of the case that can run on ``target``."""
     if "managed" in case.needs and not target.managed:
-        return Story([], skipped="the case requires a server that is started with --server")
-    if isinstance(target, ManagedTarget) and has_own_flags(target.command) and (case.flags or case.members > 1):
-        return Story([], skipped="the case requires a server that accepts etcd's flags")
+        return StepSelection([], skipped="the case requires a server that is started with --server")
+    if isinstance(target, ManagedTarget) and has_placeholders(target.command) and (case.flags or case.members > 1):
+        return StepSelection([], skipped="the case requires a server that accepts etcd's flags")
     if isinstance(target, RemoteTarget) and target.borrowed is not None:
-        return told(case, target.borrowed.survey)
-    return Story(case.steps)
+        return filter_steps(case, target.borrowed.survey)
+    return StepSelection(case.steps)
 
 
 def _run_steps(steps: Sequence[Step], session: Session, result: CaseResult, recording: bool) -> None:
-    player = Player(session, recording)
+    player = StepRunner(session, recording)
     try:
         for step in steps:
             step_result = player.step(step)
@@ -126,6 +126,6 @@ def _describe_error(error: Exception) -> str:
     if isinstance(error, NotReady):
         return error.sentence
     if isinstance(error, grpc.RpcError):
-        status = status_of(error)
+        status = to_status(error)
         return f"{status.code} {status.text or ''}".rstrip()
     return str(error)

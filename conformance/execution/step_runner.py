@@ -11,14 +11,14 @@ import grpc
 from google.protobuf.message import Message
 from pyetcd.pb import rpc_pb2
 
-from ..case_format.case import RECORDED, Answer, Outcome, Step, Verb
-from ..case_format.compare import Comparison, compare, digest, normalise, sort_key
+from ..case_format.case import RECORDED_KINDS, Outcome, ResponseMessage, Step, StepKind
+from ..case_format.compare import Comparison, compare, digest, normalize, sort_key
 from ..case_format.number_mapping import NumberMapping, Variable
 from ..case_format.schema import Rpc, rpc_for
 from ..case_format.text import parse
 from ..targets.target import Session
-from ..wire.client import LARGE, Call, abandon, call_unary, connect, outcome_of
-from ..wire.drain_watch import next_answer, settle
+from ..wire.client import LARGE, Call, call_unary, close_channel, connect, to_outcome
+from ..wire.drain_watch import next_response, settle
 from ..wire.http_steps import fetch
 from ..wire.snapshot import describe_snapshot
 
@@ -37,7 +37,7 @@ class StepResult:
     comparison: Comparison | None = None
 
 
-class Player:
+class StepRunner:
     """The clients and open calls of one case."""
 
     def __init__(self, session: Session, recording: bool, lenient: bool = False) -> None:
@@ -49,29 +49,29 @@ class Player:
         self._channels: dict[str, grpc.Channel] = {}
         self._calls: dict[str, tuple[Call, Rpc]] = {}
         self._callers: dict[str, str] = {}  # the name of each open call → its client
-        self._handlers: dict[Verb, Callable[[Step], Outcome | None]] = {
-            Verb.CALL: self._call,
-            Verb.FILL: self._fill,
-            Verb.OPEN: self._open,
-            Verb.SEND: self._send,
-            Verb.EXPECT: self._expect,
-            Verb.QUIET: self._quiet,
-            Verb.END: self._end,
-            Verb.HALF_CLOSE: self._half_close,
-            Verb.CANCEL: self._cancel,
-            Verb.SLEEP: self._sleep,
-            Verb.RESTART: self._restart,
-            **dict.fromkeys((Verb.KILL, Verb.START, Verb.LEAD), self._change),
-            Verb.HTTP: self._http,
-            Verb.SETTLE: self._settle,
-            Verb.SNAPSHOT: self._snapshot,
+        self._handlers: dict[StepKind, Callable[[Step], Outcome | None]] = {
+            StepKind.CALL: self._call,
+            StepKind.FILL: self._fill,
+            StepKind.OPEN: self._open,
+            StepKind.SEND: self._send,
+            StepKind.EXPECT: self._expect,
+            StepKind.QUIET: self._quiet,
+            StepKind.END: self._end,
+            StepKind.HALF_CLOSE: self._half_close,
+            StepKind.CANCEL: self._cancel,
+            StepKind.SLEEP: self._sleep,
+            StepKind.RESTART: self._restart,
+            **dict.fromkeys((StepKind.KILL, StepKind.START, StepKind.LEAD), self._change),
+            StepKind.HTTP: self._http,
+            StepKind.SETTLE: self._settle,
+            StepKind.SNAPSHOT: self._snapshot,
         }
 
     def step(self, step: Step) -> StepResult | None:
         """Run one step. Return a result if the step has an outcome to compare."""
         self.session.before(step, self._callers.get(step.name, step.client))
         outcome = self._handlers[step.verb](step)
-        if step.verb not in RECORDED:
+        if step.verb not in RECORDED_KINDS:
             return None
         assert outcome is not None
         self._capture(step, outcome)
@@ -90,7 +90,7 @@ class Player:
         for call, _ in self._calls.values():
             call.cancel()
         for channel in self._channels.values():
-            abandon(channel)
+            close_channel(channel)
 
     # -- one handler per verb ---------------------------------------------------------------------------------------
 
@@ -100,7 +100,7 @@ class Player:
         metadata, timeout, gzip = self._options(step)
         if rpc.unary:
             bodies, status = call_unary(self._channel(step.client), rpc, body, metadata, timeout or CALL_SECONDS, gzip)
-            return outcome_of(bodies, None if bodies else status)
+            return to_outcome(bodies, None if bodies else status)
         call = Call(self._channel(step.client), rpc, body, metadata, timeout or CALL_SECONDS, gzip)
         call.half_close()
         return self._drain(call)
@@ -128,14 +128,14 @@ class Player:
     def _expect(self, step: Step) -> Outcome:
         call, _ = self._calls[step.name]
         bodies: list[bytes] = []
-        while len(bodies) < step.count and (body := next_answer(call, EXPECT_SECONDS)) is not None:
+        while len(bodies) < step.count and (body := next_response(call, EXPECT_SECONDS)) is not None:
             bodies.append(body)
-        return outcome_of(bodies, call.status if call.ended else None)
+        return to_outcome(bodies, call.status if call.ended else None)
 
     def _quiet(self, step: Step) -> Outcome:
         call, _ = self._calls[step.name]
-        body = next_answer(call, step.seconds, or_late=False)
-        return outcome_of([body] if body is not None else [], call.status if call.ended else None)
+        body = next_response(call, step.seconds, or_late=False)
+        return to_outcome([body] if body is not None else [], call.status if call.ended else None)
 
     def _end(self, step: Step) -> Outcome:
         return self._drain(self._calls[step.name][0])
@@ -144,7 +144,7 @@ class Player:
         bodies = []
         while (body := call.next(CALL_SECONDS)) is not None:
             bodies.append(body)
-        return outcome_of(bodies, call.status if call.ended else None)
+        return to_outcome(bodies, call.status if call.ended else None)
 
     def _settle(self, step: Step) -> Outcome:
         read = rpc_pb2.RangeRequest(key=b"\0", serializable=True).SerializeToString()
@@ -157,7 +157,7 @@ class Player:
         if outcome.status is not None and outcome.status.code != "OK":
             return outcome
         text = describe_snapshot([response.body or b"" for response in outcome.answers]).encode()
-        return Outcome((Answer(text, len(text)),), outcome.status)
+        return Outcome((ResponseMessage(text, len(text)),), outcome.status)
 
     def _half_close(self, step: Step) -> None:
         self._calls[step.name][0].half_close()
@@ -187,7 +187,7 @@ class Player:
         seconds = float(step.options.get("timeout", CALL_SECONDS))
         address = self.session.address_of(step.client)
         body = fetch(address, method, path, headers, self._substitute(step.request), self.session.credentials, seconds)
-        return Outcome((Answer(body, len(body)),) if body else ())
+        return Outcome((ResponseMessage(body, len(body)),) if body else ())
 
     # -- helpers ----------------------------------------------------------------------------------------------------
 
@@ -221,7 +221,7 @@ class Player:
         return step.method or self._calls[step.name][1].name
 
     def kind(self, step: Step) -> type[Message] | None:
-        return None if step.verb in (Verb.HTTP, Verb.SNAPSHOT) else rpc_for(self.method(step)).response
+        return None if step.verb in (StepKind.HTTP, StepKind.SNAPSHOT) else rpc_for(self.method(step)).response
 
     def _capture(self, step: Step, outcome: Outcome) -> None:
         for name, path in step.captures.items():
@@ -245,16 +245,16 @@ class Player:
         step.outcome = Outcome(tuple(map(shorten, responses)), result.actual.status)
         step.captured = {name: self.numbers.variables[name].recorded for name in step.captures}
 
-    def _normalize_for_recording(self, answer: Answer, kind: type[Message] | None) -> Answer:
+    def _normalize_for_recording(self, answer: ResponseMessage, kind: type[Message] | None) -> ResponseMessage:
         """Return the response to record. For a multi-node cluster, its IDs and URLs are mapped first."""
-        return normalise(answer, kind, replace(self.numbers, variables={})) if self.numbers.members else answer
+        return normalize(answer, kind, replace(self.numbers, variables={})) if self.numbers.members else answer
 
 
-def shorten(answer: Answer) -> Answer:
+def shorten(answer: ResponseMessage) -> ResponseMessage:
     """Replace the body of a large message by its digest."""
     if answer.body is None or answer.size <= LARGE:
         return answer
-    return Answer(None, answer.size, digest(answer.body))
+    return ResponseMessage(None, answer.size, digest(answer.body))
 
 
 def at_path(message: Message, path: str) -> int | str:

@@ -27,7 +27,7 @@ ALL_KEYS_EXIST = rpc_pb2.Compare(key=b"full-load/", range_end=b"full-load0", tar
 """A slow comparison, which makes a crash likely to occur while an entry is partially applied."""
 
 
-class FullLoad:
+class BackgroundLoad:
     """The process that generates the load. It exits on ``close`` or after LOAD_SECONDS."""
 
     def __init__(self, address: str, *, transactions: bool) -> None:

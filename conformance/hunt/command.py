@@ -8,32 +8,32 @@ from pathlib import Path
 
 from pyetcd.launch.command import words_of
 
-from ..report.files import must_be_writable, write_reports
-from ..targets.server_process import has_own_flags
+from ..report.files import check_reports_writable, write_reports
+from ..targets.server_process import has_placeholders
 from ..terminal import terminal
-from ..wire.probe import ONLY_KUBERNETES, CannotJudge
+from ..wire.probe import ONLY_KUBERNETES, CannotTest
 from .faults.registry import FAULTS
 from .known_violations import KnownViolations
 from .plan import Plan
 from .reports import as_html, as_json, as_json_summary, as_junit
 from .round_executor import RoundExecutor
-from .runner import Hunter
+from .runner import HuntRunner
 from .sandbox.namespaces import enter
-from .sandbox.provisioning import NAMES, Site
-from .verdict import Verdict
+from .sandbox.provisioning import NAMES, Sandbox
+from .verdict import HuntResult
 
 
 def hunt(arguments: argparse.Namespace) -> int:
     """Return 0 if all guarantees held and 1 otherwise.  Raises CannotTest."""
     plan = _plan(arguments)
     enter("pyetcd.conformance.cli", arguments.words, network=plan.members > 1)
-    known, verdict = KnownViolations(arguments.known), Verdict(arguments.title or ", ".join(plan.servers))
-    must_be_writable(arguments, "json_summary")
+    known, verdict = KnownViolations(arguments.known), HuntResult(arguments.title or ", ".join(plan.servers))
+    check_reports_writable(arguments, "json_summary")
     if arguments.keep:
         Path(arguments.keep).mkdir(parents=True, exist_ok=True)
-    with closing(Site(plan.members)) as site, closing(RoundExecutor(site)) as executor:
+    with closing(Sandbox(plan.members)) as site, closing(RoundExecutor(site)) as executor:
         plan = _restrict_to_supported(plan, executor, verdict)
-        _hunt(Hunter(executor, verdict, known, arguments.again, arguments.keep), plan, verdict, arguments)
+        _hunt(HuntRunner(executor, verdict, known, arguments.again, arguments.keep), plan, verdict, arguments)
     return int(bool(verdict.finds))
 
 
@@ -41,9 +41,9 @@ def _plan(given: argparse.Namespace) -> Plan:
     """Validate the arguments and return the plan. Raises CannotTest."""
     members, faults = given.members or len(given.server), tuple(dict.fromkeys(given.only))
     if unknown := set(faults) - set(FAULTS):
-        raise CannotJudge(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")
+        raise CannotTest(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")
     if given.clients < 1 or given.keys < 1 or given.again < 0:
-        raise CannotJudge(
+        raise CannotTest(
             "--clients and --keys must be at least 1 and --repro-attempts at least 0, "
             f"got {given.clients}, {given.keys} and {given.again}"
         )
@@ -54,25 +54,25 @@ def _plan(given: argparse.Namespace) -> Plan:
 
 def _check_servers(commands: list[str], members: int) -> None:
     if members == 2 or not len(commands) <= members <= len(NAMES):
-        raise CannotJudge(
+        raise CannotTest(
             f"--members must be 1, or 3 to {len(NAMES)}, and at least the number of --server options; got {members}"
         )
     for command in commands:
         _check_command(command)
-        if has_own_flags(command) and members > 1 and not ("{host}" in command and "{cluster}" in command):
-            raise CannotJudge(f"--server `{command}`: add {{host}} and {{cluster}} to run a multi-node cluster")
+        if has_placeholders(command) and members > 1 and not ("{host}" in command and "{cluster}" in command):
+            raise CannotTest(f"--server `{command}`: add {{host}} and {{cluster}} to run a multi-node cluster")
 
 
 def _check_command(command: str) -> None:
     try:
         argv = words_of(command)
     except ValueError as error:
-        raise CannotJudge(f"--server `{command}`: {error}") from None
+        raise CannotTest(f"--server `{command}`: {error}") from None
     if not argv or "://" in argv[0]:
-        raise CannotJudge(f"--server must be a command, got `{command}`: the hunt tests only servers that it starts")
+        raise CannotTest(f"--server must be a command, got `{command}`: the hunt tests only servers that it starts")
 
 
-def _restrict_to_supported(plan: Plan, executor: RoundExecutor, verdict: Verdict) -> Plan:
+def _restrict_to_supported(plan: Plan, executor: RoundExecutor, verdict: HuntResult) -> Plan:
     fitted, verdict.left_out = executor.fit(plan)
     for line in verdict.omissions():
         terminal().print(line)
@@ -81,7 +81,7 @@ def _restrict_to_supported(plan: Plan, executor: RoundExecutor, verdict: Verdict
     return fitted
 
 
-def _hunt(hunter: Hunter, plan: Plan, verdict: Verdict, arguments: argparse.Namespace) -> None:
+def _hunt(hunter: HuntRunner, plan: Plan, verdict: HuntResult, arguments: argparse.Namespace) -> None:
     """Run the hunt and report its completed rounds, even after Ctrl-C or an error."""
     try:
         hunter.hunt(plan, arguments.seconds)

@@ -18,9 +18,9 @@ _numbers = count()
 
 def check_revisions(cluster: Cluster) -> int:
     """Write a new key, and return the revision that it has on every member.  Raises Violated, NotReady."""
-    key, revision = cluster.insist(partial(_put_new_key, cluster.nodes[0]), "no write was acknowledged")
+    key, revision = cluster.retry(partial(_put_new_key, cluster.nodes[0]), "no write was acknowledged")
     responses = [
-        cluster.insist(partial(node.get, key), f"member {node.name} did not serve a read") for node in cluster.nodes
+        cluster.retry(partial(node.get, key), f"member {node.name} did not serve a read") for node in cluster.nodes
     ]
     found = [response.kvs[0].mod_revision if response.kvs else "none" for response in responses]
     if set(found) != {revision}:

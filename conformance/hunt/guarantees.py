@@ -33,7 +33,7 @@ MEANINGS = {
 }
 
 
-class Broken(NamedTuple):
+class BrokenGuarantee(NamedTuple):
     """A violated guarantee, and a description of what was observed."""
 
     guarantee: str
@@ -45,4 +45,4 @@ class Violated(Exception):
 
     def __init__(self, guarantee: str, message: str) -> None:
         super().__init__(message)
-        self.broken = Broken(guarantee, message)
+        self.broken = BrokenGuarantee(guarantee, message)

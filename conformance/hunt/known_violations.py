@@ -5,7 +5,7 @@ from __future__ import annotations
 import codecs
 from pathlib import Path
 
-from ..wire.probe import CannotJudge
+from ..wire.probe import CannotTest
 from .faults.registry import FAULTS
 from .guarantees import MEANINGS
 
@@ -20,7 +20,7 @@ class KnownViolations:
         lines = [tuple(line.partition("#")[0].lower().split()) for line in _text(file).splitlines()]
         for number, fields in enumerate(lines, 1):
             if fields and (problem := _problem(*fields)):
-                raise CannotJudge(f"{file}:{number}: {' '.join(fields)}: {problem}")
+                raise CannotTest(f"{file}:{number}: {' '.join(fields)}: {problem}")
         self._accepted = set(lines)
 
     def has(self, guarantee: str, fault: str) -> bool:

@@ -42,7 +42,7 @@ class Plan:
         return list(islice(cycle(self.servers), self.members))
 
     @property
-    def least_blows(self) -> int:
+    def min_injections(self) -> int:
         return FAULTS[self.faults[0]].times if len(self.faults) == 1 else len(self.faults)
 
     def command(self) -> str:

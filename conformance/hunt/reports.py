@@ -10,15 +10,15 @@ from xml.etree.ElementTree import Element, SubElement
 from ..report.html import page, table
 from ..report.junit import clean, document
 from .guarantees import MEANINGS
-from .verdict import Verdict, Violation
+from .verdict import HuntResult, Violation
 
 
-def as_json(verdict: Verdict) -> str:
+def as_json(verdict: HuntResult) -> str:
     """Return the list of violations."""
     return json.dumps(_violations(verdict), indent=1) + "\n"
 
 
-def as_json_summary(verdict: Verdict) -> str:
+def as_json_summary(verdict: HuntResult) -> str:
     """Return an object with the violations and with what the hunt covered."""
     summary = {
         "summary": verdict.summary(),
@@ -34,11 +34,11 @@ def as_json_summary(verdict: Verdict) -> str:
     return json.dumps(summary, indent=1) + "\n"
 
 
-def _violations(verdict: Verdict) -> list[dict[str, object]]:
+def _violations(verdict: HuntResult) -> list[dict[str, object]]:
     return [{**asdict(violation), "certainty": violation.certainty()} for violation in verdict.finds.values()]
 
 
-def as_junit(verdict: Verdict) -> str:
+def as_junit(verdict: HuntResult) -> str:
     """Return a test case for each guarantee."""
     suite = Element("testsuite", name=clean(f"hunt on {verdict.name}"), time=str(verdict.seconds))
     for guarantee in MEANINGS:
@@ -49,7 +49,7 @@ def as_junit(verdict: Verdict) -> str:
     return document(suite)
 
 
-def _add_outcome(case: Element, guarantee: str, verdict: Verdict) -> None:
+def _add_outcome(case: Element, guarantee: str, verdict: HuntResult) -> None:
     if violation := verdict.finds.get(guarantee):
         SubElement(case, "failure", message=clean(violation.headline())).text = clean(
             f"{violation.certainty()}\n{violation.command}"
@@ -58,7 +58,7 @@ def _add_outcome(case: Element, guarantee: str, verdict: Verdict) -> None:
         SubElement(case, "skipped", message=state)
 
 
-def as_html(verdict: Verdict) -> str:
+def as_html(verdict: HuntResult) -> str:
     guarantees = [(name, meaning, verdict.state(name)) for name, meaning in MEANINGS.items()]
     faults = [
         *sorted(verdict.faults.items()),

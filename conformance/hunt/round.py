@@ -11,14 +11,14 @@ from random import Random
 import grpc
 from pyetcd.launch.program import NotReady
 
-from ..stress.command import Run, store_verdicts, watch_verdicts
+from ..stress.command import Run, store_violations, watch_violations
 from ..stress.history import Operation
 from ..stress.traffic import Load
 from ..terminal import pluralize
 from .consistency import check_hashes, check_revisions
 from .faults.registry import FAULTS
 from .faults.target import FaultTarget
-from .guarantees import STARTS, Broken, Violated
+from .guarantees import STARTS, BrokenGuarantee, Violated
 from .leases.checker import violations
 from .outages import InjectedFault
 from .plan import Plan
@@ -44,20 +44,20 @@ class Round:
         self.plan, self._cluster, self._random = plan, cluster, Random(f"{plan.seed}/{number}")
         seed, prefix = self._random.randrange(1 << 30), b"hunt/%06d/" % number
         self._load = Load(plan.clients, plan.keys, seed, PAUSE, prefix, REQUEST_TIMEOUT, PADDING, plan.kubernetes)
-        self.blows: list[InjectedFault] = []
+        self.injections: list[InjectedFault] = []
         self.history: list[Operation] = []
         self.requests = 0
-        self.broken: list[Broken] = []
+        self.broken: list[BrokenGuarantee] = []
         self.sound = False
 
     @property
     def faults(self) -> tuple[str, ...]:
-        return tuple(dict.fromkeys(injection.fault for injection in self.blows)) or self.plan.faults
+        return tuple(dict.fromkeys(injection.fault for injection in self.injections)) or self.plan.faults
 
     def describe(self) -> str:
         load = " with background load" if self.plan.load == "always" else ""
         broken = f"; violates {', '.join(each.guarantee for each in self.broken)}" if self.broken else ""
-        faults = pluralize(len(self.blows), "fault")
+        faults = pluralize(len(self.injections), "fault")
         return f"{self.requests:5} requests, {faults}{load}: {', '.join(self.faults)}{broken}"
 
     def play(self) -> None:
@@ -66,7 +66,7 @@ class Round:
         except Violated as violated:
             self.broken = [violated.broken]
         except NotReady as error:
-            self.broken = [Broken(STARTS, error.sentence)]
+            self.broken = [BrokenGuarantee(STARTS, error.sentence)]
 
     def _play(self) -> None:
         workload = Workload(self._cluster, self._load)
@@ -80,7 +80,7 @@ class Round:
             self.broken = [*self._check_watches(workload, run), *lease_violations]
             with suppress(grpc.RpcError):  # without compaction, a long hunt would exceed the quota
                 self._cluster.nodes[0].compact(run.last, physical=True)
-            self._cluster.look_after()
+            self._cluster.check_running()
             self.sound = not lease_violations
         finally:
             workload.close()
@@ -89,10 +89,10 @@ class Round:
 
     def _inject_faults(self, workload: Workload) -> None:
         end, faults = time.monotonic() + ROUND_SECONDS, cycle(self.plan.faults)
-        while time.monotonic() < end or len(self.blows) < self.plan.least_blows:
+        while time.monotonic() < end or len(self.injections) < self.plan.min_injections:
             workload.renew_load()
             node, injection = self._choose_target(next(faults))
-            self.blows.append(injection)
+            self.injections.append(injection)
             with suppress(grpc.RpcError):  # a request of the fault failed; its effects so far are still checked
                 FAULTS[injection.fault].hurt(FaultTarget(node, self._cluster, workload, self._random))
             injection.ended = time.monotonic()
@@ -102,26 +102,26 @@ class Round:
         if was_healthy := self._random.random() < AFTER_RECOVERY:
             self._cluster.settle()
         time.sleep(self._random.uniform(0.2, 1.0))
-        self._cluster.look_after()
+        self._cluster.check_running()
         leader = self._cluster.leader()
         node = self._random.choice([leader, *self._cluster.nodes])
         return node, InjectedFault(fault, node is leader, was_healthy, time.monotonic())
 
     def _check_store(self, workload: Workload) -> Run:
         """Raise Violated if the store is wrong.  Watch and lease violations would then only be consequences."""
-        workload.stop_calling()
+        workload.stop_clients()
         self._cluster.settle()
         if self.plan.members > 1:
             check_hashes(self._cluster, check_revisions(self._cluster))
         run = workload.calls()
-        for guarantee, messages in store_verdicts(run).items():
+        for guarantee, messages in store_violations(run).items():
             raise Violated(guarantee, messages[0])
         return run
 
-    def _check_leases(self, workload: Workload) -> list[Broken]:
+    def _check_leases(self, workload: Workload) -> list[BrokenGuarantee]:
         history = workload.leases.finish()
         return violations(replace(history, pauses=[]) if self.plan.strict_leases else history)
 
-    def _check_watches(self, workload: Workload, run: Run) -> list[Broken]:
-        verdicts = watch_verdicts(replace(run, watched=workload.watches()))
-        return [Broken(guarantee, messages[0]) for guarantee, messages in verdicts.items()]
+    def _check_watches(self, workload: Workload, run: Run) -> list[BrokenGuarantee]:
+        verdicts = watch_violations(replace(run, watched=workload.watches()))
+        return [BrokenGuarantee(guarantee, messages[0]) for guarantee, messages in verdicts.items()]

@@ -10,17 +10,17 @@ import grpc
 from pyetcd.launch.program import NotReady
 
 from ..targets.target import uninterrupted
-from ..wire.probe import CannotJudge, is_missing, serves_only_kubernetes
+from ..wire.probe import CannotTest, is_unimplemented, serves_only_kubernetes
 from .faults.registry import FAULTS, NONE
 from .plan import Plan
 from .round import Round
 from .sandbox.cluster import Cluster
 from .sandbox.node import Node
-from .sandbox.provisioning import Requirement, Site
+from .sandbox.provisioning import Requirement, Sandbox
 
 
 class RoundExecutor:
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: Sandbox) -> None:
         self._site, self._rounds = site, 0
         self._cluster: Cluster | None = None
         self._healthy = False
@@ -36,7 +36,7 @@ class RoundExecutor:
             if requirement in unmet
         }
         if not (faults := tuple(name for name in wanted if name not in left_out)):
-            raise CannotJudge(f"cannot inject {wanted[0]} because {left_out[wanted[0]]}")
+            raise CannotTest(f"cannot inject {wanted[0]} because {left_out[wanted[0]]}")
         return replace(
             plan, faults=faults, kubernetes=Requirement.ALL_CALLS in unmet, leases=Requirement.LEASES not in unmet
         ), left_out
@@ -56,7 +56,7 @@ class RoundExecutor:
             try:
                 self._cluster.start()
             except NotReady as error:
-                raise CannotJudge(error.sentence) from None
+                raise CannotTest(error.sentence) from None
         return self._cluster
 
     def save(self, folder: str, name: str) -> Path:
@@ -79,7 +79,10 @@ def _unmet_requirements(plan: Plan, nodes: list[Node]) -> dict[Requirement, str]
     kubernetes = plan.kubernetes or any(serves_only_kubernetes(node.channel) for node in nodes)
     checks = {
         Requirement.MEMBERS: (len(nodes) == 1, "the cluster has only one member (see --members)"),
-        Requirement.ETCD_FLAGS: (any(node.own_flags for node in nodes), "the server does not accept etcd's flags"),
+        Requirement.ETCD_FLAGS: (
+            any(node.has_placeholders for node in nodes),
+            "the server does not accept etcd's flags",
+        ),
         Requirement.DEFRAGMENT: (any(map(_cannot_defragment, nodes)), "the server does not implement Defragment"),
         Requirement.ALL_CALLS: (kubernetes, "the workload is limited to the requests of Kubernetes"),
         Requirement.LEASES: (kubernetes or any(map(_cannot_renew, nodes)), "the workload does not use leases"),
@@ -91,7 +94,7 @@ def _cannot_renew(node: Node) -> bool:
     try:
         node.keep_alive(1)
     except grpc.RpcError as error:
-        return is_missing(error)
+        return is_unimplemented(error)
     return False
 
 
@@ -99,5 +102,5 @@ def _cannot_defragment(node: Node) -> bool:
     try:
         node.defragment()
     except grpc.RpcError as error:
-        return is_missing(error)
+        return is_unimplemented(error)
     return False

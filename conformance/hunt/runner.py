@@ -9,21 +9,21 @@ from functools import partial
 
 from ..terminal import terminal
 from .faults.registry import NONE
-from .guarantees import Broken
+from .guarantees import BrokenGuarantee
 from .known_violations import KnownViolations
 from .outages import Outages
 from .plan import Plan
 from .round import Round
 from .round_executor import RoundExecutor
-from .shrink import shortest
-from .verdict import Verdict, Violation
+from .shrink import minimize_plan
+from .verdict import HuntResult, Violation
 
 
-class Hunter:
+class HuntRunner:
     """``again`` is the number of attempts to reproduce a violation.  ``keep`` is the directory for logs and data."""
 
     def __init__(
-        self, executor: RoundExecutor, verdict: Verdict, known: KnownViolations, again: int, keep: str = ""
+        self, executor: RoundExecutor, verdict: HuntResult, known: KnownViolations, again: int, keep: str = ""
     ) -> None:
         self._executor, self._verdict, self._known, self._repro_attempts, self._artifacts_dir = (
             executor,
@@ -39,7 +39,7 @@ class Hunter:
         self._verdict.planned, self._verdict.leases = plan.faults, plan.leases
         for each in plan.rounds():
             test_round = self._play(each)
-            self.outages.note(test_round.blows, test_round.history)
+            self.outages.note(test_round.injections, test_round.history)
             violations = [
                 violation for broken in test_round.broken if (violation := self._record_violation(broken, test_round))
             ]
@@ -51,12 +51,12 @@ class Hunter:
         test_round, verdict = self._executor.play(plan), self._verdict
         verdict.rounds += 1
         verdict.calls += test_round.requests
-        verdict.faults.update(injection.fault for injection in test_round.blows)
+        verdict.faults.update(injection.fault for injection in test_round.injections)
         verdict.seconds = round(time.monotonic() - self._started_at, 1)
         self._print(f"{verdict.seconds:5.0f} s  {test_round.describe()}")
         return test_round
 
-    def _record_violation(self, broken: Broken, test_round: Round) -> Violation | None:
+    def _record_violation(self, broken: BrokenGuarantee, test_round: Round) -> Violation | None:
         """Return a new violation, or None if it is a known one or its guarantee has been reported already."""
         if any(self._known.has(broken.guarantee, fault) for fault in test_round.faults):
             self._verdict.known[broken.guarantee] += 1
@@ -80,7 +80,7 @@ class Hunter:
         for violation in violations:
             if self._repro_attempts:
                 self._print(f"  minimizing the faults and the workload that violate {violation.guarantee}")
-                self._repeat(violation, shortest(plan, partial(self._reproduces, violation)))
+                self._repeat(violation, minimize_plan(plan, partial(self._reproduces, violation)))
             self._print(f"  {violation.guarantee}: {violation.certainty()}\n  {violation.command}")
 
     def _repeat(self, violation: Violation, plan: Plan) -> None:

@@ -11,7 +11,7 @@ from .plan import Plan
 from .sandbox.provisioning import Requirement
 
 
-def shortest(plan: Plan, reproduces: Callable[[Plan], bool]) -> Plan:
+def minimize_plan(plan: Plan, reproduces: Callable[[Plan], bool]) -> Plan:
     """Try fewer faults, no fault, no background load, one member, and fewer clients and keys.
 
     Each reduction is kept if ``reproduces`` still reports the violation.

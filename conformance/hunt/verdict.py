@@ -46,7 +46,7 @@ class Violation:
 
 
 @dataclass
-class Verdict:
+class HuntResult:
     """The result of a hunt.
 
     Attributes:

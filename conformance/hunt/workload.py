@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from random import Random
 
-from ..stress.command import Run, wishes
-from ..stress.history import Operation, Watched
-from ..stress.kubernetes import KubernetesClient, kubernetes_wishes
+from ..stress.command import Run, default_watchers
+from ..stress.history import Operation, WatchHistory
+from ..stress.kubernetes import KubernetesClient, kubernetes_watchers
 from ..stress.traffic import READ_SECONDS, Client, Load, Members, Watcher, read_changes
 from ..stress.watch_checker import Log
-from .background_load import FullLoad
+from .background_load import BackgroundLoad
 from .guarantees import RELIABLE, Violated
 from .leases.workload import LeaseWorkload
 from .sandbox.cluster import Cluster
@@ -39,11 +39,11 @@ class Workload:
         self._quiet, self._stop, self._end, self._last = threading.Event(), threading.Event(), threading.Event(), [0]
         kind = KubernetesClient if load.kubernetes else Client
         self._clients = [kind(number, self._members(number), load) for number in range(load.clients + 1)]
-        self.hand = self._clients[-1]
+        self.fault_client = self._clients[-1]
         self._client_locks = {client: threading.Lock() for client in self._clients[:-1]}
         self._client_threads: list[threading.Thread] = []
         self._watcher_threads: dict[Watcher, threading.Thread] = {}
-        self._full_load: FullLoad | None = None
+        self._full_load: BackgroundLoad | None = None
         self.leases = LeaseWorkload(cluster, load.seed, load.prefix)
 
     def _members(self, first: int = 0) -> Members:
@@ -51,12 +51,12 @@ class Workload:
 
     def begin(self, fully_loaded: Node | None) -> None:
         load, start = self.load, self._start + 1
-        for number, watched in enumerate((kubernetes_wishes if load.kubernetes else wishes)(load, start)):
+        for number, watched in enumerate((kubernetes_watchers if load.kubernetes else default_watchers)(load, start)):
             self._add_watcher(watched, self._members(number), restless=number % 2 == 1)
         self._add_watcher(self._everything("slow reader", start), self._members(), slow=True)
         self._client_threads = [_start_thread(self._call, client) for client in self._client_locks]
         if fully_loaded is not None:
-            self._full_load = FullLoad(fully_loaded.endpoint, transactions=not load.kubernetes)
+            self._full_load = BackgroundLoad(fully_loaded.endpoint, transactions=not load.kubernetes)
 
     def renew_load(self) -> None:
         if self._full_load is not None:
@@ -73,10 +73,12 @@ class Workload:
         """Add a watcher of all keys that stays connected to this member."""
         self._add_watcher(self._everything(name, start), Members([node.endpoint]))
 
-    def _everything(self, name: str, start: int) -> Watched:
-        return Watched(name, self.load.prefix, self.load.end, start, prev_kv=True, notified=self.load.kubernetes)
+    def _everything(self, name: str, start: int) -> WatchHistory:
+        return WatchHistory(name, self.load.prefix, self.load.end, start, prev_kv=True, notified=self.load.kubernetes)
 
-    def _add_watcher(self, watched: Watched, members: Members, *, restless: bool = False, slow: bool = False) -> None:
+    def _add_watcher(
+        self, watched: WatchHistory, members: Members, *, restless: bool = False, slow: bool = False
+    ) -> None:
         watcher = Watcher(watched, members, self.load.seed + len(self._watcher_threads), restless=restless, slow=slow)
         self._watcher_threads[watcher] = _start_thread(watcher.run, self._end, self._last)
 
@@ -88,9 +90,9 @@ class Workload:
         found = (operation for client in self._clients for operation in client.history)
         return sorted(found, key=lambda operation: operation.start)
 
-    def newest_told(self) -> int:
+    def latest_revision_seen(self) -> int:
         """Return the latest revision that any client has observed."""
-        return max(self._read_to, *(client.newest_told for client in self._clients))
+        return max(self._read_to, *(client.latest_revision_seen for client in self._clients))
 
     # -- the phases of a round ---------------------------------------------------------------------------------------
 
@@ -107,12 +109,12 @@ class Workload:
                 stack.enter_context(lock)
             yield
 
-    def read_on(self) -> int:
+    def read_history(self) -> int:
         """Read the history up to now, and return its newest revision.  Raises NotReady, Violated."""
         return self.read_to(self._write_mark())
 
     def _write_mark(self) -> int:
-        return self._cluster.insist(lambda: self._cluster.nodes[0].put(self.load.mark), "no write was acknowledged")
+        return self._cluster.retry(lambda: self._cluster.nodes[0].put(self.load.mark), "no write was acknowledged")
 
     def read_to(self, last: int) -> int:
         """Read the history up to a revision that has one change, and return it.  Raises NotReady, Violated."""
@@ -124,7 +126,7 @@ class Workload:
         self._read_to = last
         return last
 
-    def stop_calling(self) -> None:
+    def stop_clients(self) -> None:
         self._stop.set()
         if self._full_load is not None:
             self._full_load.close()
@@ -137,10 +139,10 @@ class Workload:
 
         Raises NotReady, Violated.
         """
-        self._last[0] = self.read_on()
+        self._last[0] = self.read_history()
         return Run(self._start, self.history, [], self._log, self._last[0], self.compacted, self.load.kubernetes)
 
-    def watches(self) -> list[Watched]:
+    def watches(self) -> list[WatchHistory]:
         """Wait until the watchers have received all changes that ``calls`` returned, and return their histories."""
         self._write_mark()  # otherwise a watcher that resumed after the last revision gets no progress response
         for watcher in self._watcher_threads:
@@ -157,7 +159,7 @@ class Workload:
         """Stop all clients and watchers, without waiting for outstanding events."""
         for watcher in self._watcher_threads:
             watcher.leave()
-        self.stop_calling()
+        self.stop_clients()
         for client in self._clients:
             client.close()
 

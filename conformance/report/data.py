@@ -26,8 +26,8 @@ class Report:
         return [(case.name, case.kubernetes, f"{self.command} --only {case.name}") for case in cases]
 
     @property
-    def judged(self) -> list[StepResult]:
-        return [step for result in self.results for step in result.judged]
+    def compared_steps(self) -> list[StepResult]:
+        return [step for result in self.results for step in result.compared_steps]
 
     @property
     def skipped(self) -> list[CaseResult]:
@@ -43,11 +43,11 @@ class Report:
 
     def declared(self) -> Counter[str]:
         """Count the declared differences that were needed, by field path."""
-        return Counter(path for step in self.judged if step.comparison for path in step.comparison.declared)
+        return Counter(path for step in self.compared_steps if step.comparison for path in step.comparison.declared)
 
     def summary(self) -> str:
         """Return a human-readable summary in one line."""
-        steps = self.judged
+        steps = self.compared_steps
         equal = sum(1 for step in steps if step.comparison and step.comparison.same)
         share = 100.0 * equal / len(steps) if steps else 0.0
         text = f"{self.name} ({self.version}): {equal} of {len(steps)} steps match ({share:.2f}%)"

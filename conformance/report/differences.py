@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from difflib import SequenceMatcher
 from html import escape
 
-from ..case_format.case import Answer, Outcome
+from ..case_format.case import Outcome, ResponseMessage
 from ..case_format.schema import rpc_for
 from ..case_format.write import describe
 from ..execution.runner import CaseResult
@@ -36,7 +36,7 @@ def by_field(report: Report) -> dict[str, list[tuple[CaseResult, StepResult]]]:
     """Group the steps that were different by the names of the fields that differ."""
     groups = defaultdict(list)
     for result in report.results:
-        for step in result.judged:
+        for step in result.compared_steps:
             if step.comparison is not None and not step.comparison.same:
                 fields = dict.fromkeys(INDEX.sub("", item.where) for item in step.comparison.differences)
                 groups[", ".join(fields)].append((result, step))
@@ -88,7 +88,7 @@ def _sides(recorded: Outcome, actual: Outcome, method: str) -> str:
     for at in range(max(len(recorded.answers), len(actual.answers))):
         old = recorded.answers[at] if at < len(recorded.answers) else None
         new = actual.answers[at] if at < len(actual.answers) else None
-        marks = marked(old.body or b"" if old else b"", new.body or b"" if new else b"")
+        marks = highlight_hex_differences(old.body or b"" if old else b"", new.body or b"" if new else b"")
         left.append(_answer(old, method, marks[0]))
         right.append(_answer(new, method, marks[1]))
     left.append(_status(recorded))
@@ -96,7 +96,7 @@ def _sides(recorded: Outcome, actual: Outcome, method: str) -> str:
     return f"<div>{''.join(left)}</div><div>{''.join(right)}</div>"
 
 
-def _answer(answer: Answer | None, method: str, hexadecimal: str) -> str:
+def _answer(answer: ResponseMessage | None, method: str, hexadecimal: str) -> str:
     if answer is None:
         return "<p class=absent>No message</p>"
     if answer.body is None:
@@ -112,7 +112,7 @@ def _status(outcome: Outcome) -> str:
     return f"<p class=status>{escape(outcome.status.code)} <q>{escape(outcome.status.text or '')}</q></p>"
 
 
-def marked(left: bytes, right: bytes) -> tuple[str, str]:
+def highlight_hex_differences(left: bytes, right: bytes) -> tuple[str, str]:
     """Render both values in hexadecimal, with the differing bytes inside <mark>.
 
     >>> marked(b"abc", b"axc")

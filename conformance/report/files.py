@@ -11,7 +11,7 @@ from typing import TypeVar
 Result = TypeVar("Result")
 
 
-def must_be_writable(arguments: argparse.Namespace, *more: str) -> None:
+def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
     """Check before the run that the reports can be written. ``more`` names additional flags. Raises OSError."""
     for name in (getattr(arguments, flag) for flag in ("json", "junit", "html", *more)):
         if name and name != "-":

@@ -7,7 +7,7 @@ from html import escape
 from pathlib import Path
 
 from ..case_format.allowed_differences import entries
-from ..execution.kubernetes import NOT_ITS_CALLS
+from ..execution.kubernetes import NOT_USED_BY_KUBERNETES
 from ..execution.runner import CaseResult
 from .data import Report
 from .differences import differences
@@ -26,7 +26,7 @@ def write_html(report: Report) -> str:
         _matrix(report),
         differences(report),
         _case_list("Cases that could not run to completion", [(r, r.broken) for r in report.broken]),
-        _case_list("Skipped cases", [(r, r.skipped) for r in report.skipped if r.skipped != NOT_ITS_CALLS]),
+        _case_list("Skipped cases", [(r, r.skipped) for r in report.skipped if r.skipped != NOT_USED_BY_KUBERNETES]),
         _case_list("Cases with skipped steps", [(r, note) for r in report.results for note in r.notes]),
         _declared(report),
         _cases(report),
@@ -99,7 +99,7 @@ def _declared(report: Report) -> str:
 def _cases(report: Report) -> str:
     rows = "".join(
         f"<tr class={'same' if result.same else 'different'}><td>{escape(result.case.name)}</td>"
-        f"<td>{escape(result.case.title)}</td><td>{len(result.judged)}</td><td>{result.seconds:.1f}</td></tr>"
+        f"<td>{escape(result.case.title)}</td><td>{len(result.compared_steps)}</td><td>{result.seconds:.1f}</td></tr>"
         for result in report.results
         if not result.skipped
     )

@@ -13,7 +13,7 @@ from .data import Report
 
 def write_json(report: Report) -> str:
     """Return a JSON object with the totals of the run and the list of its cases."""
-    steps = report.judged
+    steps = report.compared_steps
     document = {
         "name": report.name,
         "version": report.version,
@@ -38,8 +38,10 @@ def _case(result: CaseResult) -> dict[str, Any]:
         "left_out": dict(result.left_out),
         "broken": result.broken,
         "seconds": round(result.seconds, 3),
-        "steps": len(result.judged),
-        "differences": [_difference(step) for step in result.judged if step.comparison and not step.comparison.same],
+        "steps": len(result.compared_steps),
+        "differences": [
+            _difference(step) for step in result.compared_steps if step.comparison and not step.comparison.same
+        ],
     }
 
 

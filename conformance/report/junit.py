@@ -48,7 +48,7 @@ def _case(suite: ElementTree.Element, result: CaseResult) -> None:
         lines = [
             f"line {step_result.step.line}: {step_result.method} {item.where}: "
             f"expected {item.recorded}, got {item.actual}"
-            for step_result in result.judged
+            for step_result in result.compared_steps
             if step_result.comparison is not None
             for item in step_result.comparison.differences
         ]

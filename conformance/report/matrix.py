@@ -24,7 +24,7 @@ def matrix(report: Report) -> tuple[dict[str, Cell], dict[str, str], dict[tuple[
     cells: dict[tuple[str, str], Cell] = {}
     for result in report.results:
         rules = [rule.partition("#")[::2] for rule in result.case.rules] or [("other", "other")]
-        for step_result in result.judged:
+        for step_result in result.compared_steps:
             assert step_result.comparison is not None
             row = _row(step_result.method)
             rows.setdefault(row, Cell()).add(step_result.comparison.same)

@@ -15,14 +15,14 @@ from rich.console import Console
 
 from ..case_format.case import Case
 from ..case_format.parse import parse_step
-from ..targets.target import ManagedTarget, Target, given_back, remote_targets
+from ..targets.target import ManagedTarget, Target, remote_targets, restore_external_servers
 from ..terminal import terminal
 from ..wire.client import Credentials
-from ..wire.probe import CannotJudge
-from .history import Operation, Watched
-from .linearizability import violation
+from ..wire.probe import CannotTest
+from .history import Operation, WatchHistory
+from .linearizability import find_violation
 from .traffic import CALL_SECONDS, Client, Load, Members, Watcher, read_log
-from .watch_checker import GUARANTEES, Log, judge, replay
+from .watch_checker import GUARANTEES, Log, check_watch, replay
 
 PUTS = ('fill 0..9 KV.Put key: "stress/{i}"', 'KV.Put key: "stress-over"')
 """The writes of the workload as steps, so that the cleanup of an external server knows which keys to delete."""
@@ -34,7 +34,7 @@ class Run:
 
     start: int  # the revision before the workload
     history: list[Operation] = field(default_factory=list)
-    watched: list[Watched] = field(default_factory=list)
+    watched: list[WatchHistory] = field(default_factory=list)
     log: Log = field(default_factory=dict)
     last: int = 0
     compacted: int = 0  # the revision of the latest compaction
@@ -45,14 +45,17 @@ def stress(arguments: argparse.Namespace) -> int:
     """Run the workload and check it. Exit status 0 means that all guarantees held, 1 a violation, and 2 no result."""
     target, addresses = _target(arguments)
     load = Load(arguments.clients, arguments.keys, arguments.seed, arguments.pause)
-    with given_back(target), closing(target.session(Case(Path("stress"), "stress", "", {}, [], []))) as session:
+    with (
+        restore_external_servers(target),
+        closing(target.session(Case(Path("stress"), "stress", "", {}, [], []))) as session,
+    ):
         for call in PUTS:
             session.before(parse_step(call), "")
         where = addresses or [session.address]
-        run = traffic(where, session.credentials, load, lambda: time.sleep(arguments.seconds))
+        run = run_workload(where, session.credentials, load, lambda: time.sleep(arguments.seconds))
     if not any(operation.seen for operation in run.history):
-        raise CannotJudge("no request succeeded, so no guarantee could be checked. Check that the server is healthy")
-    return 0 if say(terminal(), run, verdicts(run)) else 1
+        raise CannotTest("no request succeeded, so no guarantee could be checked. Check that the server is healthy")
+    return 0 if print_results(terminal(), run, find_violations(run)) else 1
 
 
 def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
@@ -62,13 +65,13 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
     targets = remote_targets(arguments.endpoint.split(","), arguments)
     clusters = {target.check(arguments.allow_dirty).numbers.cluster_id for target in targets}
     if len(clusters) > 1:
-        raise CannotJudge(
+        raise CannotTest(
             f"the endpoints {arguments.endpoint} belong to different clusters. Pass the URLs of a single cluster"
         )
     return targets[0], [target.address for target in targets]
 
 
-def traffic(
+def run_workload(
     addresses: Sequence[str],
     credentials: Credentials | None,
     load: Load,
@@ -82,7 +85,7 @@ def traffic(
     run = Run(revision(members(), load))
     stop, end, last = threading.Event(), threading.Event(), [0]
     callers = [Client(number, members(number), load) for number in range(load.clients)]
-    run.watched = wishes(load, run.start + 1)
+    run.watched = default_watchers(load, run.start + 1)
     watchers = [Watcher(one, members(at), load.seed + at, restless=at % 2 == 1) for at, one in enumerate(run.watched)]
     watching = [threading.Thread(target=watcher.run, args=(end, last), daemon=True) for watcher in watchers]
     calling = [threading.Thread(target=caller.run, args=(stop,), daemon=True) for caller in callers]
@@ -106,16 +109,16 @@ def traffic(
     return run
 
 
-def wishes(load: Load, start: int) -> list[Watched]:
+def default_watchers(load: Load, start: int) -> list[WatchHistory]:
     """Return one watcher of each kind."""
     one = load.prefix + b"1"
     return [
-        Watched("all keys", load.prefix, load.end, start, prev_kv=True),
-        Watched("all keys, reconnecting", load.prefix, load.end, start, prev_kv=True),
-        Watched("one key", one, b"", start, prev_kv=False),
-        Watched("one key, reconnecting", one, b"", start, prev_kv=True),
-        Watched("puts only", load.prefix, load.end, start, prev_kv=True, deletes=False),
-        Watched("deletes only, reconnecting", load.prefix, b"\0", start, prev_kv=True, puts=False),
+        WatchHistory("all keys", load.prefix, load.end, start, prev_kv=True),
+        WatchHistory("all keys, reconnecting", load.prefix, load.end, start, prev_kv=True),
+        WatchHistory("one key", one, b"", start, prev_kv=False),
+        WatchHistory("one key, reconnecting", one, b"", start, prev_kv=True),
+        WatchHistory("puts only", load.prefix, load.end, start, prev_kv=True, deletes=False),
+        WatchHistory("deletes only, reconnecting", load.prefix, b"\0", start, prev_kv=True, puts=False),
     ]
 
 
@@ -137,31 +140,31 @@ def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> i
         return int(members.ask("KV/Put", put, rpc_pb2.PutResponse, seconds).header.revision)
 
 
-def verdicts(run: Run) -> dict[str, list[str]]:
+def find_violations(run: Run) -> dict[str, list[str]]:
     """Return the violations by guarantee. The key ``log`` means that the store's history is itself inconsistent."""
-    return store_verdicts(run) | watch_verdicts(run)
+    return store_violations(run) | watch_violations(run)
 
 
-def store_verdicts(run: Run) -> dict[str, list[str]]:
+def store_violations(run: Run) -> dict[str, list[str]]:
     if impossible := replay(run.log, {}, versions=not run.kubernetes):
         return {"log": [impossible]}
-    message = violation(run.history, run.log)
+    message = find_violation(run.history, run.log)
     return {"linearizable": [message]} if message else {}
 
 
-def watch_verdicts(run: Run) -> dict[str, list[str]]:
+def watch_violations(run: Run) -> dict[str, list[str]]:
     found: dict[str, list[str]] = {}
     for watched in run.watched:
         if not watched.complete and watched.start <= run.last:
             found.setdefault("bookmarkable", []).append(
                 f"watcher {watched.name!r}: no progress notification reached revision {run.last}"
             )
-        for name, message in judge(watched, run.log, run.last, run.compacted).items():
+        for name, message in check_watch(watched, run.log, run.last, run.compacted).items():
             found.setdefault(name, []).append(f"watcher {watched.name!r}: {message}")
     return found
 
 
-def say(console: Console, run: Run, broken: dict[str, list[str]]) -> bool:
+def print_results(console: Console, run: Run, broken: dict[str, list[str]]) -> bool:
     """Print the results, and return whether all guarantees held."""
     unknown = sum(1 for operation in run.history if operation.seen is None)
     resumed = sum(watched.resumed for watched in run.watched)

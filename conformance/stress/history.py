@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 NEVER = float("inf")
 
 
-def shown(data: bytes) -> str:
+def format_bytes(data: bytes) -> str:
     """Format a key or a value for display, without its padding."""
     return repr(data.rstrip(b".").decode("utf-8", "backslashreplace"))
 
@@ -22,7 +22,7 @@ class Pair:
     version: int
 
     def __repr__(self) -> str:
-        return f"{shown(self.value)} (revision {self.mod}, created at {self.create}, version {self.version})"
+        return f"{format_bytes(self.value)} (revision {self.mod}, created at {self.create}, version {self.version})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class Operation:
     seen: tuple[object, ...] | None = None
 
     def __str__(self) -> str:
-        what = "all keys" if self.kind == "list" else shown(self.key)
+        what = "all keys" if self.kind == "list" else format_bytes(self.key)
         response = f"response at revision {self.seen[0]}" if self.seen else "no response"
         result = f" with {self.seen[1]}" if self.seen and self.kind != "put" else ""
         return f"client {self.client}'s {self.kind} of {what} ({response}{result})"
@@ -65,7 +65,7 @@ class ObservedEvent:
     before: Pair | None  # prev_kv
 
     def __str__(self) -> str:
-        return f"the {'delete' if self.deleted else 'put'} of {shown(self.key)} at revision {self.revision}"
+        return f"the {'delete' if self.deleted else 'put'} of {format_bytes(self.key)} at revision {self.revision}"
 
 
 @dataclass(slots=True)
@@ -81,7 +81,7 @@ class WatchReport:
 
 
 @dataclass(slots=True)
-class Watched:
+class WatchHistory:
     """The request of one watcher and all its responses, across reconnections.
 
     ``compacted_away`` has the revisions that the server reported as compacted.

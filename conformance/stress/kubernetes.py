@@ -6,8 +6,8 @@ from typing import ClassVar
 
 from pyetcd.pb import rpc_pb2
 
-from ..case_format.requests import guarded
-from .history import Watched
+from ..case_format.requests import compare_and_swap_txn
+from .history import WatchHistory
 from .traffic import Client, Load
 
 
@@ -26,7 +26,7 @@ class KubernetesClient(Client):
         return self._guarded(key, expected, rpc_pb2.RequestOp(request_delete_range={"key": key})) if expected else ()
 
     def _guarded(self, key: bytes, expected: int, change: rpc_pb2.RequestOp) -> tuple[object, ...]:
-        response = self._ask("KV/Txn", guarded(key, expected, change), rpc_pb2.TxnResponse)
+        response = self._ask("KV/Txn", compare_and_swap_txn(key, expected, change), rpc_pb2.TxnResponse)
         if response.succeeded:
             self._mods[key] = response.header.revision if change.HasField("request_put") else 0
             return response.header.revision, True
@@ -34,11 +34,11 @@ class KubernetesClient(Client):
         return ()
 
 
-def kubernetes_wishes(load: Load, start: int) -> list[Watched]:
+def kubernetes_watchers(load: Load, start: int) -> list[WatchHistory]:
     """Return watchers like those of the API server: with prev_kv and progress notifications, and without filters."""
     ranges = {"all keys": (load.prefix, load.end), "one key": (load.prefix + b"1", b"")}
     return [
-        Watched(name + suffix, key, end, start, prev_kv=True, notified=True)
+        WatchHistory(name + suffix, key, end, start, prev_kv=True, notified=True)
         for name, (key, end) in ranges.items()
         for suffix in ("", ", reconnecting")
     ]

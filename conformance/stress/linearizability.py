@@ -13,7 +13,7 @@ from .history import NEVER, ObservedEvent, Operation, Pair
 from .watch_checker import Log
 
 
-def violation(history: list[Operation], log: Log) -> str:
+def find_violation(history: list[Operation], log: Log) -> str:
     """Describe the first operation that violates linearizability, or return an empty string."""
     by_revision, unknown_writes = _group_by_revision(history), _UnknownWrites(history)
     state: dict[bytes, Pair] = {}

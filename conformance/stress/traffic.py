@@ -13,8 +13,8 @@ from typing import Any, ClassVar
 import grpc
 from pyetcd.pb import kv_pb2, rpc_pb2
 
-from ..wire.client import Credentials, abandon, connect
-from .history import NEVER, ObservedEvent, Operation, Pair, Watched, WatchReport
+from ..wire.client import Credentials, close_channel, connect
+from .history import NEVER, ObservedEvent, Operation, Pair, WatchHistory, WatchReport
 
 PREFIX = b"stress/"
 CALL_SECONDS = 10.0
@@ -63,7 +63,7 @@ class Members:
     def _connect(self) -> grpc.Channel:
         return connect(self._addresses[self._turn % len(self._addresses)], self._credentials)
 
-    def turn_away(self) -> None:
+    def next_endpoint(self) -> None:
         """Use the next endpoint from now on."""
         if len(self._addresses) > 1:
             self._turn += 1
@@ -76,17 +76,17 @@ class Members:
         return reply.FromString(call(request.SerializeToString(), timeout=seconds))
 
     def close(self) -> None:
-        abandon(self.channel)
+        close_channel(self.channel)
 
 
-def pair_of(kv: kv_pb2.KeyValue) -> Pair:
+def to_pair(kv: kv_pb2.KeyValue) -> Pair:
     return Pair(kv.value, kv.create_revision, kv.mod_revision, kv.version)
 
 
-def seen_of(event: kv_pb2.Event) -> ObservedEvent:
-    before = pair_of(event.prev_kv) if event.HasField("prev_kv") else None
+def to_observed_event(event: kv_pb2.Event) -> ObservedEvent:
+    before = to_pair(event.prev_kv) if event.HasField("prev_kv") else None
     deleted = event.type == kv_pb2.Event.DELETE
-    return ObservedEvent(event.kv.mod_revision, event.kv.key, deleted, None if deleted else pair_of(event.kv), before)
+    return ObservedEvent(event.kv.mod_revision, event.kv.key, deleted, None if deleted else to_pair(event.kv), before)
 
 
 class Client:
@@ -103,7 +103,7 @@ class Client:
         self._members = members
         self._mods: dict[bytes, int] = {}
         self._count = 0
-        self.newest_told = 0  # the latest revision in any response
+        self.latest_revision_seen = 0  # the latest revision in any response
 
     def run(self, stop: threading.Event) -> None:
         while not stop.is_set():
@@ -129,10 +129,10 @@ class Client:
             end = time.monotonic()
         except grpc.RpcError:
             seen, end = None, NEVER
-            self._members.turn_away()
+            self._members.next_endpoint()
         if seen or (seen is None and kind not in ("get", "list")):
             self.history.append(Operation(self.number, start, end, kind, key, value, expected, seen))
-        self.newest_told = max(self.newest_told, seen[0] if seen else 0)
+        self.latest_revision_seen = max(self.latest_revision_seen, seen[0] if seen else 0)
         return seen is not None
 
     def _ask(self, path: str, request: Any, kind: Any) -> Any:
@@ -145,14 +145,14 @@ class Client:
 
     def _get(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
         response = self._ask("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse)
-        pair = pair_of(response.kvs[0]) if response.kvs else None
+        pair = to_pair(response.kvs[0]) if response.kvs else None
         self._mods[key] = pair.mod if pair else 0
         return response.header.revision, pair
 
     def _list(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
         everything = rpc_pb2.RangeRequest(key=self._load.prefix, range_end=self._load.end)
         response = self._ask("KV/Range", everything, rpc_pb2.RangeResponse)
-        return response.header.revision, tuple((kv.key, pair_of(kv)) for kv in response.kvs)
+        return response.header.revision, tuple((kv.key, to_pair(kv)) for kv in response.kvs)
 
     def _delete(self, key: bytes, value: bytes, expected: int) -> tuple[object, ...]:
         response = self._ask("KV/DeleteRange", rpc_pb2.DeleteRangeRequest(key=key), rpc_pb2.DeleteRangeResponse)
@@ -172,7 +172,9 @@ class Watcher:
     A ``slow`` watcher occasionally stops reading for a few seconds.
     """
 
-    def __init__(self, watched: Watched, members: Members, seed: int, restless: bool, *, slow: bool = False) -> None:
+    def __init__(
+        self, watched: WatchHistory, members: Members, seed: int, restless: bool, *, slow: bool = False
+    ) -> None:
         self.watched = watched
         self._slow = slow
         self._members = members
@@ -209,7 +211,7 @@ class Watcher:
                 self.watched.complete = True
                 break
             self.watched.resumed += 1
-            self._members.turn_away()
+            self._members.next_endpoint()
             time.sleep(RECONNECT_SECONDS)
         self._members.close()
 
@@ -272,7 +274,7 @@ class Watcher:
         """Record a response. Return True if it is a progress response."""
         if answer.created:
             return False
-        events = tuple(seen_of(event) for event in answer.events)
+        events = tuple(to_observed_event(event) for event in answer.events)
         self.watched.reports.append(WatchReport(answer.header.revision, events))
         self._next = max(self._next, events[-1].revision + 1) if events else self._next
         return not events
@@ -311,7 +313,7 @@ def read_changes(
             if event.revision >= last:
                 break
         else:
-            members.turn_away()
+            members.next_endpoint()
             time.sleep(RECONNECT_SECONDS)
     members.close()
     return {revision: tuple(events) for revision, events in log.items()}, start - 1
@@ -329,7 +331,7 @@ def _changes(members: Members, load: Load, start: int, end: float) -> Iterator[O
             response = rpc_pb2.WatchResponse.FromString(body)
             if response.canceled:
                 return
-            yield from map(seen_of, response.events)
+            yield from map(to_observed_event, response.events)
     except grpc.RpcError:
         return
     finally:

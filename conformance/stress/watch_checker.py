@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from .history import ObservedEvent, Pair, Watched
+from .history import ObservedEvent, Pair, WatchHistory
 
 Log = dict[int, tuple[ObservedEvent, ...]]
 """The changes by revision, in order of sub-revision."""
@@ -22,7 +22,7 @@ GUARANTEES = (
 )
 
 
-def judge(watched: Watched, log: Log, last: int, compacted: int = 0) -> dict[str, str]:
+def check_watch(watched: WatchHistory, log: Log, last: int, compacted: int = 0) -> dict[str, str]:
     """Return a description of each violated guarantee.
 
     The watcher must have received all events up to revision ``last``. Events up to the latest compaction, at revision
@@ -39,7 +39,7 @@ def judge(watched: Watched, log: Log, last: int, compacted: int = 0) -> dict[str
     return broken
 
 
-def _order(watched: Watched, broken: dict[str, str]) -> None:
+def _order(watched: WatchHistory, broken: dict[str, str]) -> None:
     """Check that revisions never decrease (ordered), are not repeated (unique), and never follow a progress response
     that covers them (bookmarkable).
     """
@@ -61,7 +61,7 @@ def _order(watched: Watched, broken: dict[str, str]) -> None:
         newest = max(newest, last)
 
 
-def _batches(watched: Watched, broken: dict[str, str]) -> None:
+def _batches(watched: WatchHistory, broken: dict[str, str]) -> None:
     """Check that no event appears twice in one response."""
     for report in watched.reports:
         pairs = [(event.revision, event.key, event.deleted) for event in report.events]
@@ -71,7 +71,9 @@ def _batches(watched: Watched, broken: dict[str, str]) -> None:
             )
 
 
-def _content(watched: Watched, events: list[ObservedEvent], log: Log, compacted: int, broken: dict[str, str]) -> None:
+def _content(
+    watched: WatchHistory, events: list[ObservedEvent], log: Log, compacted: int, broken: dict[str, str]
+) -> None:
     """Check that only requested events arrive (filtered), and that they match the log (prev_kv and is_create)."""
     for event in events:
         if not watched.wants(event):
@@ -87,7 +89,7 @@ def _content(watched: Watched, events: list[ObservedEvent], log: Log, compacted:
             broken.setdefault("is_create", f"{event} has a create revision that contradicts the store's history")
 
 
-def _gaps(watched: Watched, events: list[ObservedEvent], log: Log, last: int, broken: dict[str, str]) -> None:
+def _gaps(watched: WatchHistory, events: list[ObservedEvent], log: Log, last: int, broken: dict[str, str]) -> None:
     """Check that no revision is missing (reliable), even after a resumption (resumable), or incomplete (atomic)."""
     delivered: dict[int, set[bytes]] = {}
     for event in events:

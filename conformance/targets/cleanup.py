@@ -8,18 +8,18 @@ from collections.abc import Callable, Iterable
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
-from ..case_format.requests import guarded
-from ..wire.probe import MISSING, ask, is_missing
+from ..case_format.requests import compare_and_swap_txn
+from ..wire.probe import UNIMPLEMENTED, call_rpc, is_unimplemented
 
 ROOT_PASSWORD = re.compile(r'"?name"?: *"root",? *"?password"?: *"([^"]*)"')
 SEPARATOR = b"\xfe\xfd"
 NOT_FOUND = (grpc.StatusCode.NOT_FOUND,)
 
 
-def switch_auth_off(channel: grpc.Channel, passwords: list[str]) -> None:
+def disable_auth(channel: grpc.Channel, passwords: list[str]) -> None:
     """Disable authentication as root. ``passwords`` are those that the cases set for root. Raises grpc.RpcError."""
     if token := root_token(channel, passwords):
-        ask(channel, "Auth/AuthDisable", rpc.AuthDisableRequest(), rpc.AuthDisableResponse, token=token)
+        call_rpc(channel, "Auth/AuthDisable", rpc.AuthDisableRequest(), rpc.AuthDisableResponse, token=token)
 
 
 def root_token(channel: grpc.Channel, passwords: list[str]) -> str:
@@ -27,12 +27,14 @@ def root_token(channel: grpc.Channel, passwords: list[str]) -> str:
 
     Raises grpc.RpcError.
     """
-    status = ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=MISSING)
+    status = call_rpc(
+        channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=UNIMPLEMENTED
+    )
     problem: grpc.RpcError | None = None
     for password in reversed(passwords) if status.enabled else ():
         login = rpc.AuthenticateRequest(name="root", password=password)
         try:
-            return ask(channel, "Auth/Authenticate", login, rpc.AuthenticateResponse).token
+            return call_rpc(channel, "Auth/Authenticate", login, rpc.AuthenticateResponse).token
         except grpc.RpcError as error:
             problem = error
     if problem is not None:
@@ -42,17 +44,21 @@ def root_token(channel: grpc.Channel, passwords: list[str]) -> str:
 
 def disarm(channel: grpc.Channel) -> None:
     """Clear all alarms.  Raises grpc.RpcError."""
-    for alarm in ask(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, none_if=MISSING).alarms:
+    for alarm in call_rpc(
+        channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, none_if=UNIMPLEMENTED
+    ).alarms:
         off = rpc.AlarmRequest(action=rpc.AlarmRequest.DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm)
-        ask(channel, "Maintenance/Alarm", off, rpc.AlarmResponse)
+        call_rpc(channel, "Maintenance/Alarm", off, rpc.AlarmResponse)
 
 
 def empty_store(channel: grpc.Channel, spared: Callable[[bytes], bool] = lambda key: False) -> list[bytes]:
     """Delete all keys and leases except ``spared`` keys and their leases. Return those keys. Raises grpc.RpcError."""
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
-    keys = [pair.key for pair in ask(channel, "KV/Range", everything, rpc.RangeResponse).kvs]
+    keys = [pair.key for pair in call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).kvs]
     left = [key for key in keys if spared(key)]
-    leases = ask(channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=MISSING)
+    leases = call_rpc(
+        channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=UNIMPLEMENTED
+    )
     for lease in leases.leases:
         _revoke(channel, lease.ID, left)
     for key in set(keys) - set(left) if left else ():
@@ -60,7 +66,7 @@ def empty_store(channel: grpc.Channel, spared: Callable[[bytes], bool] = lambda 
     if not left:
         _delete(channel, b"\0", b"\0")
     # Add two revisions, so that the revision at which a case starts does not affect a key that the case watches.
-    ask(channel, "KV/Put", rpc.PutRequest(key=SEPARATOR), rpc.PutResponse)
+    call_rpc(channel, "KV/Put", rpc.PutRequest(key=SEPARATOR), rpc.PutResponse)
     _delete(channel, SEPARATOR)
     return left
 
@@ -69,41 +75,45 @@ def _revoke(channel: grpc.Channel, lease: int, left: list[bytes]) -> None:
     """Revoke a lease unless one of the keys in ``left`` is attached to it."""
     if left:
         request = rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)
-        if set(ask(channel, "Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse).keys) & set(left):
+        if set(call_rpc(channel, "Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse).keys) & set(left):
             return
-    ask(channel, "Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), rpc.LeaseRevokeResponse, none_if=NOT_FOUND)
+    call_rpc(channel, "Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease), rpc.LeaseRevokeResponse, none_if=NOT_FOUND)
 
 
 def _delete(channel: grpc.Channel, key: bytes, end: bytes = b"") -> None:
     try:
-        ask(channel, "KV/DeleteRange", rpc.DeleteRangeRequest(key=key, range_end=end), rpc.DeleteRangeResponse)
+        call_rpc(channel, "KV/DeleteRange", rpc.DeleteRangeRequest(key=key, range_end=end), rpc.DeleteRangeResponse)
     except grpc.RpcError as error:
-        if not is_missing(error):
+        if not is_unimplemented(error):
             raise
         _delete_as_kubernetes(channel, key, end)
 
 
 def _delete_as_kubernetes(channel: grpc.Channel, key: bytes, end: bytes) -> None:
-    for pair in ask(channel, "KV/Range", rpc.RangeRequest(key=key, range_end=end), rpc.RangeResponse).kvs:
+    for pair in call_rpc(channel, "KV/Range", rpc.RangeRequest(key=key, range_end=end), rpc.RangeResponse).kvs:
         delete = rpc.RequestOp(request_delete_range={"key": pair.key})
-        ask(channel, "KV/Txn", guarded(pair.key, pair.mod_revision, delete), rpc.TxnResponse)
+        call_rpc(channel, "KV/Txn", compare_and_swap_txn(pair.key, pair.mod_revision, delete), rpc.TxnResponse)
 
 
-def users_of(channel: grpc.Channel) -> set[str]:
+def list_users(channel: grpc.Channel) -> set[str]:
     """Return all users.  Raises grpc.RpcError."""
-    listed = ask(channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse, none_if=MISSING)
+    listed = call_rpc(
+        channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse, none_if=UNIMPLEMENTED
+    )
     return set(listed.users)
 
 
-def roles_of(channel: grpc.Channel) -> set[str]:
+def list_roles(channel: grpc.Channel) -> set[str]:
     """Return all roles.  Raises grpc.RpcError."""
-    listed = ask(channel, "Auth/RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse, none_if=MISSING)
+    listed = call_rpc(
+        channel, "Auth/RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse, none_if=UNIMPLEMENTED
+    )
     return set(listed.roles)
 
 
 def delete_users(channel: grpc.Channel, users: Iterable[str], roles: Iterable[str]) -> None:
     """Delete these users and roles. The caller must be root if authentication is enabled. Raises grpc.RpcError."""
     for user in users:
-        ask(channel, "Auth/UserDelete", rpc.AuthUserDeleteRequest(name=user), rpc.AuthUserDeleteResponse)
+        call_rpc(channel, "Auth/UserDelete", rpc.AuthUserDeleteRequest(name=user), rpc.AuthUserDeleteResponse)
     for role in roles:
-        ask(channel, "Auth/RoleDelete", rpc.AuthRoleDeleteRequest(role=role), rpc.AuthRoleDeleteResponse)
+        call_rpc(channel, "Auth/RoleDelete", rpc.AuthRoleDeleteRequest(role=role), rpc.AuthRoleDeleteResponse)

@@ -13,11 +13,11 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc
 
-from ..case_format.case import Step, Verb
+from ..case_format.case import Step, StepKind
 from ..case_format.number_mapping import NumberMapping
 from ..case_format.text import MEMBER_ID
-from ..wire.client import Credentials, abandon, connect
-from ..wire.probe import Answer, ask
+from ..wire.client import Credentials, close_channel, connect
+from ..wire.probe import Answer, call_rpc
 from .cleanup import ROOT_PASSWORD, root_token
 
 ELECTION = ("--heartbeat-interval=200", "--election-timeout=2000")
@@ -25,12 +25,12 @@ ELECTION = ("--heartbeat-interval=200", "--election-timeout=2000")
 READY_SECONDS, AGREE_SECONDS, POLL_SECONDS = 120.0, 60.0, 0.05
 CONNECTED_SECONDS = 7.0
 """The wait between a start and a membership change. etcd considers a member connected only after five seconds."""
-MEMBER_VERBS = (Verb.KILL, Verb.START, Verb.LEAD)
+MEMBER_VERBS = (StepKind.KILL, StepKind.START, StepKind.LEAD)
 LINEARIZABLE_METHODS = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange", "KV.Txn"}
 """Requests that see all earlier acknowledged writes on any member, unless they are serializable."""
 
 
-def answers_alone(step: Step) -> bool:
+def is_served_locally(step: Step) -> bool:
     """Return whether a member can respond without the leader. An empty transaction also counts as serializable."""
     is_empty = step.method == "KV.Txn" and "request_" not in step.request
     may_be_serializable = "serializable" in step.request or step.request.startswith("raw")
@@ -76,7 +76,9 @@ class ClusterSession:
     def _map_members(self) -> NumberMapping:
         """Sort the members by ID, and map their IDs and names to those of the recordings."""
         with connect(self._members[0].endpoint) as channel:
-            found = ask(channel, "Cluster/MemberList", rpc.MemberListRequest(linearizable=True), rpc.MemberListResponse)
+            found = call_rpc(
+                channel, "Cluster/MemberList", rpc.MemberListRequest(linearizable=True), rpc.MemberListResponse
+            )
         order = [member.peerURLs[0] for member in found.members]
         self._members.sort(key=lambda member: order.index(member.advertised.peer))
         numbers = NumberMapping(cluster_id=found.header.cluster_id, member_id=found.members[0].ID)
@@ -98,7 +100,7 @@ class ClusterSession:
         number = _number(client)
         if number != self._caught_up_member:
             self._caught_up_member = 0  # a linearizable request can be rejected before it reaches the leader
-            if step.verb not in MEMBER_VERBS and answers_alone(step):
+            if step.verb not in MEMBER_VERBS and is_served_locally(step):
                 self._catch_up(self.address_of(client))
                 self._caught_up_member = number
         if step.method in ("Cluster.MemberAdd", "Cluster.MemberRemove"):
@@ -107,7 +109,9 @@ class ClusterSession:
     def _catch_up(self, address: str) -> None:
         """Send a linearizable read, so that the member catches up. It does so even if it then rejects the read."""
         with suppress(grpc.RpcError):
-            ask(self._channel(address), "KV/Range", rpc.RangeRequest(key=b"\0", count_only=True), rpc.RangeResponse)
+            call_rpc(
+                self._channel(address), "KV/Range", rpc.RangeRequest(key=b"\0", count_only=True), rpc.RangeResponse
+            )
 
     def restart(self) -> None:
         for member in self._members:
@@ -122,12 +126,12 @@ class ClusterSession:
         No member is killed while another is down, because clusters without a quorum cannot be compared.
         """
         self._caught_up_member, member = 0, self._members[step.member - 1]
-        if step.verb is Verb.LEAD:
+        if step.verb is StepKind.LEAD:
             self._lead(step.member)
-        elif step.verb is Verb.START and member.process is None:
+        elif step.verb is StepKind.START and member.process is None:
             member.start(READY_SECONDS)
             self._started = time.monotonic()
-        elif step.verb is Verb.KILL and len(self._running()) == len(self._members):
+        elif step.verb is StepKind.KILL and len(self._running()) == len(self._members):
             member.kill()
             self._lead(self._leader if self._leader != step.member else self._running()[0])
 
@@ -156,7 +160,7 @@ class ClusterSession:
         with suppress(grpc.RpcError):
             self._ask_as_root(channel, "Maintenance/MoveLeader", move, rpc.MoveLeaderResponse)
 
-    def disturbed(self) -> bool:
+    def had_unexpected_election(self) -> bool:
         """Return whether there was an election that no step requested."""
         return any(status.raftTerm != self._term for status in self._statuses())
 
@@ -174,12 +178,12 @@ class ClusterSession:
     def _ask_as_root(self, channel: grpc.Channel, path: str, request: Message, kind: type[Answer]) -> Answer:
         """Send a request as root, with a new token if the previous token has expired. Raises grpc.RpcError."""
         try:
-            return ask(channel, path, request, kind, token=self._token)
+            return call_rpc(channel, path, request, kind, token=self._token)
         except grpc.RpcError:
             if not self._passwords:
                 raise
             self._token = root_token(channel, self._passwords)
-            return ask(channel, path, request, kind, token=self._token)
+            return call_rpc(channel, path, request, kind, token=self._token)
 
     def _channel(self, address: str) -> grpc.Channel:
         if address not in self._channels:
@@ -192,7 +196,7 @@ class ClusterSession:
     def end(self) -> None:
         """Stop all members, even if the start was incomplete."""
         for channel in self._channels.values():
-            abandon(channel)
+            close_channel(channel)
         for member in self._members:
             member.close()
 

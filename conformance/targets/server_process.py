@@ -9,28 +9,28 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.pb import rpc_pb2
 
 from ..wire.client import connect
-from ..wire.probe import CannotJudge, ask
+from ..wire.probe import CannotTest, call_rpc
 
 PLACEHOLDER = re.compile(r"\{(port|peer|data|host|name|cluster)\}")
 
 
-def has_own_flags(command: str) -> bool:
+def has_placeholders(command: str) -> bool:
     """Return whether the command has placeholders. Raises CannotTest if a required placeholder is missing."""
     named = set(PLACEHOLDER.findall(command))
     if named and (missing := {"port", "data"} - named):
-        raise CannotJudge(
+        raise CannotTest(
             f"{{{min(missing)}}} is missing in `{command}`. A command with placeholders must listen on {{port}} "
             "and store all its data in the new directory {data}"
         )
     return bool(named)
 
 
-class Launched(EtcdProcess):
+class ServerProcess(EtcdProcess):
     """A server that gets etcd's flags, unless its command has placeholders."""
 
     @property
-    def own_flags(self) -> bool:
-        return has_own_flags(" ".join(self.command))
+    def has_placeholders(self) -> bool:
+        return has_placeholders(" ".join(self.command))
 
     def placeholders(self) -> dict[str, object]:
         ports = {"host": self.host, "port": self.client_port, "peer": self.peer_port}
@@ -41,23 +41,23 @@ class Launched(EtcdProcess):
         return f"http://{self.host}:{self.peer_port}"
 
     def arguments(self) -> list[str]:
-        if not self.own_flags:
+        if not self.has_placeholders:
             return super().arguments()
         values = self.placeholders()
         return [PLACEHOLDER.sub(lambda found: str(values[found[1]]), argument) for argument in self.command]
 
     def launch(self) -> int:
-        if self.own_flags:
+        if self.has_placeholders:
             self.data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         return super().launch()
 
     def is_ready(self) -> bool:
-        return self._reads() if self.own_flags else super().is_ready()
+        return self._reads() if self.has_placeholders else super().is_ready()
 
     def _reads(self) -> bool:
         try:
             with connect(self.endpoint) as channel:
-                ask(channel, "KV/Range", rpc_pb2.RangeRequest(key=b"x"), rpc_pb2.RangeResponse)
+                call_rpc(channel, "KV/Range", rpc_pb2.RangeRequest(key=b"x"), rpc_pb2.RangeResponse)
         except grpc.RpcError:
             return False
         return True

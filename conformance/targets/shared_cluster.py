@@ -9,8 +9,8 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ..case_format.case import Case, Step
-from ..wire.probe import MISSING, ask, members_of, probe
-from .cleanup import ROOT_PASSWORD, delete_users, disarm, empty_store, roles_of, switch_auth_off, users_of
+from ..wire.probe import UNIMPLEMENTED, call_rpc, list_members, probe
+from .cleanup import ROOT_PASSWORD, delete_users, disable_auth, disarm, empty_store, list_roles, list_users
 from .members import ClusterSession
 from .target import ManagedTarget, Session
 
@@ -31,30 +31,30 @@ class InitialState:
 
     def remember(self) -> None:
         """Remember the members."""
-        self.peer_urls = {member.ID: list(member.peerURLs) for member in members_of(self.channel)}
+        self.peer_urls = {member.ID: list(member.peerURLs) for member in list_members(self.channel)}
 
     def restore(self) -> None:
         """Disable authentication, restore the members, cancel any downgrade and empty the store.
 
         Raises grpc.RpcError.
         """
-        switch_auth_off(self.channel, self.passwords)
-        for member in members_of(self.channel):
+        disable_auth(self.channel, self.passwords)
+        for member in list_members(self.channel):
             self._restore(member)
         cancel = rpc.DowngradeRequest(action=rpc.DowngradeRequest.CANCEL)
-        no_downgrade = (*MISSING, grpc.StatusCode.FAILED_PRECONDITION)
-        ask(self.channel, "Maintenance/Downgrade", cancel, rpc.DowngradeResponse, none_if=no_downgrade)
+        no_downgrade = (*UNIMPLEMENTED, grpc.StatusCode.FAILED_PRECONDITION)
+        call_rpc(self.channel, "Maintenance/Downgrade", cancel, rpc.DowngradeResponse, none_if=no_downgrade)
         disarm(self.channel)
         empty_store(self.channel)
-        delete_users(self.channel, users_of(self.channel), roles_of(self.channel))
+        delete_users(self.channel, list_users(self.channel), list_roles(self.channel))
 
     def _restore(self, member: rpc.Member) -> None:
         if member.ID not in self.peer_urls:
             remove = rpc.MemberRemoveRequest(ID=member.ID)
-            ask(self.channel, "Cluster/MemberRemove", remove, rpc.MemberRemoveResponse)
+            call_rpc(self.channel, "Cluster/MemberRemove", remove, rpc.MemberRemoveResponse)
         elif (urls := self.peer_urls[member.ID]) != list(member.peerURLs):
             back = rpc.MemberUpdateRequest(ID=member.ID, peerURLs=urls)
-            ask(self.channel, "Cluster/MemberUpdate", back, rpc.MemberUpdateResponse)
+            call_rpc(self.channel, "Cluster/MemberUpdate", back, rpc.MemberUpdateResponse)
 
 
 class SharedClusterSession(ClusterSession):
@@ -85,7 +85,7 @@ class SharedClusterSession(ClusterSession):
         """Return the cluster for reuse, or stop it if it cannot be emptied or has lost a member."""
         try:
             self._initial_state.restore()
-            member_count = len(members_of(self._initial_state.channel))
+            member_count = len(list_members(self._initial_state.channel))
             complete = len(self._statuses()) == len(self._members) == member_count
         except grpc.RpcError:
             complete = False
@@ -95,7 +95,7 @@ class SharedClusterSession(ClusterSession):
             self.end()
 
 
-class KeptClusters:
+class SharedClusterTarget:
     """A target whose cases share a cluster, except for cases that need flags, restarts or a new cluster."""
 
     managed = True

@@ -21,12 +21,12 @@ from ..case_format.case import Case, Step
 from ..case_format.number_mapping import NumberMapping
 from ..terminal import terminal
 from ..wire.client import PLAIN, Credentials, connect
-from ..wire.probe import CannotJudge, Probe, probe
+from ..wire.probe import CannotTest, Probe, probe
 from .external.preflight import survey
-from .external.safe_requests import forbidden
+from .external.safe_requests import skip_reason
 from .external.server import ExternalServer
 from .members import ClusterSession
-from .server_process import Launched
+from .server_process import ServerProcess
 
 NEEDS_CLUSTER = "this step requires a multi-node cluster. Add the header 'members: 3' to the case"
 
@@ -48,7 +48,7 @@ class Session(Protocol):
     def change(self, step: Step) -> None:
         """Kill a member, restart it, or make it the leader."""
 
-    def disturbed(self) -> bool:
+    def had_unexpected_election(self) -> bool:
         """Return whether there was an election that no step requested, which invalidates a differential test."""
 
     def close(self) -> None: ...
@@ -67,11 +67,11 @@ class ManagedSession:
     credentials: Credentials | None = None
 
     def __init__(self, command: str, flags: list[str]) -> None:
-        self._server = Launched(command, flags=flags, advertised=LOCALHOST)
+        self._server = ServerProcess(command, flags=flags, advertised=LOCALHOST)
         self.numbers = NumberMapping()
         try:
             self._server.start()
-            if self._server.own_flags:  # the server has its own IDs, and may have written data
+            if self._server.has_placeholders:  # the server has its own IDs, and may have written data
                 with connect(self._server.endpoint) as channel:
                     self.numbers = probe(channel).numbers
         except BaseException:
@@ -88,9 +88,9 @@ class ManagedSession:
         self._server.restart()
 
     def change(self, step: Step) -> None:
-        raise CannotJudge(NEEDS_CLUSTER)
+        raise CannotTest(NEEDS_CLUSTER)
 
-    def disturbed(self) -> bool:
+    def had_unexpected_election(self) -> bool:
         return False
 
     def close(self) -> None:
@@ -130,23 +130,23 @@ class RemoteSession:
 
     def before(self, step: Step, client: str) -> None:
         """Raise CannotTest for a step that is forbidden on this server, regardless of which command sends it."""
-        if reason := forbidden(self._external.survey, step):
-            raise CannotJudge(f"{step.method} was not sent because {reason}")
+        if reason := skip_reason(self._external.survey, step):
+            raise CannotTest(f"{step.method} was not sent because {reason}")
         if advice := self._external.sent(step):
             terminal().print(advice)
 
     def restart(self) -> None:
-        raise CannotJudge("cannot restart an existing server. Run this case with --server")
+        raise CannotTest("cannot restart an existing server. Run this case with --server")
 
     def change(self, step: Step) -> None:
-        raise CannotJudge(NEEDS_CLUSTER)
+        raise CannotTest(NEEDS_CLUSTER)
 
-    def disturbed(self) -> bool:
+    def had_unexpected_election(self) -> bool:
         return False
 
     def close(self) -> None:
         """Empty the server. Raises CannotTest if that fails."""
-        self._external.tidy()
+        self._external.clean_up()
 
 
 @dataclass
@@ -170,12 +170,12 @@ class RemoteTarget:
         """
         found = survey(self.address, self.credentials or PLAIN, self.login)
         if found.standing.alarms:
-            raise CannotJudge(
+            raise CannotTest(
                 f"{self.address} has an active alarm ({', '.join(found.standing.alarms)}). Fix its cause, and then "
                 "clear the alarm with `etcdctl alarm disarm`"
             )
         if found.standing.contents and not allow_dirty:
-            raise CannotJudge(
+            raise CannotTest(
                 f"the store at {self.address} is not empty ({found.standing.contents}). Use an empty server, "
                 "or pass --allow-dirty to delete all its keys and leases"
             )
@@ -206,7 +206,7 @@ def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget
 
 
 @contextmanager
-def given_back(*targets: Target) -> Iterator[None]:
+def restore_external_servers(*targets: Target) -> Iterator[None]:
     """Describe the external servers, and check at the end, even after Ctrl-C, that their state is unchanged.
 
     Raises CannotTest.
@@ -225,7 +225,7 @@ def given_back(*targets: Target) -> Iterator[None]:
 
 
 def _verify_and_report(external: ExternalServer) -> None:
-    terminal().print(external.give_back())
+    terminal().print(external.verify_restored())
 
 
 @contextmanager
@@ -243,17 +243,17 @@ def uninterrupted() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def version_of(target: ManagedTarget) -> str:
+def read_version(target: ManagedTarget) -> str:
     """Start a server and return its version. Raises CannotTest."""
-    with started(target) as channel:
+    with temporary_server(target) as channel:
         return probe(channel).version
 
 
 @contextmanager
-def started(target: ManagedTarget) -> Iterator[grpc.Channel]:
+def temporary_server(target: ManagedTarget) -> Iterator[grpc.Channel]:
     """Start a temporary server, and yield a channel to it. Raises CannotTest."""
     try:
-        with Launched(target.command) as server, connect(server.endpoint) as channel:
+        with ServerProcess(target.command) as server, connect(server.endpoint) as channel:
             yield channel
     except NotReady as error:
-        raise CannotJudge(error.sentence) from None
+        raise CannotTest(error.sentence) from None

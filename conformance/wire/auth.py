@@ -72,6 +72,6 @@ class _Tokens(
     intercept_unary_unary = intercept_unary_stream = intercept_stream_unary = intercept_stream_stream = _go_on
 
 
-def logged_in(channel: grpc.Channel, login: Login) -> grpc.Channel:
+def with_authentication(channel: grpc.Channel, login: Login) -> grpc.Channel:
     """Wrap a channel so that its requests are authenticated as this user."""
     return grpc.intercept_channel(channel, _Tokens(channel, login))

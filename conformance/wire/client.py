@@ -12,9 +12,9 @@ from pyetcd.grpc_client.channel import open_channel
 from pyetcd.grpc_client.credentials import channel_credentials
 from pyetcd.grpc_client.endpoints import Endpoint
 
-from ..case_format.case import Answer, Outcome, Status
+from ..case_format.case import Outcome, ResponseMessage, Status
 from ..case_format.schema import Rpc
-from .auth import Login, logged_in
+from .auth import Login, with_authentication
 
 OPTIONS = {"grpc.initial_reconnect_backoff_ms": 50, "grpc.max_reconnect_backoff_ms": 200}
 """Short reconnect delays, so that a restarted member is reached quickly."""
@@ -58,17 +58,17 @@ def connect(address: str, credentials: Credentials | None = None) -> grpc.Channe
     who = credentials or PLAIN
     endpoint = Endpoint(address, not who.plain, who.server_name)
     channel: grpc.Channel = open_channel(endpoint, who.channel_credentials(), OPTIONS)
-    return channel if who.login is None else logged_in(channel, who.login)
+    return channel if who.login is None else with_authentication(channel, who.login)
 
 
-def abandon(channel: grpc.Channel) -> None:
+def close_channel(channel: grpc.Channel) -> None:
     """Close a channel, waiting at most two seconds. grpcio can hang forever after a badly timed Ctrl-C."""
     closing = threading.Thread(target=channel.close, daemon=True)
     closing.start()
     closing.join(2)
 
 
-def status_of(error: grpc.RpcError) -> Status:
+def to_status(error: grpc.RpcError) -> Status:
     """Return the status, with the code in etcd's spelling (``InvalidArgument``) and the server's message."""
     code = "".join(part.capitalize() for part in error.code().name.split("_"))
     code = {"Ok": "OK", "Cancelled": "Canceled"}.get(code, code)
@@ -125,7 +125,7 @@ class Call:
                 self._answers.put(body)
             self.status = Status("OK", "")
         except grpc.RpcError as error:
-            self.status = status_of(error)
+            self.status = to_status(error)
         self._requests.put(None)  # Ends the thread in which gRPC waits for the next request.
         self._answers.put(_END)
 
@@ -134,7 +134,7 @@ class Call:
             self._answers.put(self._call.result())
             self.status = Status("OK", "")
         except grpc.RpcError as error:
-            self.status = status_of(error)
+            self.status = to_status(error)
         except grpc.FutureCancelledError:
             self.status = Status("Canceled")
         self._answers.put(_END)
@@ -180,10 +180,10 @@ def call_unary(
     try:
         body = channel.unary_unary(rpc.path)(request, metadata=metadata, timeout=timeout, compression=compression)
     except grpc.RpcError as error:
-        return [], status_of(error)
+        return [], to_status(error)
     return [body], Status("OK", "")
 
 
-def outcome_of(bodies: list[bytes], status: Status | None) -> Outcome:
+def to_outcome(bodies: list[bytes], status: Status | None) -> Outcome:
     """Build an outcome. Status OK is recorded only for streams, because a unary response implies it."""
-    return Outcome(tuple(Answer(body, len(body)) for body in bodies), status)
+    return Outcome(tuple(ResponseMessage(body, len(body)) for body in bodies), status)

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pyetcd.pb import rpc_pb2
 
 from ..case_format.case import Outcome
-from .client import Call, outcome_of
+from .client import Call, to_outcome
 
 POLL_SECONDS = 0.12
 """Longer than the 0.1 s interval at which etcd serves unsynced watchers."""
@@ -33,14 +33,14 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
         while (body := call.next(POLL_SECONDS)) is not None:
             if is_progress(body):
                 call.unanswered -= 1
-                return outcome_of(bodies, None)
+                return to_outcome(bodies, None)
             bodies.append(body)
             silent = 0
         roundtrip()
-    return outcome_of(bodies, call.status if call.ended else None)
+    return to_outcome(bodies, call.status if call.ended else None)
 
 
-def next_answer(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
+def next_response(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
     """Return the next message, skipping late responses to the progress requests of settle().
 
     With ``or_late``, such a response is returned if nothing else arrives, because the case itself may have requested

@@ -12,11 +12,11 @@ from pyetcd.launch.etcd_process import LOCALHOST, NAME
 from pyetcd.pb import rpc_pb2
 
 from ..case_format.number_mapping import NumberMapping
-from .client import status_of
+from .client import to_status
 
 FRESH_TERM, FRESH_INDEX = 2, 4
 """The values of raft_term and raftIndex on a new single node."""
-MISSING = (grpc.StatusCode.UNIMPLEMENTED,)
+UNIMPLEMENTED = (grpc.StatusCode.UNIMPLEMENTED,)
 """The status code for a service that the server does not implement."""
 ONLY_KUBERNETES = (
     "the server does not implement DeleteRange, so only the requests and fields that Kubernetes uses are tested (as "
@@ -26,11 +26,11 @@ ONLY_KUBERNETES = (
 Answer = TypeVar("Answer", bound=Message)
 
 
-class CannotJudge(RuntimeError):
+class CannotTest(RuntimeError):
     """The endpoint cannot be tested. The message is one sentence for the user, and the exit status is 2."""
 
 
-class InUse(CannotJudge):
+class ServerInUse(CannotTest):
     """Other clients write to the endpoint. The run stops without touching their keys."""
 
 
@@ -47,12 +47,14 @@ def probe(channel: grpc.Channel) -> Probe:
     """Query the endpoint without modifying it. Raises CannotTest if it does not respond like an etcd member."""
     everything = rpc_pb2.RangeRequest(key=b"\0", count_only=True)
     try:
-        auth = ask(channel, "Auth/AuthStatus", rpc_pb2.AuthStatusRequest(), rpc_pb2.AuthStatusResponse, none_if=MISSING)
-        keys = ask(channel, "KV/Range", everything, rpc_pb2.RangeResponse)
-        members = members_of(channel)
-        status = ask(channel, "Maintenance/Status", rpc_pb2.StatusRequest(), rpc_pb2.StatusResponse)
+        auth = call_rpc(
+            channel, "Auth/AuthStatus", rpc_pb2.AuthStatusRequest(), rpc_pb2.AuthStatusResponse, none_if=UNIMPLEMENTED
+        )
+        keys = call_rpc(channel, "KV/Range", everything, rpc_pb2.RangeResponse)
+        members = list_members(channel)
+        status = call_rpc(channel, "Maintenance/Status", rpc_pb2.StatusRequest(), rpc_pb2.StatusResponse)
     except grpc.RpcError as error:
-        raise CannotJudge(cannot_answer(error)) from None
+        raise CannotTest(describe_probe_failure(error)) from None
     (member,) = members if len(members) == 1 else (rpc_pb2.Member(),)
     numbers = NumberMapping(
         cluster_id=status.header.cluster_id,
@@ -75,16 +77,18 @@ def _names(member: rpc_pb2.Member) -> dict[str, str]:
     return {actual: recorded for actual, recorded in pairs.items() if actual and actual != recorded}
 
 
-def members_of(channel: grpc.Channel) -> list[rpc_pb2.Member]:
+def list_members(channel: grpc.Channel) -> list[rpc_pb2.Member]:
     """Return all members in order of ID, or an empty list if the server has no Cluster service.
 
     Raises grpc.RpcError.
     """
     request = rpc_pb2.MemberListRequest()
-    return list(ask(channel, "Cluster/MemberList", request, rpc_pb2.MemberListResponse, none_if=MISSING).members)
+    return list(
+        call_rpc(channel, "Cluster/MemberList", request, rpc_pb2.MemberListResponse, none_if=UNIMPLEMENTED).members
+    )
 
 
-def ask(
+def call_rpc(
     channel: grpc.Channel,
     path: str,
     request: Message,
@@ -100,7 +104,7 @@ def ask(
     try:
         return kind.FromString(call(request.SerializeToString(), metadata=metadata, timeout=seconds))
     except grpc.RpcError as error:
-        if (grpc.StatusCode.UNIMPLEMENTED if is_missing(error) else error.code()) in none_if:
+        if (grpc.StatusCode.UNIMPLEMENTED if is_unimplemented(error) else error.code()) in none_if:
             return kind()
         raise
 
@@ -108,20 +112,20 @@ def ask(
 def serves_only_kubernetes(channel: grpc.Channel) -> bool:
     """Return whether the server deletes keys only in transactions, as kine does. The test request deletes nothing."""
     try:
-        ask(channel, "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(), rpc_pb2.DeleteRangeResponse)
+        call_rpc(channel, "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(), rpc_pb2.DeleteRangeResponse)
     except grpc.RpcError as error:
-        return is_missing(error)
+        return is_unimplemented(error)
     return False
 
 
-def is_missing(error: grpc.RpcError) -> bool:
+def is_unimplemented(error: grpc.RpcError) -> bool:
     """Return whether the server does not implement the RPC. kine reports this as Unknown, with a message."""
     reported_as_unknown = error.code() is grpc.StatusCode.UNKNOWN and "is not supported" in (error.details() or "")
-    return reported_as_unknown or error.code() in MISSING
+    return reported_as_unknown or error.code() in UNIMPLEMENTED
 
 
-def cannot_answer(error: grpc.RpcError) -> str:
-    status = status_of(error)
+def describe_probe_failure(error: grpc.RpcError) -> str:
+    status = to_status(error)
     text = error.details() or "no response"
     if status.code in ("Unavailable", "DeadlineExceeded"):
         return f"the endpoint cannot be reached: {text}{_hint(text)}"

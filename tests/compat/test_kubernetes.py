@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from pyetcd.compat.kubernetes import report, storage
-from pyetcd.compat.kubernetes.error_log import Section, kinds
+from pyetcd.compat.kubernetes.error_log import ErrorLogReader, kinds
 from pyetcd.compat.kubernetes.store import Store
 from pyetcd.compat.model import Cell, Row
 
@@ -49,7 +49,7 @@ def test_error_lines_are_grouped_by_file_and_message_and_warnings_are_ignored() 
 def test_log_section_returns_each_line_once(tmp_path: Path) -> None:
     log = tmp_path / "log"
     log.write_text(f"{HEADER} a.go:1] early\n")
-    section = Section(log)
+    section = ErrorLogReader(log)
     assert section.kinds() == ["a.go early"]
     with log.open("a") as file:
         file.write(f"{HEADER} a.go:1] late\n")
@@ -68,7 +68,7 @@ def test_report_shows_differences_and_ratios() -> None:
         Cell("kubernetes", "watches", note="why", ran=False),
     )
     row = Row("kubernetes", "kube-apiserver", cells, {"object created/s": (100.0, 150.0), "list ms": (10.0, 20.0)})
-    page = report.page([row], report.Facts("v1.37.2", "3.7.1", "3.7.1", 0.5))
+    page = report.page([row], report.RunConditions("v1.37.2", "3.7.1", "3.7.1", 0.5))
     assert "only etcd: `b`" in page and "only pyetcd: `c`" in page
     assert "| apply | 1 | same |" in page and "| watches | 0 | not run: why |" in page
     assert "| object created/s | 100 | 150 | 1.50 |" in page and "| list ms | 10 | 20 | 0.50 |" in page
@@ -78,7 +78,7 @@ def test_report_row_round_trips_through_json() -> None:
     row = Row(
         "kubernetes_storage", "tests", (Cell("k", "store", ("TestA pass",), ("TestA pass",)),), {"x": (1.0, 2.0)}, 3.0
     )
-    assert report.row_of(json.loads(json.dumps(asdict(row)))) == row
+    assert report.row_from_json(json.loads(json.dumps(asdict(row)))) == row
 
 
 @pytest.mark.parametrize("members", [1, 3])

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from pyetcd.compat.client_directory import FolderClient
-from pyetcd.compat.model import NotRun, Row, Target, Transcript, Verdict, judge
+from pyetcd.compat.client_directory import DirectoryClient
+from pyetcd.compat.model import NotRun, Row, Target, Transcript, Verdict, compare_transcripts
 from pyetcd.compat.program import run_program
 from pyetcd.compat.report import Report, write_html, write_json
 from pyetcd.compat.runner import Commands, run_client
@@ -74,7 +74,7 @@ def lines(*texts: str, failure: str = "") -> Transcript:
 
 
 def verdicts(official: Transcript, ours: Transcript) -> dict[str, Verdict]:
-    return {cell.feature: cell.verdict for cell in judge(Program(""), official, ours)}
+    return {cell.feature: cell.verdict for cell in compare_transcripts(Program(""), official, ours)}
 
 
 def test_features_are_classified_as_same_different_or_not_run() -> None:
@@ -90,7 +90,9 @@ def test_features_are_classified_as_same_different_or_not_run() -> None:
 
 def test_report_sets_exit_code_and_escapes_html() -> None:
     def report(official: Transcript, ours: Transcript) -> Report:
-        return Report("3.7.1", "3.7.1", (Row("program", "A <program>", judge(Program(""), official, ours)),))
+        return Report(
+            "3.7.1", "3.7.1", (Row("program", "A <program>", compare_transcripts(Program(""), official, ours)),)
+        )
 
     assert report(lines("kv: <1>"), lines("kv: <1>")).exit_code() == 0
     assert report(lines("kv: 1"), lines("kv: 2")).exit_code() == 1
@@ -109,4 +111,4 @@ def test_client_is_not_run_when_reference_server_cannot_start() -> None:
 def test_unknown_key_in_client_toml_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "client.toml").write_text('title = "x"\nfeatures = []\nspeed = 3\n')
     with pytest.raises(ValueError, match="speed"):
-        FolderClient(tmp_path)
+        DirectoryClient(tmp_path)

@@ -18,7 +18,7 @@ from typing import NamedTuple
 from pyetcd.conformance.hunt.plan import Plan
 from pyetcd.conformance.hunt.round import Round
 from pyetcd.conformance.hunt.round_executor import RoundExecutor
-from pyetcd.conformance.hunt.sandbox.provisioning import Site
+from pyetcd.conformance.hunt.sandbox.provisioning import Sandbox
 
 from tests.namespaces import enter
 from tests.upstream_tools import FOLDER
@@ -70,7 +70,7 @@ BUGS = {  # by release and number of members
 }
 
 
-def hunt(site: Site, plan: Plan, bugs: list[Bug], end: float) -> list[Bug]:
+def hunt(site: Sandbox, plan: Plan, bugs: list[Bug], end: float) -> list[Bug]:
     """Return the bugs that were not found in time."""
     started_at = time.monotonic()
     with closing(RoundExecutor(site)) as executor:
@@ -89,7 +89,7 @@ def _print_round(test_round: Round, bugs: list[Bug], seconds: float) -> None:
             print(f"FOUND etcd-io/etcd#{bug.number} after {seconds:.0f} s: {message}", flush=True)
 
 
-def hunt_release(site: Site, release: str, seconds: float, seed: int) -> list[Bug]:
+def hunt_release(site: Sandbox, release: str, seconds: float, seed: int) -> list[Bug]:
     """Test one version, dividing the time among its cluster sizes. Return the bugs that were not found."""
     started_at, missed = time.monotonic(), []
     for turn, (members, bugs) in enumerate(BUGS[release].items(), 1):
@@ -110,7 +110,7 @@ def _options() -> argparse.Namespace:
 def main() -> int:
     options = _options()
     enter("tests.conformance.old_releases", sys.argv[1:], network=True)
-    with closing(Site(3)) as site:
+    with closing(Sandbox(3)) as site:
         missed = [bug for each in options.only for bug in hunt_release(site, each, options.seconds, options.seed)]
     known = sum(len(bugs) for each in options.only for bugs in BUGS[each].values())
     print(

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 from pyetcd.conformance.case_format.allowed_differences import entries
-from pyetcd.conformance.case_format.case import Answer, Outcome, Status
+from pyetcd.conformance.case_format.case import Outcome, ResponseMessage, Status
 from pyetcd.conformance.case_format.compare import compare, digest
-from pyetcd.conformance.case_format.number_mapping import KINDS, NumberMapping, Variable
+from pyetcd.conformance.case_format.number_mapping import COUNTER_FIELDS, NumberMapping, Variable
 from pyetcd.conformance.case_format.schema import RPCS
 from pyetcd.conformance.case_format.text import CLUSTER_ID, MEMBER_ID
 
@@ -17,7 +17,7 @@ HEADER = rpc_pb2.ResponseHeader(cluster_id=CLUSTER_ID, member_id=MEMBER_ID, revi
 
 def outcome(*messages: object, status: Status | None = None) -> Outcome:
     bodies = [m if isinstance(m, bytes) else m.SerializeToString() for m in messages]  # type: ignore[attr-defined]
-    return Outcome(tuple(Answer(body, len(body)) for body in bodies), status)
+    return Outcome(tuple(ResponseMessage(body, len(body)) for body in bodies), status)
 
 
 def differing_fields(
@@ -80,7 +80,7 @@ def test_status_code_and_message_must_match_exactly(status: Status | None) -> No
 
 def test_large_messages_are_compared_by_digest() -> None:
     body = rpc_pb2.RangeResponse(header=HEADER, kvs=[{"value": b"x" * 9000}]).SerializeToString()
-    recorded = Outcome((Answer(None, len(body), digest(body)),))
+    recorded = Outcome((ResponseMessage(None, len(body), digest(body)),))
     assert differing_fields(recorded, outcome(body)) == []
     assert differing_fields(recorded, outcome(body + b"\x20\x01")) == ["bytes"]
 
@@ -160,6 +160,6 @@ def test_comparison_tables_name_existing_fields() -> None:
     for rpc in RPCS.values():
         walk(rpc.request.DESCRIPTOR)
         walk(rpc.response.DESCRIPTOR)
-    assert set(KINDS) <= known
+    assert set(COUNTER_FIELDS) <= known
     assert {entry.path for entry in entries() if "." in entry.path} <= known
     assert all(entry.reason for entry in entries())

@@ -11,7 +11,7 @@ from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.case_format.schema import rpc_for
 from pyetcd.conformance.case_format.text import parse
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.duel.next_step import GROUPS, Grammar
+from pyetcd.conformance.duel.next_step import GROUPS, ScriptGenerator
 from pyetcd.conformance.duel.shrink import split
 from pyetcd.conformance.duel.side_by_side import parse_lines
 
@@ -41,7 +41,7 @@ def two() -> Iterator[tuple[str, str]]:
 )
 def test_every_generated_step_parses(group: str, members: int) -> None:
     """Every request must also parse as a message, with placeholders for the variables that a run would set."""
-    grammar = Grammar(Random(7), [group], members)
+    grammar = ScriptGenerator(Random(7), [group], members)
     grammar.opening()
     variables = {"cluster": 1, "member": 2, "ROOT": "r", "USER": "u"} | {f"L{number}": number for number in range(200)}
     variables |= {f"m{number}": number for number in range(1, 4)}
@@ -53,7 +53,7 @@ def test_every_generated_step_parses(group: str, members: int) -> None:
 
 
 def test_same_seed_generates_same_script() -> None:
-    first, second = ([Grammar(Random(3), list(GROUPS)).next() for _ in range(50)] for _ in range(2))
+    first, second = ([ScriptGenerator(Random(3), list(GROUPS)).next() for _ in range(50)] for _ in range(2))
     assert first == second
 
 

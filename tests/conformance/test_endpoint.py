@@ -14,7 +14,7 @@ from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.targets import cleanup
 from pyetcd.conformance.wire.client import connect
-from pyetcd.conformance.wire.probe import ask
+from pyetcd.conformance.wire.probe import call_rpc
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
@@ -34,22 +34,22 @@ def server_state(server: EtcdProcess) -> tuple[Any, ...]:
     """Return everything that a run could leave behind."""
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
     with connect(server.endpoint) as channel:
-        auth = ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse)
-        members = ask(channel, "Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse).members
+        auth = call_rpc(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse)
+        members = call_rpc(channel, "Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse).members
         return (
             auth.enabled,
-            ask(channel, "KV/Range", everything, rpc.RangeResponse).count,
-            list(ask(channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse).users),
-            list(ask(channel, "Auth/RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse).roles),
-            list(ask(channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse).leases),
-            list(ask(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse).alarms),
+            call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).count,
+            list(call_rpc(channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse).users),
+            list(call_rpc(channel, "Auth/RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse).roles),
+            list(call_rpc(channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse).leases),
+            list(call_rpc(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse).alarms),
             [(member.ID, list(member.peerURLs)) for member in members],
         )
 
 
 def is_auth_enabled(server: EtcdProcess) -> bool:
     with connect(server.endpoint) as channel:
-        return ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse).enabled
+        return call_rpc(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse).enabled
 
 
 @pytest.mark.parametrize("one_in", [10, pytest.param(1, marks=pytest.mark.all)])
@@ -95,13 +95,13 @@ def test_ctrl_c_during_store_cleanup_leaves_no_keys(
     emptying: int, server: EtcdProcess, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def interrupted(channel: Any, path: str, *more: Any, **named: Any) -> Any:
-        response = ask(channel, path, *more, **named)
+        response = call_rpc(channel, path, *more, **named)
         if path == "KV/Put" and next(puts) == emptying:
             raise KeyboardInterrupt
         return response
 
     before, puts = server_state(server), itertools.count()
-    monkeypatch.setattr(cleanup, "ask", interrupted)
+    monkeypatch.setattr(cleanup, "call_rpc", interrupted)
     assert main(["run", "--endpoint", f"http://{server.endpoint}", "--only", "kv"]) == 2
     assert capsys.readouterr().err.endswith(
         "store is empty\npyetcd conformance: interrupted before the test finished\n"

@@ -17,10 +17,10 @@ from pyetcd.conformance.case_format.case import Case
 from pyetcd.conformance.case_format.parse import parse_step
 from pyetcd.conformance.case_format.schema import RPCS
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.targets.external.safe_requests import TABLE, undecided
+from pyetcd.conformance.targets.external.safe_requests import TABLE, unclassified
 from pyetcd.conformance.targets.target import RemoteTarget
 from pyetcd.conformance.wire.client import connect
-from pyetcd.conformance.wire.probe import CannotJudge, InUse, ask
+from pyetcd.conformance.wire.probe import CannotTest, ServerInUse, call_rpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.conftest import programs
@@ -163,7 +163,7 @@ def test_run_rejects_cluster_with_alarm_and_keeps_the_alarm(
     id = alone.id_of("a")
     with connect(alone.members["a"].endpoint) as channel:
         alarm = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=int(id, 16), alarm=rpc.NOSPACE)
-        ask(channel, "Maintenance/Alarm", alarm, rpc.AlarmResponse)
+        call_rpc(channel, "Maintenance/Alarm", alarm, rpc.AlarmResponse)
     before = alone.read_state()
     assert main(["run", "--endpoint", alone.url, "--allow-dirty", *only("traps/01*")]) == 2
     assert "has an active alarm" in capsys.readouterr().err
@@ -186,10 +186,10 @@ def test_keys_written_by_other_clients_are_not_deleted(alone: ExternalCluster, t
     session.before(parse_step('KV.Put key: "a"'), "a")
     alone.ctl("put", "a", "ours")
     alone.ctl("put", "app/1", "theirs")
-    with pytest.raises(InUse, match=r"another client is writing to .*\. Its keys \(app/1\) were kept"):
+    with pytest.raises(ServerInUse, match=r"another client is writing to .*\. Its keys \(app/1\) were kept"):
         session.close()
     assert alone.ctl("get", "--from-key", "!", "--keys-only").split() == ["app/1"]
-    with pytest.raises(InUse, match=r"Its data \(1 key\) was kept"):
+    with pytest.raises(ServerInUse, match=r"Its data \(1 key\) was kept"):
         target.session(CASE)
     assert alone.ctl("get", "app/1").split() == ["app/1", "theirs"]
 
@@ -205,7 +205,7 @@ def test_cleanup_succeeds_after_server_restart(alone: ExternalCluster, target: R
         alone.members["a"].start()
         closing.result()
     assert target.borrowed is not None
-    target.borrowed.give_back()
+    target.borrowed.verify_restored()
     assert alone.ctl("get", "--from-key", "!", "--keys-only") == ""
 
 
@@ -213,8 +213,8 @@ def test_cleanup_reports_unexpected_cluster_change(alone: ExternalCluster, targe
     target.session(CASE).close()
     alone.ctl("role", "add", "surprise")
     assert target.borrowed is not None
-    with pytest.raises(CannotJudge, match=r"changed during the test: roles: surprise was added .*`etcdctl role delete"):
-        target.borrowed.give_back()
+    with pytest.raises(CannotTest, match=r"changed during the test: roles: surprise was added .*`etcdctl role delete"):
+        target.borrowed.verify_restored()
 
 
 def test_unsafe_steps_are_blocked_before_they_are_sent(target: RemoteTarget) -> None:
@@ -230,7 +230,7 @@ def test_unsafe_steps_are_blocked_before_they_are_sent(target: RemoteTarget) -> 
             "Maintenance.Downgrade action: CANCEL",
             "Maintenance.Alarm action: ACTIVATE alarm: CORRUPT",
         ):
-            with pytest.raises(CannotJudge, match="was not sent because the request would"):
+            with pytest.raises(CannotTest, match="was not sent because the request would"):
                 session.before(parse_step(line), "a")
 
 
@@ -250,12 +250,12 @@ def test_printed_recovery_command_disables_auth_after_run_is_killed(alone: Exter
 
 def is_auth_enabled(cluster: ExternalCluster) -> bool:
     with connect(cluster.members["a"].endpoint) as channel:
-        return ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse).enabled
+        return call_rpc(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse).enabled
 
 
 def test_every_rpc_has_a_safety_classification() -> None:
     """A new RPC fails this test until the table says which servers may receive it."""
-    assert [name for name in RPCS if (TABLE.get(name) or TABLE[name.split(".")[0]]) is undecided] == []
+    assert [name for name in RPCS if (TABLE.get(name) or TABLE[name.split(".")[0]]) is unclassified] == []
 
 
 # -- TLS and Unix socket endpoints ----------------------------------------------------------------------------------

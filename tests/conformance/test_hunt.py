@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.hunt.sandbox.disk import PoweredDisk
-from pyetcd.conformance.hunt.sandbox.namespaces import MARK, has_own
+from pyetcd.conformance.hunt.sandbox.namespaces import MARK, has_private_namespace
 from pyetcd.conformance.hunt.sandbox.system import UnsupportedHost
 
 from tests.conformance.server_commands import placeholder_command
@@ -117,4 +117,4 @@ def test_invalid_hunt_options_are_named_in_error(
 def test_inherited_namespace_marker_does_not_grant_host_access(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(MARK, "mounts network")
     monkeypatch.setattr(os, "getpid", lambda: 2)
-    assert not has_own("network") and not has_own("mounts")
+    assert not has_private_namespace("network") and not has_private_namespace("mounts")

@@ -13,20 +13,20 @@ from xml.etree import ElementTree
 
 import pytest
 from pyetcd.conformance.hunt.faults.registry import FAULTS
-from pyetcd.conformance.hunt.guarantees import MEANINGS, Broken
+from pyetcd.conformance.hunt.guarantees import MEANINGS, BrokenGuarantee
 from pyetcd.conformance.hunt.known_violations import KnownViolations
 from pyetcd.conformance.hunt.outages import InjectedFault
 from pyetcd.conformance.hunt.plan import Plan
 from pyetcd.conformance.hunt.reports import as_html, as_json, as_json_summary, as_junit
 from pyetcd.conformance.hunt.round import Round
 from pyetcd.conformance.hunt.round_executor import RoundExecutor
-from pyetcd.conformance.hunt.runner import Hunter
+from pyetcd.conformance.hunt.runner import HuntRunner
 from pyetcd.conformance.hunt.sandbox import cluster
 from pyetcd.conformance.hunt.sandbox.cluster import Cluster
-from pyetcd.conformance.hunt.sandbox.exit_reason import last_words
-from pyetcd.conformance.hunt.shrink import shortest
-from pyetcd.conformance.hunt.verdict import Verdict
-from pyetcd.conformance.wire.probe import CannotJudge
+from pyetcd.conformance.hunt.sandbox.exit_reason import extract_exit_reason
+from pyetcd.conformance.hunt.shrink import minimize_plan
+from pyetcd.conformance.hunt.verdict import HuntResult
+from pyetcd.conformance.wire.probe import CannotTest
 
 from pyetcd.launch.program import NotReady
 from tests.upstream_tools import ROOT
@@ -46,15 +46,15 @@ class ScriptedExecutor(RoundExecutor):
         if self._rounds > 30:
             raise KeyboardInterrupt
         test_round = Round(plan, Cluster([], []), self._rounds)
-        test_round.blows = [InjectedFault(fault, False, False, 0.0) for fault in plan.faults]
-        test_round.broken = [Broken("durable", "revision 7 is <gone>\0")] * self._breaks(plan)
+        test_round.injections = [InjectedFault(fault, False, False, 0.0) for fault in plan.faults]
+        test_round.broken = [BrokenGuarantee("durable", "revision 7 is <gone>\0")] * self._breaks(plan)
         return test_round
 
 
-def run_hunt(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> Verdict:
-    verdict = Verdict("etcd")
+def run_hunt(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> HuntResult:
+    verdict = HuntResult("etcd")
     with pytest.raises(KeyboardInterrupt):
-        Hunter(ScriptedExecutor(breaks), verdict, KnownViolations(known), again=10).hunt(plan, float("inf"))
+        HuntRunner(ScriptedExecutor(breaks), verdict, KnownViolations(known), again=10).hunt(plan, float("inf"))
     return verdict
 
 
@@ -76,7 +76,7 @@ def test_plan_runs_each_fault_with_and_without_load_and_combined() -> None:
     ],
 )
 def test_minimized_command_keeps_only_flags_needed_to_reproduce(shows: Callable[[Plan], bool], flags: str) -> None:
-    assert shortest(PLAN, shows).command() == f"pyetcd conformance hunt --server 'my etcd' {flags}"
+    assert minimize_plan(PLAN, shows).command() == f"pyetcd conformance hunt --server 'my etcd' {flags}"
 
 
 def test_reproduction_rate_excludes_the_first_failing_round() -> None:
@@ -107,8 +107,8 @@ def test_known_violation_is_reported_but_does_not_fail(tmp_path: Path) -> None:
 
 
 def test_summary_and_reports_name_the_faults_that_were_not_tried() -> None:
-    verdict = Verdict("etcd", left_out={"power_cut": "root is required"})
-    Hunter(ScriptedExecutor(lambda plan: False), verdict, KnownViolations(""), again=0).hunt(PLAN, seconds=0)
+    verdict = HuntResult("etcd", left_out={"power_cut": "root is required"})
+    HuntRunner(ScriptedExecutor(lambda plan: False), verdict, KnownViolations(""), again=0).hunt(PLAN, seconds=0)
     assert verdict.summary() == "no violations in 1 round; no time to try 2 faults: kill, pause"
     summary = json.loads(as_json_summary(verdict))
     assert (summary["faults_injected"], summary["faults_not_tried"]) == ({"mute": 1}, ["kill", "pause"])
@@ -141,7 +141,7 @@ def test_known_violation_matches_any_fault_or_the_named_fault(tmp_path: Path, en
 )
 def test_typo_in_known_violations_file_is_reported_with_line_number(tmp_path: Path, line: str, said: str) -> None:
     (tmp_path / "known").write_text(f"# accepted\n{line}\n")
-    with pytest.raises(CannotJudge, match=f"known:2: {line}: {said}"):
+    with pytest.raises(CannotTest, match=f"known:2: {line}: {said}"):
         KnownViolations(str(tmp_path / "known"))
 
 
@@ -163,7 +163,7 @@ def test_guide_names_every_fault_and_guarantee() -> None:
     ],
 )
 def test_exit_reason_is_extracted_from_member_log(log: str, said: str) -> None:
-    assert last_words(log) == said
+    assert extract_exit_reason(log) == said
 
 
 @pytest.mark.parametrize(("load", "seconds"), [(0, 120), (10, 120), (80, 960)])
@@ -174,4 +174,4 @@ def test_unresponsive_member_gets_more_time_on_overloaded_machine(
     monkeypatch.setattr(os, "getloadavg", lambda: (load, 0, 0))
     monkeypatch.setattr(os, "cpu_count", lambda: 2)
     with pytest.raises(NotReady, match=f"silent for {seconds} s"):
-        Cluster([], []).insist(lambda: None, "silent")
+        Cluster([], []).retry(lambda: None, "silent")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from pyetcd.conformance.case_format.number_mapping import leaves
+from pyetcd.conformance.case_format.number_mapping import scalar_fields
 from pyetcd.conformance.case_format.schema import rpc_for
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.wire.client import connect
@@ -36,7 +36,7 @@ class Limited(grpc.GenericRpcHandler):  # type: ignore[misc]
         if name not in CALLS:
             context.abort(grpc.StatusCode.UNKNOWN, f"{name} is not supported")
         response = rpc_for(name).response.FromString(self._channel.unary_unary(rpc_for(name).path)(request))
-        for holder, field, value in leaves(response):
+        for holder, field, value in scalar_fields(response):
             if field.name in self.dropped and isinstance(value, int):
                 holder.ClearField(field.name)
         return response.SerializeToString()

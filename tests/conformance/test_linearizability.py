@@ -7,7 +7,7 @@ from dataclasses import replace
 from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.conformance.stress.history import NEVER, ObservedEvent, Operation
-from pyetcd.conformance.stress.linearizability import violation
+from pyetcd.conformance.stress.linearizability import find_violation
 from pyetcd.conformance.stress.watch_checker import Log
 
 from tests.conformance.exhaustive_checker import State, check, step
@@ -29,7 +29,7 @@ def log_of(history: list[Operation]) -> Log:
 def test_what_happened_is_allowed_however_many_answers_were_lost(history: list[Operation], data: st.DataObject) -> None:
     lost = data.draw(st.sets(st.integers(0, max(0, len(history) - 1))))
     known = [replace(one, end=NEVER, seen=None) if at in lost else one for at, one in enumerate(history)]
-    assert violation(known, log_of(history)) == ""
+    assert find_violation(known, log_of(history)) == ""
 
 
 @given(histories(6), st.data())
@@ -40,7 +40,7 @@ def test_what_it_allows_is_linearizable(history: list[Operation], data: st.DataO
         alike = [at for at, operation in enumerate(history) if operation.kind == kind]
         for at, other in zip(alike, data.draw(st.permutations(alike)), strict=True):
             mixed = [*mixed[:at], replace(mixed[at], seen=history[other].seen), *mixed[at + 1 :]]
-    if violation(mixed, log_of(history)) == "":
+    if find_violation(mixed, log_of(history)) == "":
         assert check(mixed, State(1)).good
 
 
@@ -48,4 +48,4 @@ def test_acknowledged_write_missing_from_log_is_detected() -> None:
     history = [Operation(0, 0, 1, "put", b"a", b"1", 0, (2,)), Operation(0, 2, 3, "put", b"a", b"2", 0, (3,))]
     log = log_of(history)
     del log[3]
-    assert "lost" in violation(history, log)
+    assert "lost" in find_violation(history, log)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from random import Random
 
-from pyetcd.conformance.case_format.case import Case, Step, Verb
+from pyetcd.conformance.case_format.case import Case, Step, StepKind
 from pyetcd.conformance.case_format.case_files import load_all
-from pyetcd.conformance.duel.member_failures import spread
+from pyetcd.conformance.duel.member_failures import distribute_steps
 
 
 def test_killed_member_is_restarted_and_has_no_open_streams() -> None:
@@ -18,14 +18,14 @@ def test_killed_member_is_restarted_and_has_no_open_streams() -> None:
 
 def _deaths(case: Case, random: Random) -> int:
     down, deaths, streams = 0, 0, dict[str, str]()
-    played = spread(case.steps, 3, random)
+    played = distribute_steps(case.steps, 3, random)
     assert [step.source for step in played if step.source] == [step.source for step in case.steps]
     for step in played:
-        deaths += step.verb is Verb.KILL
+        deaths += step.verb is StepKind.KILL
         down = _who_is_down(step, down)
-        if step.verb is Verb.OPEN:
+        if step.verb is StepKind.OPEN:
             streams[step.name] = step.client[-1]
-        elif step.verb in (Verb.CANCEL, Verb.END):
+        elif step.verb in (StepKind.CANCEL, StepKind.END):
             streams.pop(step.name, None)
         assert str(down) not in streams.values()
     assert not down
@@ -33,7 +33,7 @@ def _deaths(case: Case, random: Random) -> int:
 
 
 def _who_is_down(step: Step, before: int) -> int:
-    if step.verb is Verb.START:
+    if step.verb is StepKind.START:
         assert step.member == before
         return 0
-    return step.member if step.verb is Verb.KILL else before
+    return step.member if step.verb is StepKind.KILL else before

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.duel.side_by_side import parse_lines
-from pyetcd.conformance.targets.members import answers_alone
+from pyetcd.conformance.targets.members import is_served_locally
 
 from tests.conformance.server_commands import pyetcd_command
 from tests.upstream_tools import need, need_engine
@@ -38,7 +38,7 @@ def duel_against_etcd(*arguments: str) -> int:
     ],
 )
 def test_requests_served_from_local_state_are_recognized(line: str, alone: bool) -> None:
-    assert answers_alone(*parse_lines([line])) is alone
+    assert is_served_locally(*parse_lines([line])) is alone
 
 
 @pytest.mark.all  # test_pyetcd.py runs random requests on a single node.

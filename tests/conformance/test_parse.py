@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from pyetcd.conformance.case_format.case import Status, Verb
+from pyetcd.conformance.case_format.case import Status, StepKind
 from pyetcd.conformance.case_format.case_files import CASES, load_all
 from pyetcd.conformance.case_format.parse import CaseError, parse_case
 from pyetcd.conformance.case_format.schema import rpc_for
@@ -59,14 +59,14 @@ def test_every_kind_of_step_is_parsed() -> None:
     assert put.outcome is not None and put.outcome.answers[0].body == bytes.fromhex("0a021802")
     assert refused.outcome is not None
     assert refused.outcome.status == Status("InvalidArgument", "etcdserver: key is not provided")
-    assert (opened.verb, opened.name, opened.method) == (Verb.OPEN, "w", "Watch.Watch")
+    assert (opened.verb, opened.name, opened.method) == (StepKind.OPEN, "w", "Watch.Watch")
     assert (expect.count, expect.any_order, expect.outcome) == (2, True, None)
     assert quiet.outcome is not None and not quiet.outcome.answers and quiet.outcome.status is None
-    assert cancel.verb is Verb.CANCEL
+    assert cancel.verb is StepKind.CANCEL
     assert end.outcome is not None and end.outcome.status == Status("Canceled", None)
     assert list(fill.numbers) == [1, 2, 3]
     assert (http.method, http.options, http.request) == ("POST /v3/kv/range", {"A": "b"}, '{"key":[1]}')
-    assert (sleep.seconds, restart.verb) == (0.5, Verb.RESTART)
+    assert (sleep.seconds, restart.verb) == (0.5, StepKind.RESTART)
 
 
 @pytest.mark.parametrize(

@@ -31,4 +31,4 @@ def test_failed_case_is_rerun_only_after_machine_stall(
     left = iter(results)
     monkeypatch.setattr(runner, "_play", lambda *_: next(left))
     monkeypatch.setattr(runner, "MachinePause", lambda: nullcontext(SimpleNamespace(late=late)))
-    assert runner.play(CASE, cast(Any, SimpleNamespace())) is results[played - 1]
+    assert runner.run_case(CASE, cast(Any, SimpleNamespace())) is results[played - 1]

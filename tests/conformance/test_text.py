@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.conformance.case_format.schema import RPCS
-from pyetcd.conformance.case_format.text import CLUSTER_ID, MEMBER_ID, TextError, expand, parse, show
+from pyetcd.conformance.case_format.text import CLUSTER_ID, MEMBER_ID, TextError, expand, format_message, parse
 
 from pyetcd.pb import rpc_pb2
 
@@ -36,7 +36,7 @@ def test_parse_error_names_the_message_type() -> None:
 
 def test_default_cluster_and_member_ids_are_shown_as_variable() -> None:
     header = rpc_pb2.ResponseHeader(cluster_id=CLUSTER_ID, member_id=MEMBER_ID, revision=7, raft_term=2)
-    assert show(rpc_pb2.PutResponse(header=header)) == "header { $ids revision: 7 raft_term: 2 }"
+    assert format_message(rpc_pb2.PutResponse(header=header)) == "header { $ids revision: 7 raft_term: 2 }"
 
 
 numbers = st.integers(-(2**63), 2**63 - 1)
@@ -58,7 +58,7 @@ pairs = st.builds(
 
 @given(pairs)
 def test_shown_text_is_the_message(message: rpc_pb2.RangeResponse) -> None:
-    assert parse(show(message).replace("\n", " "), rpc_pb2.RangeResponse) == message
+    assert parse(format_message(message).replace("\n", " "), rpc_pb2.RangeResponse) == message
 
 
 def test_rpc_table_covers_every_service() -> None:

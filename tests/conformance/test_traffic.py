@@ -6,9 +6,9 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 
 import pytest
-from pyetcd.conformance.stress.history import ObservedEvent, Watched, WatchReport
+from pyetcd.conformance.stress.history import ObservedEvent, WatchHistory, WatchReport
 from pyetcd.conformance.stress.traffic import Load, Members, Watcher, read_log
-from pyetcd.conformance.stress.watch_checker import judge
+from pyetcd.conformance.stress.watch_checker import check_watch
 
 from pyetcd.pb import rpc_pb2
 
@@ -38,7 +38,7 @@ class ScriptedMembers(Members):
     def stream_stream(self, _path: str) -> Callable[..., Stream]:
         return lambda _requests, timeout=None: Stream(next(self._streams))
 
-    def turn_away(self) -> None: ...
+    def next_endpoint(self) -> None: ...
 
     def close(self) -> None: ...
 
@@ -51,7 +51,7 @@ def watch_response(revision: int, *keys: bytes, created: bool = False) -> bytes:
 
 def test_progress_before_watch_creation_is_ignored() -> None:
     """Upstream etcd delays the events of a new watch, but not the progress notifications of its stream."""
-    watched = Watched("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False)
+    watched = WatchHistory("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False)
     responses = [
         watch_response(7),
         watch_response(7, created=True),
@@ -66,12 +66,15 @@ def test_progress_before_watch_creation_is_ignored() -> None:
     log = read_log(
         ScriptedMembers([watch_response(6, LOAD.prefix + b"1"), watch_response(MARK, LOAD.mark)]), LOAD, 5, MARK
     )
-    assert judge(watched, log, 7) == {}
+    assert check_watch(watched, log, 7) == {}
 
 
 def test_events_after_premature_progress_count_as_late_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyetcd.conformance.stress.traffic.OWED_SECONDS", float("inf"))
-    watched, put = Watched("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False), watch_response(6, LOAD.prefix + b"1")
+    watched, put = (
+        WatchHistory("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False),
+        watch_response(6, LOAD.prefix + b"1"),
+    )
     log, stop = read_log(ScriptedMembers([put, watch_response(MARK, LOAD.mark)]), LOAD, 5, MARK), threading.Event()
     watcher = Watcher(
         watched,
@@ -82,14 +85,14 @@ def test_events_after_premature_progress_count_as_late_not_lost(monkeypatch: pyt
     watcher.expect(log)
     stop.set()
     watcher.run(stop, [7])
-    assert list(judge(watched, log, 7)) == ["bookmarkable"]
+    assert list(check_watch(watched, log, 7)) == ["bookmarkable"]
 
 
 def test_unacknowledged_write_after_end_marker_is_not_a_violation() -> None:
     late = ObservedEvent(MARK + 1, LOAD.prefix + b"1", True, None, None)
-    watched = Watched("everything", LOAD.prefix, LOAD.end, 5, False, reports=[WatchReport(MARK + 1, (late,))])
-    assert judge(watched, {}, MARK) == {}
-    assert list(judge(watched, {}, MARK + 1)) == ["reliable"]
+    watched = WatchHistory("everything", LOAD.prefix, LOAD.end, 5, False, reports=[WatchReport(MARK + 1, (late,))])
+    assert check_watch(watched, {}, MARK) == {}
+    assert list(check_watch(watched, {}, MARK + 1)) == ["reliable"]
 
 
 def test_history_is_read_to_end_marker_regardless_of_progress() -> None:

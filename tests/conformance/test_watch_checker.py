@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
-from pyetcd.conformance.stress.history import ObservedEvent, Pair, Watched, WatchReport
-from pyetcd.conformance.stress.watch_checker import GUARANTEES, Log, judge, replay
+from pyetcd.conformance.stress.history import ObservedEvent, Pair, WatchHistory, WatchReport
+from pyetcd.conformance.stress.watch_checker import GUARANTEES, Log, check_watch, replay
 
 A1, A2, A4 = Pair(b"1", 2, 2, 1), Pair(b"2", 2, 3, 2), Pair(b"4", 5, 5, 1)
 B3 = Pair(b"x", 3, 3, 1)
@@ -20,8 +20,8 @@ LOG: Log = {
 }
 
 
-def watcher(reports: list[WatchReport], **changes: object) -> Watched:
-    watched = Watched("w", b"a", b"c", 2, prev_kv=True, reports=reports)
+def watcher(reports: list[WatchReport], **changes: object) -> WatchHistory:
+    watched = WatchHistory("w", b"a", b"c", 2, prev_kv=True, reports=reports)
     for name, value in changes.items():
         setattr(watched, name, value)
     return watched
@@ -34,19 +34,19 @@ def correct_stream() -> list[WatchReport]:
 
 
 def test_correct_event_stream_has_no_violations() -> None:
-    assert judge(watcher(correct_stream()), LOG, 6) == {}
+    assert check_watch(watcher(correct_stream()), LOG, 6) == {}
     caught_up = [WatchReport(5, LOG[2] + LOG[3] + LOG[4] + LOG[5])]
-    assert judge(watcher(caught_up), LOG, 6) == {}
+    assert check_watch(watcher(caught_up), LOG, 6) == {}
 
 
 def test_filtered_events_and_unrequested_prev_kv_may_be_absent() -> None:
     puts = [WatchReport(revision, LOG[revision]) for revision in (2, 3, 5)]
-    assert judge(watcher(puts, deletes=False), LOG, 6) == {}
+    assert check_watch(watcher(puts, deletes=False), LOG, 6) == {}
     bare = [
         WatchReport(one.revision, tuple(replace(event, before=None) for event in one.events))
         for one in correct_stream()
     ]
-    assert judge(watcher(bare, prev_kv=False), LOG, 6) == {}
+    assert check_watch(watcher(bare, prev_kv=False), LOG, 6) == {}
 
 
 Corruption = Callable[[list[WatchReport]], list[WatchReport]]
@@ -68,17 +68,17 @@ STREAM_ERRORS: list[tuple[str, Corruption]] = [
 
 @pytest.mark.parametrize(("guarantee", "lie"), STREAM_ERRORS)
 def test_each_stream_error_violates_its_guarantee(guarantee: str, lie: Corruption) -> None:
-    assert guarantee in judge(watcher(lie(correct_stream())), LOG, 6)
+    assert guarantee in check_watch(watcher(lie(correct_stream())), LOG, 6)
 
 
 def test_gap_after_resume_violates_resumable() -> None:
-    assert set(judge(watcher([correct_stream()[0], *correct_stream()[2:]], resumed=1), LOG, 6)) == {"resumable"}
+    assert set(check_watch(watcher([correct_stream()[0], *correct_stream()[2:]], resumed=1), LOG, 6)) == {"resumable"}
 
 
 def test_create_event_for_existing_key_violates_is_create() -> None:
     """The log shows that the key existed, but its create revision says that it is new."""
     false = {**LOG, 3: (ObservedEvent(3, b"a", False, replace(A2, create=3), A1), LOG[3][1])}
-    assert "is_create" in judge(watcher([WatchReport(3, false[3])], start=3), false, 3)
+    assert "is_create" in check_watch(watcher([WatchReport(3, false[3])], start=3), false, 3)
 
 
 def test_every_watch_guarantee_is_tested() -> None:

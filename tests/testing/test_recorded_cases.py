@@ -8,7 +8,7 @@ import pytest
 from pyetcd.conformance.case_format.case import Case, Step
 from pyetcd.conformance.case_format.case_files import CASES, load_all
 from pyetcd.conformance.case_format.number_mapping import NumberMapping
-from pyetcd.conformance.execution.runner import CaseResult, play
+from pyetcd.conformance.execution.runner import CaseResult, run_case
 from pyetcd.conformance.wire.client import Credentials
 
 from pyetcd.launch.etcd_process import LOCALHOST
@@ -38,7 +38,7 @@ class EmbeddedSession:
     def change(self, step: Step) -> None:
         raise AssertionError("an embedded single-node server cannot run a step that changes cluster members")
 
-    def disturbed(self) -> bool:
+    def had_unexpected_election(self) -> bool:
         return False
 
     def close(self) -> None:
@@ -60,7 +60,7 @@ def test_embedded_server_passes_every_single_node_case() -> None:
     """Multi-node cases kill members and therefore need processes. tests/conformance runs those cases."""
     cases = [case for case in load_all(CASES, []) if case.members == 1]
     with ThreadPoolExecutor(AT_ONCE) as pool:
-        results = list(pool.map(lambda case: play(case, Embedded()), cases))
+        results = list(pool.map(lambda case: run_case(case, Embedded()), cases))
     assert [result.case.name for result in results if result.skipped] == []
     assert {result.case.name: result.broken or differences(result) for result in results if not result.same} == {}
 
@@ -68,7 +68,7 @@ def test_embedded_server_passes_every_single_node_case() -> None:
 def differences(result: CaseResult) -> list[str]:
     return [
         f"line {played.step.line} {difference.where}: recorded {difference.recorded}, actual {difference.actual}"
-        for played in result.judged
+        for played in result.compared_steps
         if played.comparison is not None
         for difference in played.comparison.differences
     ]

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from itertools import pairwise
 from pathlib import Path
 
-from pyetcd.conformance.stress.command import Run, traffic, verdicts
+from pyetcd.conformance.stress.command import Run, find_violations, run_workload
 from pyetcd.conformance.stress.traffic import Load
 
 from tests.clusters.cluster import Cluster, eventually
@@ -52,8 +52,8 @@ def roll(cluster: Cluster, title: str, command: Sequence[str], seconds: float) -
     print(title, flush=True)
     endpoints = [member.endpoint for member in cluster.members.values()]
     load = Load(clients=9, pause=0.02, prefix=b"%d/" % time.time_ns(), patience=3)
-    seen = traffic(endpoints, None, load, lambda: replace_all(cluster, command, seconds))
-    broken = verdicts(seen)
+    seen = run_workload(endpoints, None, load, lambda: replace_all(cluster, command, seconds))
+    broken = find_violations(seen)
     same = eventually(cluster.in_step)
     print(f"  {summarize(seen)}; HashKV equal: {same}; {broken or 'no violations'}", flush=True)
     return not broken

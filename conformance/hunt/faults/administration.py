@@ -11,14 +11,14 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from ..consistency import check_revisions
 from ..sandbox.node import Node
-from .snapshots import outrun
+from .snapshots import write_past_log_retention
 from .target import FaultTarget
 
 PASSWORD, KEY = "hunt", b"guarded"
 
 
 def move_leader(target: FaultTarget) -> None:
-    target.cluster.leader().hand_over(target.node)
+    target.cluster.leader().transfer_leadership(target.node)
 
 
 def replace(target: FaultTarget) -> None:
@@ -40,7 +40,7 @@ def authentication_while_behind(target: FaultTarget) -> None:
     with target.crowd.silent():
         user = f"writer-{check_revisions(target.cluster)}"
         _enable_auth_while_down(target, user)
-        target.cluster.insist(lambda: _token(target.node, user), f"member {target.node.name} rejected authentication")
+        target.cluster.retry(lambda: _token(target.node, user), f"member {target.node.name} rejected authentication")
         _retry_request(target, "KV/Put", rpc.PutRequest(key=KEY), user=user)
         _retry_request(target, "Auth/AuthDisable", rpc.AuthDisableRequest(), user="root", done="not enabled")
         check_revisions(target.cluster)
@@ -52,7 +52,7 @@ def _enable_auth_while_down(target: FaultTarget, user: str) -> None:
     _add_user(target, "root")
     _add_user(target, user)
     with suppress(grpc.RpcError):
-        outrun(target)
+        write_past_log_retention(target)
     _retry_request(target, "Auth/AuthEnable", rpc.AuthEnableRequest(), done="user name is empty")
     target.node.launch()
 
@@ -84,4 +84,4 @@ def _retry_request(
                 raise
         return True
 
-    target.cluster.insist(call, f"{path} failed")
+    target.cluster.retry(call, f"{path} failed")

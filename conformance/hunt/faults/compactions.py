@@ -16,11 +16,11 @@ BATCH = 1000  # the number of revisions that etcd compacts in one batch
 
 
 def compact(target: FaultTarget) -> None:
-    target.compact(target.crowd.read_on(), physical=target.random.random() < 0.5)
+    target.compact(target.crowd.read_history(), physical=target.random.random() < 0.5)
 
 
 def kill_in_compaction(target: FaultTarget) -> None:
-    target.compact(target.crowd.read_on())
+    target.compact(target.crowd.read_history())
     target.wait(0.0, 0.15)
     target.crash()
 
@@ -52,7 +52,7 @@ def _fill_a_batch(target: FaultTarget, but: int) -> None:
 
     After a full batch, etcd sleeps before it finishes the compaction.
     """
-    compacted = target.compact(target.crowd.read_on(), physical=True)
+    compacted = target.compact(target.crowd.read_history(), physical=True)
     request = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=compacted)
     kept = target.node.call("KV/Range", request, rpc_pb2.RangeResponse)
     stored = kept.count + kept.header.revision - compacted
@@ -61,10 +61,12 @@ def _fill_a_batch(target: FaultTarget, but: int) -> None:
 
 def _put_and_delete(target: FaultTarget) -> int:
     """Put and delete a key, and read the history up to the delete. Return its revision, or 0 if a request failed."""
-    client, key = target.crowd.hand, target.crowd.load.prefix + b"0"
+    client, key = target.crowd.fault_client, target.crowd.load.prefix + b"0"
     answered = all(client.call(kind, key) for kind in ("get", "cas", "delete"))
-    deleted = answered and client.history[-1].kind == "delete" and client.history[-1].seen == (client.newest_told, 1)
-    return target.crowd.read_to(client.newest_told) if deleted else 0
+    deleted = (
+        answered and client.history[-1].kind == "delete" and client.history[-1].seen == (client.latest_revision_seen, 1)
+    )
+    return target.crowd.read_to(client.latest_revision_seen) if deleted else 0
 
 
 def _watch_from(target: FaultTarget, delete_revision: int) -> None:
@@ -75,7 +77,7 @@ def _watch_from(target: FaultTarget, delete_revision: int) -> None:
 def compacted_read_in_transaction(target: FaultTarget) -> None:
     """Send one member a transaction that reads a compacted revision and writes. All members must reject it."""
     check_revisions(target.cluster)
-    compacted_revision = target.compact(target.crowd.read_on(), physical=True) - 1
+    compacted_revision = target.compact(target.crowd.read_history(), physical=True) - 1
     read = rpc_pb2.RequestOp(request_range={"key": b"x", "revision": compacted_revision})
     request = rpc_pb2.TxnRequest(success=[read, rpc_pb2.RequestOp(request_put={"key": b"forbidden"})])
     with suppress(grpc.RpcError):

@@ -11,7 +11,7 @@ from ..leases.checker import step_down_seconds
 from ..leases.scripts import LONG_TTL, RENEW_SECONDS
 from ..sandbox.disk_stall import stalled_syncs
 from ..sandbox.node import Node
-from .target import FaultTarget, begin
+from .target import FaultTarget, send_in_background
 
 LARGE_VALUE = bytes(100_000)
 ARRIVAL_SECONDS = 0.2
@@ -73,6 +73,6 @@ def _stalled(target: FaultTarget, node: Node, *, large_write: bool) -> Iterator[
                 silence.enter_context(target.crowd.silent())
             stall.enter_context(stalled_syncs(node.pid))
             if large_write:
-                begin(partial(node.put, b"ballast", LARGE_VALUE))
+                send_in_background(partial(node.put, b"ballast", LARGE_VALUE))
                 time.sleep(ARRIVAL_SECONDS)
         yield

@@ -14,7 +14,7 @@ from ..guarantees import LINEARIZABLE, Violated
 from ..sandbox.network import Machine
 from ..sandbox.node import Node
 from .partitions import both_ways, cut
-from .target import FaultTarget, begin, paused
+from .target import FaultTarget, paused, send_in_background
 
 ARRIVAL_SECONDS = 0.1
 READ_INDEX_RETRY_SECONDS = 0.55
@@ -39,10 +39,10 @@ def pause_with_late_messages(target: FaultTarget) -> None:
 
 def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:
     """Delay the follower's repeated ReadIndex request, followed by its confirmation of the first request."""
-    with cut([(leader, follower)], Machine.hold):
-        begin(follower.get)
+    with cut([(leader, follower)], Machine.delay_packets_to):
+        send_in_background(follower.get)
         time.sleep(ARRIVAL_SECONDS)
-        links.enter_context(cut([(follower, leader)], Machine.hold))
+        links.enter_context(cut([(follower, leader)], Machine.delay_packets_to))
         time.sleep(READ_INDEX_RETRY_SECONDS)
 
 

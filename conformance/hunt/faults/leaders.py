@@ -15,7 +15,7 @@ from pyetcd.pb import rpc_pb2
 from ..leases.checker import step_down_seconds
 from ..leases.scripts import SHORT_TTL
 from ..sandbox.node import Node
-from .target import FaultTarget, begin, paused
+from .target import FaultTarget, paused, send_in_background
 
 POLL_SECONDS, ARRIVAL_SECONDS = 0.03, 0.1
 STEP_DOWN_TIMEOUTS, EXPIRY_TIMEOUTS = 5, 8
@@ -52,7 +52,7 @@ def pause_leader(target: FaultTarget) -> None:
     with paused(leader):
         leases.client.revoke(target.cluster.leader(besides=leader), lease)
         time.sleep(step_down_seconds(target.cluster.election_seconds) + 1.0)
-        renewal = begin(lambda: leases.client.renew(leader, lease, seconds=2))
+        renewal = send_in_background(lambda: leases.client.renew(leader, lease, seconds=2))
         time.sleep(ARRIVAL_SECONDS)
     renewal.join()
 

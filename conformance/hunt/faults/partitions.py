@@ -18,7 +18,7 @@ def both_ways(node: Node, others: Sequence[Node]) -> Links:
 
 
 @contextmanager
-def cut(links: Links, how: Callable[[Machine, Machine], None] = Machine.lose) -> Iterator[None]:
+def cut(links: Links, how: Callable[[Machine, Machine], None] = Machine.drop_packets_to) -> Iterator[None]:
     for source, target in links:
         how(source.machine, target.machine)
     try:

@@ -11,7 +11,7 @@ import grpc
 
 from ..sandbox.disk import PoweredDisk
 from ..sandbox.node import Node
-from .target import FaultTarget, begin, paused
+from .target import FaultTarget, paused, send_in_background
 
 MEGABYTES = 10  # more data than is written between two database checkpoints
 
@@ -64,7 +64,7 @@ def _cut_power(target: FaultTarget, nodes: list[Node], told: int = 0) -> None:
         _disk(node).cut_power()
     for node in nodes:
         node.kill()
-        _disk(node).come_back()
+        _disk(node).remount()
     target.start(*nodes, told=told)
 
 
@@ -84,7 +84,7 @@ def defragment(target: FaultTarget) -> None:
 
 def kill_in_defragmentation(target: FaultTarget) -> None:
     """Kill the member as soon as the defragmentation changes its files, or shortly afterward."""
-    before, work = _files(target.node), begin(target.node.defragment)
+    before, work = _files(target.node), send_in_background(target.node.defragment)
     while work.is_alive() and _files(target.node) == before:
         time.sleep(0.001)
     target.wait(0.0, target.random.choice([0.0, 0.1]))

@@ -14,7 +14,7 @@ from pyetcd.grpc_client.channel import open_channel
 from pyetcd.grpc_client.endpoints import Endpoint
 from pyetcd.pb import rpc_pb2
 
-from ...wire.client import abandon
+from ...wire.client import close_channel
 from ..guarantees import RELIABLE, Violated
 from ..sandbox.node import Node
 from .target import FaultTarget
@@ -31,14 +31,14 @@ def narrow_channel(node: Node) -> Iterator[grpc.Channel]:
     try:
         yield channel
     finally:
-        abandon(channel)
+        close_channel(channel)
 
 
 def slow_readers(target: FaultTarget) -> None:
     """Check that each slow watcher is either canceled because of the compaction or misses no event."""
     with _stream_with_many_watchers(target.node) as responses:
         written = [target.node.put(KEY, VALUE) for _ in range(UNREAD_PUTS)]
-        target.compact(target.crowd.read_on())
+        target.compact(target.crowd.read_history())
         received = _read_slowly(responses, target.node, written)
     for revisions in received.values():
         if missed := [each for each in written if each < max(revisions) and each not in revisions]:

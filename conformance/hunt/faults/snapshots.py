@@ -10,13 +10,13 @@ from ..background_load import flood
 from ..sandbox.node import Node
 from .partitions import both_ways, cut
 from .slow_readers import narrow_channel
-from .target import FaultTarget, begin
+from .target import FaultTarget, send_in_background
 
 FAR_FUTURE = 1 << 40
 SNAPSHOT_SECONDS = 6.0  # the wait for reconnection and a snapshot, if the member cannot be queried
 
 
-def outrun(target: FaultTarget) -> None:
+def write_past_log_retention(target: FaultTarget) -> None:
     """Write more entries through the other members than their logs keep."""
     leader = target.cluster.leader(besides=target.node)
     flood(leader.channel, range(leader.log_entries))
@@ -30,7 +30,7 @@ def cut_off_until_snapshot(target: FaultTarget) -> None:
     with target.crowd.silent():
         time.sleep(0.3)  # lets its watchers receive all events
         with cut(both_ways(target.node, target.others)):
-            outrun(target)
+            write_past_log_retention(target)
         target.cluster.settle()
     target.wait(0.5, 1.0)
 
@@ -50,7 +50,7 @@ def two_snapshots_while_busy(target: FaultTarget) -> None:
 def _send_snapshots_while_defragmenting(target: FaultTarget, count: int) -> None:
     with target.crowd.silent():
         target.cluster.settle()
-        target.cluster.leader().hand_over(target.others[0])
+        target.cluster.leader().transfer_leadership(target.others[0])
         with _defragmenting(target.node):
             for _ in range(count):
                 _send_a_snapshot(target)
@@ -67,8 +67,8 @@ def _send_a_snapshot(target: FaultTarget) -> None:
     rest = [other for other in target.others if other is not leader]
     with cut(both_ways(target.node, [leader])):
         with cut(both_ways(target.node, rest)):
-            outrun(target)
-            leader.hand_over(rest[0])
+            write_past_log_retention(target)
+            leader.transfer_leadership(rest[0])
         time.sleep(SNAPSHOT_SECONDS)
 
 
@@ -79,5 +79,5 @@ def _defragmenting(node: Node) -> Iterator[None]:
     with narrow_channel(node) as channel:
         backup = channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=120)
         next(backup, None)
-        begin(node.defragment)
+        send_in_background(node.defragment)
         yield

@@ -36,7 +36,7 @@ class FaultTarget:
 
     def start(self, *nodes: Node, told: int = 0) -> None:
         """Restart members, and check that they have every revision that a client saw. Raises Violated, NotReady."""
-        told = max(told, self.crowd.newest_told())
+        told = max(told, self.crowd.latest_revision_seen())
         for node in nodes:
             node.launch()
         for node in nodes:
@@ -45,7 +45,7 @@ class FaultTarget:
 
     def crash(self) -> None:
         """Kill the member and start it again."""
-        self.node.look_after()
+        self.node.check_running()
         self.node.kill()
         self.start(self.node)
 
@@ -67,7 +67,7 @@ def paused(node: Node) -> Iterator[None]:
         node.pauses.append((start, time.monotonic()))
 
 
-def begin(call: Callable[[], object]) -> threading.Thread:
+def send_in_background(call: Callable[[], object]) -> threading.Thread:
     """Send a request in the background and ignore its result."""
 
     def run() -> None:

@@ -16,7 +16,7 @@ from itertools import combinations
 from math import inf
 from typing import NamedTuple
 
-from ..guarantees import LEASE_EXPIRES, LEASE_FOUND, LEASE_REVOKED, LEASE_TTL, MUTUAL_EXCLUSION, Broken
+from ..guarantees import LEASE_EXPIRES, LEASE_FOUND, LEASE_REVOKED, LEASE_TTL, MUTUAL_EXCLUSION, BrokenGuarantee
 from .history import Action, LeaseCall, LeaseHistory
 
 TICK_SECONDS = 0.2
@@ -43,7 +43,7 @@ def step_down_seconds(election_seconds: float) -> float:
     return 2 * election_seconds + 1.0
 
 
-def violations(history: LeaseHistory) -> list[Broken]:
+def violations(history: LeaseHistory) -> list[BrokenGuarantee]:
     """Return the first violation of each guarantee."""
     calls: dict[int, list[LeaseCall]] = defaultdict(list)
     for call in history.calls:
@@ -56,7 +56,7 @@ def violations(history: LeaseHistory) -> list[Broken]:
         LEASE_EXPIRES: (text for each in calls.values() if (text := overdue(each))),
         MUTUAL_EXCLUSION: _overlapping_holds(leases),
     }
-    return [Broken(guarantee, text) for guarantee, texts in checks.items() if (text := next(texts, ""))]
+    return [BrokenGuarantee(guarantee, text) for guarantee, texts in checks.items() if (text := next(texts, ""))]
 
 
 def overdue(calls: Sequence[LeaseCall]) -> str:

@@ -98,7 +98,7 @@ class LeaseWorkload:
                 ttl *= 2
             return lease if exists else None
 
-        return self._cluster.insist(attempt, f"member {node.name} did not grant a lease and attach a key")
+        return self._cluster.retry(attempt, f"member {node.name} did not grant a lease and attach a key")
 
     def await_expiry(self, node: Node, leases: Iterable[int]) -> None:
         """Poll the keys of leases that no client renews, until they have expired or one lease is overdue.

@@ -56,16 +56,16 @@ class Cluster:
     def others(self, node: Node) -> list[Node]:
         return [other for other in self.nodes if other is not node]
 
-    def look_after(self) -> None:
+    def check_running(self) -> None:
         for node in self.nodes:
-            node.look_after()
+            node.check_running()
 
-    def insist(self, call: Callable[[], Result | None], problem: str) -> Result:
+    def retry(self, call: Callable[[], Result | None], problem: str) -> Result:
         """Retry a call until it succeeds and returns something other than None."""
         started_at, timeout, last_error = time.monotonic(), RECOVERY_TIMEOUT, ""
         while time.monotonic() < started_at + timeout:
             timeout = max(timeout, RECOVERY_TIMEOUT * _overload())
-            self.look_after()
+            self.check_running()
             try:
                 if (result := call()) is not None:
                     return result
@@ -80,7 +80,7 @@ class Cluster:
 
     def wait_for(self, node: Node) -> int:
         """Wait until the member serves a linearizable read, and return its revision."""
-        header = self.insist(node.get, f"member {node.name} did not serve a read").header
+        header = self.retry(node.get, f"member {node.name} did not serve a read").header
         node.id = header.member_id
         return header.revision
 
@@ -89,7 +89,7 @@ class Cluster:
         nodes = [node for node in self.nodes if node is not besides]
         if len(nodes) == 1 or not any(node.id for node in nodes):
             return nodes[0]
-        return self.insist(lambda: next(filter(_is_leader, nodes), None), "the cluster had no leader")
+        return self.retry(lambda: next(filter(_is_leader, nodes), None), "the cluster had no leader")
 
 
 def _overload() -> float:

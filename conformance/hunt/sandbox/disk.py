@@ -73,7 +73,7 @@ class PoweredDisk(Disk):
         finally:
             os.close(directory)
 
-    def come_back(self) -> None:
+    def remount(self) -> None:
         """Remount the disk after a simulated power loss. No process may have a file open on it."""
         run("umount", str(self.path))
         self._mount()

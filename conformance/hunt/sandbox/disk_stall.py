@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from .namespaces import has_own
+from .namespaces import has_private_namespace
 from .system import UnsupportedHost
 
 SYNC_CALLS = "fsync,fdatasync,pwritev2"
@@ -23,7 +23,7 @@ LONGEST_MICROSECONDS = 600_000_000
 
 def check_stalls() -> None:
     """Raise UnsupportedHost unless the hunt can stall its own processes on this machine."""
-    if not has_own("mounts"):
+    if not has_private_namespace("mounts"):
         raise UnsupportedHost("namespaces are not available")
     with subprocess.Popen(["sleep", "60"], process_group=0) as sleeper:
         try:
@@ -36,7 +36,7 @@ def check_stalls() -> None:
 @contextmanager
 def stalled_syncs(group: int) -> Iterator[None]:
     """Block the syncs of all processes in a process group that the hunt started.  Raises UnsupportedHost."""
-    assert has_own("mounts"), "only processes in the hunt's own PID namespace may be traced"
+    assert has_private_namespace("mounts"), "only processes in the hunt's own PID namespace may be traced"
     processes = [int(path.name) for path in Path("/proc").glob("[0-9]*") if _group_of(int(path.name)) == group]
     inject = f"inject={SYNC_CALLS}:delay_enter={LONGEST_MICROSECONDS}"
     command = ["strace", "-f", "-qq", "-o", os.devnull, "-e", f"trace={SYNC_CALLS}", "-e", inject]

@@ -9,7 +9,7 @@ _FATAL = re.compile(r'^(panic: |fatal error: |\{"level":"(fatal|panic)").*', re.
 MAX_LENGTH = 400
 
 
-def last_words(log: str) -> str:
+def extract_exit_reason(log: str) -> str:
     """Return the first fatal line, or the entire log if there is none. For JSON, return its message and error."""
     if (found := _FATAL.search(log)) is None:
         return log

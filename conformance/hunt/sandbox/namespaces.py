@@ -17,7 +17,7 @@ TRIAL_NETWORK = "ip link add try0 type bridge && ip link add try1 type veth peer
 
 def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
     """Re-execute as ``python -m module`` in new namespaces. Return if already inside, or if they are unavailable."""
-    if has_own("mounts"):
+    if has_private_namespace("mounts"):
         signal.signal(signal.SIGTERM, signal.default_int_handler)  # PID 1 would otherwise ignore it
         return
     network = network and possible(network=True)
@@ -26,7 +26,7 @@ def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
         os.execvpe(command[0], command, {**os.environ, MARK: "mounts network" if network else "mounts"})
 
 
-def has_own(what: str) -> bool:
+def has_private_namespace(what: str) -> bool:
     """Return whether the "mounts" or "network" namespace was created for this process, and not merely inherited."""
     return os.getpid() == 1 and what in os.environ.get(MARK, "").split()
 

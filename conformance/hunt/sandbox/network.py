@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from .namespaces import has_own
+from .namespaces import has_private_namespace
 from .system import UnsupportedHost, run
 
 BRIDGE_ADDRESS = "10.77.0.1"
@@ -20,7 +20,7 @@ UNUSED_MAC = "02:00:00:00:00:ff"
 
 def make_machines(count: int) -> list[Machine]:
     """Create a bridge, and machines that can reach each other and the clients. Raises UnsupportedHost."""
-    if not has_own("network"):
+    if not has_private_namespace("network"):
         raise UnsupportedHost("separate networks require Linux, iproute2 and permission to create namespaces")
     _make_switch()
     machines = [Machine(number) for number in range(1, count + 1)]
@@ -61,11 +61,11 @@ class Machine:
     def _run(self, command: str) -> None:
         run(*self.prefix, *command.split())
 
-    def lose(self, to: Machine) -> None:
+    def drop_packets_to(self, to: Machine) -> None:
         """Drop the packets that this machine sends to ``to``. The other direction is not affected."""
         self._run(f"ip neigh replace {to.address} lladdr {UNUSED_MAC} dev eth0 nud permanent")
 
-    def hold(self, to: Machine) -> None:
+    def delay_packets_to(self, to: Machine) -> None:
         """Delay the packets that this machine sends to ``to``. The kernel queues packets for an unresolved neighbor."""
         self._run(f"ip neigh replace {to.address} dev eth0 nud incomplete")
 

@@ -17,10 +17,10 @@ from pyetcd.launch.etcd_process import Advertised
 from pyetcd.launch.program import STOP_SECONDS, NotReady
 from pyetcd.pb import rpc_pb2
 
-from ...targets.server_process import Launched
-from ...wire.client import abandon, connect
-from ...wire.probe import Answer, ask
-from .exit_reason import last_words
+from ...targets.server_process import ServerProcess
+from ...wire.client import close_channel, connect
+from ...wire.probe import Answer, call_rpc
+from .exit_reason import extract_exit_reason
 from .network import Machine
 from .provisioning import MemberSandbox
 
@@ -31,7 +31,7 @@ FULL_DISK = re.compile("no space left on device|disk is full", re.IGNORECASE)
 HELP_SECONDS = 60.0
 
 
-class Node(Launched):
+class Node(ServerProcess):
     """A member in its sandbox. Signals go to its entire process group, because the command may be a script."""
 
     process_group = 0
@@ -59,7 +59,7 @@ class Node(Launched):
             f"--initial-cluster={self._initial_cluster}",
             f"--initial-cluster-state={state}",
         )
-        if len(members) > 1 and not self.own_flags:
+        if len(members) > 1 and not self.has_placeholders:
             self.flags += _short_log_flags(self.command)
 
     @property
@@ -82,7 +82,7 @@ class Node(Launched):
     # -- requests, which raise grpc.RpcError -------------------------------------------------------------------------
 
     def call(self, path: str, request: Message, kind: type[Answer], seconds: float = 10, token: str = "") -> Answer:
-        return ask(self.channel, path, request, kind, token=token, seconds=seconds)
+        return call_rpc(self.channel, path, request, kind, token=token, seconds=seconds)
 
     def get(self, key: bytes = b"x", seconds: float = 2) -> rpc_pb2.RangeResponse:
         return self.call("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse, seconds)
@@ -108,7 +108,7 @@ class Node(Launched):
         request = rpc_pb2.CompactionRequest(revision=revision, physical=physical)
         self.call("KV/Compact", request, rpc_pb2.CompactionResponse)
 
-    def hand_over(self, successor: Node) -> None:
+    def transfer_leadership(self, successor: Node) -> None:
         """Transfer leadership from this member to ``successor``."""
         request = rpc_pb2.MoveLeaderRequest(targetID=successor.id)
         self.call("Maintenance/MoveLeader", request, rpc_pb2.MoveLeaderResponse)
@@ -118,13 +118,13 @@ class Node(Launched):
 
     # -- process lifecycle -------------------------------------------------------------------------------------------
 
-    def look_after(self) -> None:
+    def check_running(self) -> None:
         """Restart the member if it exited because of a full disk. Raises NotReady if it exited for another reason."""
         if self.process is None or (status := self.process.poll()) is None:
             return
         log = self.log_text(self.log_start)
         if not FULL_DISK.search(log):
-            raise NotReady(f"member {self.name} exited with status {status}", last_words(log))
+            raise NotReady(f"member {self.name} exited with status {status}", extract_exit_reason(log))
         self.launch()
 
     def signal(self, number: signal.Signals) -> None:
@@ -149,7 +149,7 @@ class Node(Launched):
 
     def close(self) -> None:
         super().close()
-        abandon(self.channel)
+        close_channel(self.channel)
         self.lose_data()
         self.log.unlink(missing_ok=True)
 

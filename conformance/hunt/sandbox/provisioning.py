@@ -13,7 +13,7 @@ from pyetcd.launch.folder import TemporaryFolder
 from ...targets.target import uninterrupted
 from .disk import Disk, PoweredDisk
 from .disk_stall import check_stalls
-from .namespaces import has_own
+from .namespaces import has_private_namespace
 from .network import Machine, make_machines
 from .system import UnsupportedHost
 
@@ -44,7 +44,7 @@ class MemberSandbox(NamedTuple):
     machine: Machine | None
 
 
-class Site:
+class Sandbox:
     """The members' sandboxes, in a temporary directory. ``lacks`` has the reason for each unmet requirement."""
 
     def __init__(self, members: int) -> None:
@@ -58,7 +58,7 @@ class Site:
     def _disk(self, folder: Path) -> Disk | None:
         for requirement, kind in ((Requirement.POWER, PoweredDisk), (Requirement.DISK, Disk)):
             with self._record_if_unsupported(requirement, "mounting this kind of disk requires root on Linux"):
-                if not has_own("mounts"):
+                if not has_private_namespace("mounts"):
                     raise UnsupportedHost("namespaces are not available")
                 return kind(folder)
         return None

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import subprocess
 
-from ...wire.probe import CannotJudge
+from ...wire.probe import CannotTest
 
 
-class UnsupportedHost(CannotJudge):
+class UnsupportedHost(CannotTest):
     """This machine does not support or permit the operation. The message says why."""
 
 

@@ -11,7 +11,7 @@ from google.protobuf.text_format import MessageToString
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ...terminal import pluralize
-from ...wire.probe import MISSING, ask, members_of
+from ...wire.probe import UNIMPLEMENTED, call_rpc, list_members
 
 Descriptions = Mapping[str, str]
 """Maps the name of each item to its description, which must not change."""
@@ -52,15 +52,15 @@ ADVICE = {
 }
 
 
-def read_standing(channel: grpc.Channel) -> ServerBaseline:
+def read_baseline(channel: grpc.Channel) -> ServerBaseline:
     """Read the entire state. This requires root permissions if authentication is enabled. Raises grpc.RpcError."""
-    alarms = ask(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, none_if=MISSING)
-    auth = ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=MISSING)
-    status = ask(channel, "Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
+    alarms = call_rpc(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, none_if=UNIMPLEMENTED)
+    auth = call_rpc(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=UNIMPLEMENTED)
+    status = call_rpc(channel, "Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
     down = status.downgradeInfo
     return replace(
         read_store(channel),
-        members={f"{member.ID:x}": _text(member) for member in members_of(channel)},
+        members={f"{member.ID:x}": _text(member) for member in list_members(channel)},
         authentication={"authentication": "on"} if auth.enabled else {},
         users=_users(channel),
         roles=_roles(channel),
@@ -72,24 +72,32 @@ def read_standing(channel: grpc.Channel) -> ServerBaseline:
 def read_store(channel: grpc.Channel) -> ServerBaseline:
     """Read only the key count and the leases. Raises grpc.RpcError."""
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
-    leases = ask(channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=MISSING)
-    keys = ask(channel, "KV/Range", everything, rpc.RangeResponse).count
+    leases = call_rpc(
+        channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=UNIMPLEMENTED
+    )
+    keys = call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).count
     return ServerBaseline(leases={f"{lease.ID:x}": "" for lease in leases.leases}, keys=keys)
 
 
 def _users(channel: grpc.Channel) -> dict[str, str]:
-    listed = ask(channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse, none_if=MISSING)
+    listed = call_rpc(
+        channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse, none_if=UNIMPLEMENTED
+    )
     return {
-        name: " ".join(ask(channel, "Auth/UserGet", rpc.AuthUserGetRequest(name=name), rpc.AuthUserGetResponse).roles)
+        name: " ".join(
+            call_rpc(channel, "Auth/UserGet", rpc.AuthUserGetRequest(name=name), rpc.AuthUserGetResponse).roles
+        )
         for name in listed.users
     }
 
 
 def _roles(channel: grpc.Channel) -> dict[str, str]:
-    listed = ask(channel, "Auth/RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse, none_if=MISSING)
+    listed = call_rpc(
+        channel, "Auth/RoleList", rpc.AuthRoleListRequest(), rpc.AuthRoleListResponse, none_if=UNIMPLEMENTED
+    )
     found = {}
     for name in listed.roles:
-        role = ask(channel, "Auth/RoleGet", rpc.AuthRoleGetRequest(role=name), rpc.AuthRoleGetResponse)
+        role = call_rpc(channel, "Auth/RoleGet", rpc.AuthRoleGetRequest(role=name), rpc.AuthRoleGetResponse)
         found[name] = " ".join(map(_text, role.perm))
     return found
 

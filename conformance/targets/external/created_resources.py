@@ -6,8 +6,8 @@ from pyetcd.pb.election_pb2 import CampaignRequest
 from pyetcd.pb.lock_pb2 import LockRequest
 
 from ...case_format.case import Step
-from ...case_format.number_mapping import leaves
-from ...case_format.requests import asked
+from ...case_format.number_mapping import scalar_fields
+from ...case_format.requests import decode_request
 from ..cleanup import SEPARATOR
 
 KEY = "etcdserverpb.PutRequest.key"
@@ -26,13 +26,13 @@ class CreatedResources:
 
     def note(self, step: Step) -> None:
         """Record everything that this step may create."""
-        rpc, request = asked(step)
+        rpc, request = decode_request(step)
         if request is None:  # the server may still be able to parse these bytes
             self._any_key = self._any_key or (rpc is not None and rpc.name == "KV.Put")
             return
         if isinstance(request, LockRequest | CampaignRequest):  # these put a key under the name
             self._stems.add(request.name + b"/")
-        for _, field, value in leaves(request):
+        for _, field, value in scalar_fields(request):
             if isinstance(value, bytes) and field.full_name == KEY:
                 self._note_key(value)
             elif field.full_name in (USER, ROLE):

@@ -14,9 +14,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from ...terminal import pluralize
 from ...wire.auth import Login
-from ...wire.client import Credentials, connect, status_of
-from ...wire.probe import MISSING, CannotJudge, Probe, ask, cannot_answer, probe
-from .baseline import ServerBaseline, read_standing
+from ...wire.client import Credentials, connect, to_status
+from ...wire.probe import UNIMPLEMENTED, CannotTest, Probe, call_rpc, describe_probe_failure, probe
+from .baseline import ServerBaseline, read_baseline
 
 ROOT_ADVICE = "Pass --user NAME[:PASSWORD] or a client certificate for a user with the root role"
 
@@ -86,16 +86,18 @@ def survey(address: str, credentials: Credentials, login: Callable[[], UserCrede
         credentials, user = _as_root(address, credentials, login)
     with connect(address, credentials) as channel:
         try:
-            return Survey(address, probe(channel), read_standing(channel), credentials, user)
+            return Survey(address, probe(channel), read_baseline(channel), credentials, user)
         except grpc.RpcError as error:
-            raise CannotJudge(cannot_answer(error)) from None
+            raise CannotTest(describe_probe_failure(error)) from None
 
 
 def _is_auth_enabled(channel: grpc.Channel) -> bool:
     try:
-        status = ask(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=MISSING)
+        status = call_rpc(
+            channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=UNIMPLEMENTED
+        )
     except grpc.RpcError as error:
-        raise CannotJudge(cannot_answer(error)) from None
+        raise CannotTest(describe_probe_failure(error)) from None
     return status.enabled
 
 
@@ -105,18 +107,18 @@ def _as_root(address: str, credentials: Credentials, login: Callable[[], UserCre
     try:
         user_login = login()
     except CredentialsError as problem:
-        raise CannotJudge(str(problem)) from None
+        raise CannotTest(str(problem)) from None
     if user_login.user:
         name = user_login.user
         credentials = replace(credentials, login=Login(*user_login))
     elif not name:
-        raise CannotJudge(f"authentication is enabled at {address}. {ROOT_ADVICE}")
+        raise CannotTest(f"authentication is enabled at {address}. {ROOT_ADVICE}")
     with connect(address, credentials) as channel:
         try:  # only root may list the users
-            ask(channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)
+            call_rpc(channel, "Auth/UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse)
         except grpc.RpcError as error:
-            reason = status_of(error).text
-            raise CannotJudge(f"cannot get root access to {address} as user {name} ({reason}). {ROOT_ADVICE}") from None
+            reason = to_status(error).text
+            raise CannotTest(f"cannot get root access to {address} as user {name} ({reason}). {ROOT_ADVICE}") from None
     return credentials, name
 
 

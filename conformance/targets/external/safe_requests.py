@@ -12,8 +12,8 @@ from typing import Any
 from google.protobuf.message import Message
 from pyetcd.pb import rpc_pb2
 
-from ...case_format.case import Step, Verb
-from ...case_format.requests import asked
+from ...case_format.case import Step, StepKind
+from ...case_format.requests import decode_request
 from ...case_format.schema import Rpc
 from .preflight import Survey
 
@@ -37,7 +37,7 @@ def _always_allowed(survey: Survey, request: Message | None) -> str:
     return ""
 
 
-def undecided(survey: Survey, request: Message | None) -> str:
+def unclassified(survey: Survey, request: Message | None) -> str:
     """Reject an unlisted RPC of a service whose RPCs are listed individually."""
     return UNKNOWN
 
@@ -82,7 +82,7 @@ def _toggle_auth(survey: Survey, request: Message | None) -> str:
 
 TABLE: Mapping[str, Condition] = {
     **dict.fromkeys(("KV", "Lease", "Watch", "Lock", "Election", "Health"), _always_allowed),
-    **dict.fromkeys(("Cluster", "Maintenance"), undecided),
+    **dict.fromkeys(("Cluster", "Maintenance"), unclassified),
     "Cluster.MemberList": _single_node_only,
     "Cluster.MemberAdd": _membership,
     "Cluster.MemberRemove": _membership,
@@ -103,13 +103,13 @@ TABLE: Mapping[str, Condition] = {
 """The condition for each RPC, or for an entire service if all its RPCs have the same condition."""
 
 
-def forbidden(survey: Survey, step: Step) -> str:
+def skip_reason(survey: Survey, step: Step) -> str:
     """Return why this step may not run on the surveyed server, or an empty string if it may."""
-    if step.verb is Verb.HTTP and (survey.user or survey.unix):
+    if step.verb is StepKind.HTTP and (survey.user or survey.unix):
         return NO_HTTP
     if survey.user and "token" in step.options:
         return OWN_TOKEN
-    rpc, request = asked(step)
+    rpc, request = decode_request(step)
     return _condition(rpc)(survey, request) if rpc is not None else ""
 
 

@@ -13,11 +13,11 @@ from pyetcd.pb.rpc_pb2 import AlarmRequest
 
 from ...case_format.case import Step
 from ...case_format.number_mapping import NumberMapping
-from ...case_format.requests import asked
-from ...wire.client import connect, status_of
-from ...wire.probe import CannotJudge, InUse, probe
-from ..cleanup import ROOT_PASSWORD, delete_users, disarm, empty_store, roles_of, switch_auth_off, users_of
-from .baseline import changes, read_standing, read_store
+from ...case_format.requests import decode_request
+from ...wire.client import connect, to_status
+from ...wire.probe import CannotTest, ServerInUse, probe
+from ..cleanup import ROOT_PASSWORD, delete_users, disable_auth, disarm, empty_store, list_roles, list_users
+from .baseline import changes, read_baseline, read_store
 from .created_resources import CreatedResources
 from .preflight import Survey
 
@@ -66,7 +66,7 @@ class ExternalServer:
         now = read_store(channel)
         if now.contents:
             self._baseline = replace(self._baseline, keys=now.keys, leases=now.leases)
-            raise InUse(
+            raise ServerInUse(
                 f"another client is writing to {self.survey.address}. Its data ({now.contents}) was kept. "
                 "Stop that client, or test another server"
             )
@@ -84,7 +84,7 @@ class ExternalServer:
 
     def _undo_command(self, step: Step) -> str:
         """Return the command that undoes a step that would otherwise keep blocking other clients."""
-        rpc, request = asked(step)
+        rpc, request = decode_request(step)
         if rpc is not None and rpc.name == "Auth.AuthEnable" and self._passwords:
             return self._etcdctl(f"--user=root:{self._passwords[-1]}", "auth", "disable")
         if isinstance(request, AlarmRequest) and request.action == AlarmRequest.ACTIVATE:
@@ -95,26 +95,26 @@ class ExternalServer:
         ca = self.survey.credentials.ca
         return shlex.join(["etcdctl", f"--endpoints={self.survey.url}", *([f"--cacert={ca}"] if ca else []), *words])
 
-    def tidy(self) -> None:
+    def clean_up(self) -> None:
         """Delete everything that a case has left behind. Raises CannotTest."""
         self._with_retries(self._clean_up)
 
     def _clean_up(self, channel: grpc.Channel) -> None:
         if not self._baseline.authentication:
-            switch_auth_off(channel, self._passwords)
+            disable_auth(channel, self._passwords)
         if self.survey.unused:  # cases raise alarms only on an unused server
             disarm(channel)
-        delete_users(channel, self._created.users & users_of(channel), self._created.roles & roles_of(channel))
+        delete_users(channel, self._created.users & list_users(channel), self._created.roles & list_roles(channel))
         other_keys = empty_store(channel, spared=lambda key: not self._created.has(key))
         self._in_use = False
         if other_keys:
             self._baseline = replace(self._baseline, keys=len(other_keys), leases=read_store(channel).leases)
-            raise InUse(
+            raise ServerInUse(
                 f"another client is writing to {self.survey.address}. Its keys ({_format_keys(other_keys)}) were kept. "
                 "Stop that client, or test another server"
             )
 
-    def give_back(self) -> str:
+    def verify_restored(self) -> str:
         """Check that the server is in its original state, even after an interrupted case, and return a summary.
 
         Raises CannotTest if the state differs.
@@ -122,9 +122,9 @@ class ExternalServer:
         if not (self._begun or self._in_use):
             return f"{self.survey.address}: nothing was written"
         if self._in_use:
-            self.tidy()
-        if wrong := list(changes(self._baseline, self._with_retries(read_standing))):
-            raise CannotJudge(f"{self.survey.address} changed during the test: {'; '.join(wrong)}")
+            self.clean_up()
+        if wrong := list(changes(self._baseline, self._with_retries(read_baseline))):
+            raise CannotTest(f"{self.survey.address} changed during the test: {'; '.join(wrong)}")
         store = f"contains {self._baseline.contents}" if self._baseline.contents else "is empty"
         return f"{self.survey.address}: members, users, roles and alarms are unchanged, and the store {store}"
 
@@ -140,13 +140,13 @@ class ExternalServer:
             except grpc.RpcError as error:
                 self._unreachable = time.monotonic() > end
                 if self._unreachable or error.code() not in TRANSIENT_CODES:
-                    raise CannotJudge(self._describe_cleanup_failure(error)) from None
+                    raise CannotTest(self._describe_cleanup_failure(error)) from None
             if self.survey.credentials.login is not None:
                 self.survey.credentials.login.forget()
             time.sleep(POLL_SECONDS)
 
     def _describe_cleanup_failure(self, error: grpc.RpcError) -> str:
-        problem = status_of(error)
+        problem = to_status(error)
         reason = f"{problem.code} {problem.text or ''}".rstrip()
         return f"cannot clean up or check {self.survey.address}, so test data may remain on the server: {reason}"
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import dataclass, field
 
-from ...case_format.case import RECORDED, Case, Step, Verb
+from ...case_format.case import RECORDED_KINDS, Case, Step, StepKind
 from .preflight import Survey
-from .safe_requests import forbidden
+from .safe_requests import skip_reason
 
 WITHOUT_EFFECT = frozenset(
     {
@@ -25,7 +25,7 @@ ENTRIES = "the recorded Raft index includes the entries of skipped steps"
 
 
 @dataclass
-class Story:
+class StepSelection:
     """The steps of a case that can run. ``left_out`` counts the other steps by reason."""
 
     steps: list[Step]
@@ -33,28 +33,28 @@ class Story:
     skipped: str = ""
 
 
-def told(case: Case, survey: Survey) -> Story:
+def filter_steps(case: Case, survey: Survey) -> StepSelection:
     """Skip the steps that are forbidden on this server. Skip the entire case if that would change its meaning."""
-    selection = Story([])
+    selection = StepSelection([])
     for step in case.steps:
-        reason = forbidden(survey, step) or (ENTRIES if selection.left_out and step.method == COUNTS_ENTRIES else "")
+        reason = skip_reason(survey, step) or (ENTRIES if selection.left_out and step.method == COUNTS_ENTRIES else "")
         if not reason:
             selection.steps.append(step)
         elif not _without_effect(step):
-            return Story([], skipped=reason)
+            return StepSelection([], skipped=reason)
         else:
             selection.left_out[reason] += 1
-    if not any(step.verb in RECORDED for step in selection.steps):
-        return Story([], skipped=next(iter(selection.left_out)))
+    if not any(step.verb in RECORDED_KINDS for step in selection.steps):
+        return StepSelection([], skipped=next(iter(selection.left_out)))
     return selection
 
 
 def _without_effect(step: Step) -> bool:
     """Return whether etcd rejected this request, or the request changes nothing that later steps can observe."""
-    if step.verb is Verb.HTTP:
+    if step.verb is StepKind.HTTP:
         responses = step.outcome.answers if step.outcome is not None else ()
         return bool(responses) and not any((response.body or b"").startswith(b"200") for response in responses)
-    if step.verb is not Verb.CALL or step.captures or step.outcome is None:
+    if step.verb is not StepKind.CALL or step.captures or step.outcome is None:
         return False
     refused = step.outcome.status is not None and step.outcome.status.code != "OK"
     return refused or step.method in WITHOUT_EFFECT

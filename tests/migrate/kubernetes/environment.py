@@ -9,7 +9,7 @@ from pyetcd.compat.kubernetes.api import Api
 from pyetcd.compat.kubernetes.control_plane import ControlPlane
 from pyetcd.compat.kubernetes.objects import WIDGET_CRD, WIDGET_PATH, config_map, config_maps, widget
 from pyetcd.compat.kubernetes.processes import wait_until
-from pyetcd.compat.kubernetes.run import at_once
+from pyetcd.compat.kubernetes.run import run_concurrently
 
 from tests.migrate.kubernetes.apiserver import counters
 from tests.migrate.kubernetes.informers import Informer
@@ -44,11 +44,11 @@ class Environment:
         self.api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", WIDGET_CRD)
         wait_until(lambda: self.api.call("GET", WIDGET_PATH)[0] == 200, "the CRD served", 60)
         path = config_maps("one")
-        at_once(
+        run_concurrently(
             lambda n: self.api.create(path, config_map(f"old-{n:05}", text="x" * 400)), range(self._sized(CONFIG_MAPS))
         )
-        at_once(lambda n: self.api.create(WIDGET_PATH, widget(f"old-{n:05}", n)), range(self._sized(WIDGETS)))
-        at_once(lambda name: self.api.create(LEASES, {"metadata": {"name": name}, "spec": {}}), nodes())
+        run_concurrently(lambda n: self.api.create(WIDGET_PATH, widget(f"old-{n:05}", n)), range(self._sized(WIDGETS)))
+        run_concurrently(lambda name: self.api.create(LEASES, {"metadata": {"name": name}, "spec": {}}), nodes())
 
     def _sized(self, count: int) -> int:
         return max(10, int(count * self.scale))

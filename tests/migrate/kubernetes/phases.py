@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from pyetcd.compat.kubernetes.error_log import Section
+from pyetcd.compat.kubernetes.error_log import ErrorLogReader
 from pyetcd.compat.kubernetes.processes import wait_until
 
 from tests.migrate.kubernetes.apiserver import Counters, counters
@@ -42,7 +42,7 @@ class Phases:
     def __init__(self, world: Environment, seconds: float) -> None:
         self.world, self.seconds = world, seconds
         self.rows: list[Phase] = []
-        self._log = Section(world.plane.server.log)
+        self._log = ErrorLogReader(world.plane.server.log)
 
     def go(self, name: str, action: Callable[[], object]) -> Phase:
         """Run the action, let the clients continue until the phase is over, and record the measurements."""

@@ -150,8 +150,8 @@ class Scenario:
         alone = self.random.choice(self.nodes).machine
         others = [node.machine for node in self.nodes if node.machine is not alone]
         for each in others:
-            alone.lose(each)
-            each.lose(alone)
+            alone.drop_packets_to(each)
+            each.drop_packets_to(alone)
         time.sleep(self.random.uniform(0.2, 5.0))
         for each in others:
             alone.reach(each)
