@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.upstream_tools import missing
+from tests.upstream_tools import skip_or_fail
 
 CHROMIUM_FLAGS = (
     "--headless",
@@ -43,12 +43,12 @@ CLICK_SCRIPT = """button => {
 TIMEOUT_SECONDS = 60.0  # seconds, which is enough even on a slow machine
 
 
-def need_chromium() -> str:
+def require_chromium() -> str:
     """Return the path of Chromium. If Chromium is not installed, skip the test, or fail the test in CI."""
     for name in (os.environ.get("PYETCD_CHROMIUM", ""), "chromium", "chromium-browser", "google-chrome"):
         if name and (found := shutil.which(name)):
             return found
-    missing("Chromium was not found. Install it (Debian: apt-get install chromium) or set PYETCD_CHROMIUM")
+    skip_or_fail("Chromium was not found. Install it (Debian: apt-get install chromium) or set PYETCD_CHROMIUM")
 
 
 class Browser:
@@ -75,13 +75,13 @@ class Browser:
         self._last_id = 0
         self._session = ""
         self.problems: list[str] = []
-        target = next(each for each in self.do("Target.getTargets")["targetInfos"] if each["type"] == "page")
-        attached = self.do("Target.attachToTarget", targetId=target["targetId"], flatten=True)
+        target = next(each for each in self.command("Target.getTargets")["targetInfos"] if each["type"] == "page")
+        attached = self.command("Target.attachToTarget", targetId=target["targetId"], flatten=True)
         self._session = attached["sessionId"]
         for domain in ("Page", "Runtime", "Log"):
-            self.do(f"{domain}.enable")
+            self.command(f"{domain}.enable")
 
-    def do(self, method: str, **parameters: Any) -> dict[str, Any]:
+    def command(self, method: str, **parameters: Any) -> dict[str, Any]:
         """Run one command of the DevTools protocol, and return its result."""
         self._last_id += 1
         message = {"id": self._last_id, "method": method, "params": parameters}
@@ -112,12 +112,12 @@ class Browser:
             self.problems.append(parameters["entry"]["text"])
 
     def open(self, url: str) -> None:
-        self.do("Page.navigate", url=url)
+        self.command("Page.navigate", url=url)
         self.wait("document.readyState === 'complete'")
 
     def run(self, script: str) -> Any:
         """Evaluate a JavaScript expression and return its value. A promise is awaited."""
-        done = self.do("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
+        done = self.command("Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
         assert "exceptionDetails" not in done, done["exceptionDetails"]
         return done["result"].get("value")
 
@@ -136,23 +136,25 @@ class Browser:
         """Click the element that matches ``selector`` as soon as the element is visible, enabled and not covered."""
         self.wait(f"({CLICK_SCRIPT})(document.querySelector({selector!r}))")
 
-    def look(self, width: int, height: int, dark: bool = False) -> None:
+    def set_viewport(self, width: int, height: int, dark: bool = False) -> None:
         """Set the viewport size and the preferred color scheme."""
-        self.do("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
+        self.command(
+            "Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False
+        )
         self.wait(f"innerWidth === {width}")  # The page is resized some time after the command has returned.
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
-        self.do("Emulation.setEmulatedMedia", features=[scheme])
+        self.command("Emulation.setEmulatedMedia", features=[scheme])
 
     def screenshot(self, path: Path, full: bool = True) -> None:
         """Save the page as a PNG file. If ``full`` is False, save only the viewport."""
-        shot = self.do("Page.captureScreenshot", captureBeyondViewport=full)
+        shot = self.command("Page.captureScreenshot", captureBeyondViewport=full)
         path.write_bytes(base64.b64decode(shot["data"]))
 
-    def pictures(self, name: str, directory: Path) -> None:
+    def save_screenshots(self, name: str, directory: Path) -> None:
         """Save a dark phone screenshot and a light desktop screenshot, and check that the page fits both widths."""
         directory = Path(os.environ.get("PYETCD_SCREENSHOTS", directory))
         for width, dark in ((390, True), (1100, False)):
-            self.look(width, 700, dark)
+            self.set_viewport(width, 700, dark)
             assert self.run("document.documentElement.scrollWidth") <= width, f"page {name} is wider than {width} px"
             self.screenshot(directory / f"{name}-{width}.png")
 

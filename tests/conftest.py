@@ -15,13 +15,13 @@ from pyetcd.launch.proxies import exceptions
 from tests import fast_start
 from tests.examples import load_profiles
 from tests.offline import Offline
-from tests.servers import FEWER_COLLECTIONS
+from tests.servers import GO_GC_ENVIRONMENT
 
 pytest_plugins = ["tests.plugins.cleanup", "tests.plugins.hangs", "tests.plugins.leaks"]
 
 load_profiles()
 os.environ.update(exceptions(os.environ))  # Test servers run on localhost, so they must bypass any proxy.
-os.environ.update(FEWER_COLLECTIONS)
+os.environ.update(GO_GC_ENVIRONMENT)
 
 # A shell starts background jobs with SIGINT ignored, and children inherit that. Test servers must receive SIGINT.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

@@ -22,7 +22,7 @@ from threading import Lock
 from typing import Any
 
 from pyetcd.launch.etcd_process import PYETCD
-from tests.fork_server import LARGEST_REQUEST
+from tests.fork_server import MAX_REQUEST_BYTES
 
 PROGRAM = str(Path(sys.executable).parent / "pyetcd")
 _PR_SET_CHILD_SUBREAPER = 36  # from <sys/prctl.h>
@@ -73,7 +73,7 @@ def _can_fork(options: Mapping[str, Any]) -> bool:
         isinstance(argv, list | tuple)
         and argv[0] == PROGRAM
         and all(options.get(name, default) == default for name, default in _DEFAULT_OPTIONS.items())
-        and sum(map(len, map(str, argv))) < LARGEST_REQUEST // 4
+        and sum(map(len, map(str, argv))) < MAX_REQUEST_BYTES // 4
     )
 
 

@@ -20,7 +20,7 @@ MODULES = (
     "pyetcd.consensus.raft.cluster_engine", "pyetcd.server.peers.peers",
     "pyetcd.cli.migrate.command", "pyetcd.cli.migrate.config", "pyetcd.migrate.migration",
 )  # fmt: skip
-LARGEST_REQUEST = 100_000
+MAX_REQUEST_BYTES = 100_000
 """The maximum size of a request, in bytes. Linux accepts twice as much in one datagram."""
 
 
@@ -44,7 +44,7 @@ def fork_per_request(requests: socket.socket) -> None:
     """
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C stops the tests, which then close the socket.
     while True:
-        data, files, _, _ = socket.recv_fds(requests, LARGEST_REQUEST, 3)
+        data, files, _, _ = socket.recv_fds(requests, MAX_REQUEST_BYTES, 3)
         if not data:
             sys.exit()
         intermediate_pid = os.fork()

@@ -131,7 +131,7 @@ Op = Union[Range, Put, DeleteRange, Txn, None]  # noqa: UP007  None is an empty 
 
 
 @dataclass(frozen=True)
-class RangeAnswer:
+class RangeReply:
     kvs: tuple[KV, ...]
     count: int
     more: bool
@@ -139,32 +139,32 @@ class RangeAnswer:
 
 
 @dataclass(frozen=True)
-class PutAnswer:
+class PutReply:
     revision: int
     prev: KV | None = None
 
 
 @dataclass(frozen=True)
-class DeleteAnswer:
+class DeleteReply:
     deleted: int
     revision: int
     prevs: tuple[KV, ...] = ()
 
 
 @dataclass(frozen=True)
-class TxnAnswer:
+class TxnReply:
     succeeded: bool
-    responses: tuple[Answer, ...]
+    responses: tuple[OpReply, ...]
     revision: int | None
 
 
-Answer = Union[RangeAnswer, PutAnswer, DeleteAnswer, TxnAnswer]  # noqa: UP007
+OpReply = Union[RangeReply, PutReply, DeleteReply, TxnReply]  # noqa: UP007
 
 
 # -- intervals ----------------------------------------------------------------------------------------------------
 
 
-def inside(key: bytes, start: bytes, end: bytes) -> bool:
+def in_range(key: bytes, start: bytes, end: bytes) -> bool:
     """Return whether ``key`` is in a request's range: a single key, [start, end), or all keys from ``start`` on."""
     if not end:
         return key == start
@@ -188,26 +188,26 @@ class Model:
 
     # -- reading
 
-    def range(self, q: Range) -> RangeAnswer:
+    def range(self, q: Range) -> RangeReply:
         if not q.key:
             raise Refused(EMPTY_KEY)
         if not (0 <= q.order <= 2 and 0 <= q.target <= 4):
             raise Refused(INVALID_SORT)
         return self._range(q)
 
-    def _range(self, q: Range) -> RangeAnswer:
+    def _range(self, q: Range) -> RangeReply:
         current = self.revision + bool(self._changes)
         self._check_revision(q.revision, current)
         content = self._content(q.revision if q.revision > 0 else current)
-        found = [content[key] for key in sorted(content) if inside(key, q.key, q.end)]
+        found = [content[key] for key in sorted(content) if in_range(key, q.key, q.end)]
         count = len(found)
         if q.count_only:
-            return RangeAnswer((), count, False, current)
+            return RangeReply((), count, False, current)
         kvs = _apply_limit(_sort(q, _filter(q, _fetch(q, found))), q.limit)
         more = len(kvs) < len(_filter(q, found))
         if q.keys_only:
             kvs = [replace(kv, value=b"", lease=kv.lease if q.target == 4 else 0) for kv in kvs]
-        return RangeAnswer(tuple(kvs), count, more, current)
+        return RangeReply(tuple(kvs), count, more, current)
 
     def _check_revision(self, revision: int, current: int) -> None:
         if revision > current:
@@ -236,7 +236,7 @@ class Model:
 
     # -- writing
 
-    def put(self, r: Put) -> PutAnswer:
+    def put(self, r: Put) -> PutReply:
         _check_op(r, 0)
         self._check_put(r)
         self._begin_write()
@@ -244,14 +244,14 @@ class Model:
         self._commit_write()
         return response
 
-    def delete_range(self, r: DeleteRange) -> DeleteAnswer:
+    def delete_range(self, r: DeleteRange) -> DeleteReply:
         _check_op(r, 0)
         self._begin_write()
         response = self._delete_range(r)
         self._commit_write()
         return response
 
-    def txn(self, r: Txn, max_ops: int = MAX_TXN_OPS) -> TxnAnswer:
+    def txn(self, r: Txn, max_ops: int = MAX_TXN_OPS) -> TxnReply:
         """Validate the request and evaluate all conditions before executing, so that no transaction fails partway."""
         _check_txn(r, max_ops)
         _check_keys(r.success)
@@ -282,7 +282,7 @@ class Model:
         if (r.ignore_value or r.ignore_lease) and r.key not in self.states[self.revision]:
             raise Refused(KEY_NOT_FOUND)
 
-    def _put(self, r: Put) -> PutAnswer:
+    def _put(self, r: Put) -> PutReply:
         assert self._pending is not None
         main, old = self.revision + 1, self._pending.get(r.key)
         value = old.value if r.ignore_value and old else r.value
@@ -290,26 +290,26 @@ class Model:
         new = KV(r.key, old.create if old else main, main, old.version + 1 if old else 1, value, lease)
         self._pending[r.key] = new
         self._changes.append(Event(False, new, self.states[self.revision].get(r.key)))
-        return PutAnswer(main, old if r.prev_kv else None)
+        return PutReply(main, old if r.prev_kv else None)
 
-    def _delete_range(self, r: DeleteRange) -> DeleteAnswer:
+    def _delete_range(self, r: DeleteRange) -> DeleteReply:
         assert self._pending is not None
         main = self.revision + 1
-        old = [self._pending[key] for key in sorted(self._pending) if inside(key, r.key, r.end)]
+        old = [self._pending[key] for key in sorted(self._pending) if in_range(key, r.key, r.end)]
         for kv in old:
             del self._pending[kv.key]
             before = self.states[self.revision].get(kv.key)
             self._changes.append(Event(True, KV(kv.key, 0, main, 0, b""), before))
-        return DeleteAnswer(len(old), main if self._changes else self.revision, tuple(old) if r.prev_kv else ())
+        return DeleteReply(len(old), main if self._changes else self.revision, tuple(old) if r.prev_kv else ())
 
-    def batch(self, ops: tuple[Put | DeleteRange | Range, ...]) -> list[Answer]:
+    def batch(self, ops: tuple[Put | DeleteRange | Range, ...]) -> list[OpReply]:
         """Run operations in one revision. Only the revisions of ranges are validated."""
         self._begin_write()
         responses = [self._execute_one(op) for op in ops]
         self._commit_write()
         return responses
 
-    def _execute_one(self, op: Put | DeleteRange | Range) -> Answer:
+    def _execute_one(self, op: Put | DeleteRange | Range) -> OpReply:
         if isinstance(op, Range):
             return self._range(op)
         return self._put(op) if isinstance(op, Put) else self._delete_range(op)
@@ -327,7 +327,7 @@ class Model:
 
     def _holds(self, c: Compare) -> bool:
         content = self.states[self.revision]
-        found = [kv for key, kv in content.items() if inside(key, c.key, c.end)]
+        found = [kv for key, kv in content.items() if in_range(key, c.key, c.end)]
         if not found:
             return c.target != 3 and _compares(c, ABSENT)
         return all(_compares(c, kv) for kv in found)
@@ -344,15 +344,15 @@ class Model:
             elif isinstance(op, Txn):
                 self._check_branch(op, path)
 
-    def _execute(self, r: Txn, path: list[bool]) -> TxnAnswer:
+    def _execute(self, r: Txn, path: list[bool]) -> TxnReply:
         succeeded = path.pop(0)
-        responses: list[Answer] = []
+        responses: list[OpReply] = []
         for op in r.success if succeeded else r.failure:
             if isinstance(op, Txn):
                 responses.append(self._execute(op, path))
             elif op is not None:
                 responses.append(self._execute_one(op))
-        return TxnAnswer(succeeded, tuple(responses), None)
+        return TxnReply(succeeded, tuple(responses), None)
 
     # -- compaction, leases, history
 

@@ -18,22 +18,22 @@ from pathlib import Path
 from pyetcd.launch.etcd_process import PYETCD, Advertised, EtcdProcess
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady  # noqa: F401  Tests import this exception together with Server.
-from tests.upstream_tools import FOLDER, ROOT, need
+from tests.upstream_tools import ROOT, TOOLS_DIRECTORY, require_tool
 
 READY = "ready to serve client requests"
 ADVERTISED_PEER = "http://127.0.0.1:2380"
 ADVERTISED = Advertised("http://127.0.0.1:2379", ADVERTISED_PEER)
-OFFICIAL = (str(FOLDER / "etcd"),)
-FEWER_COLLECTIONS = {"GOGC": "400"}
+UPSTREAM_ETCD = (str(TOOLS_DIRECTORY / "etcd"),)
+GO_GC_ENVIRONMENT = {"GOGC": "400"}
 """Makes short-lived Go programs collect garbage less often. etcdctl uses a third less CPU, and etcd a fifth less."""
-CHEAP_HASHES = "--bcrypt-cost=4"
+LOW_BCRYPT_COST = "--bcrypt-cost=4"
 HIDE_ENGINE = "import sys; sys.modules['pyetcd.consensus.raft.raftcore'] = None"
 WITHOUT_ENGINE = (sys.executable, "-c", f"{HIDE_ENGINE}; from pyetcd.cli.main import main; sys.exit(main())")
 """The command for pyetcd as it behaves when it is installed without the Raft extension."""
 free_ports = iter(free_port, 0)
 
 
-def our_command() -> tuple[str, ...]:
+def command_under_test() -> tuple[str, ...]:
     """Return the command of the ``pyetcd`` that is installed in the current Python environment.
 
     ``PYETCD_UNDER_TEST`` overrides the command. Set the variable to upstream etcd to validate a test itself.
@@ -58,8 +58,8 @@ class Server(EtcdProcess):
         cpu: int | None = None,
         environment: Mapping[str, str] | None = None,
     ) -> None:
-        if Path(command[0]).parent == FOLDER:
-            need(Path(command[0]).name)
+        if Path(command[0]).parent == TOOLS_DIRECTORY:
+            require_tool(Path(command[0]).name)
         pin = () if cpu is None else ("taskset", "-c", str(cpu))
         super().__init__((*pin, *command), folder, flags, environment=environment, advertised=ADVERTISED)
 
@@ -86,10 +86,10 @@ def etcdctl(
     """
     timeouts = ("--dial-timeout=60s", "--command-timeout=60s")
     return subprocess.run(
-        [str(need("etcdctl")), f"--endpoints={endpoint}", *timeouts, *arguments],
+        [str(require_tool("etcdctl")), f"--endpoints={endpoint}", *timeouts, *arguments],
         input=None if stdin is None else stdin.encode(),
         stdin=subprocess.DEVNULL if stdin is None else None,
         capture_output=True,
         timeout=timeout,
-        env={"PATH": os.environ.get("PATH", ""), **FEWER_COLLECTIONS},
+        env={"PATH": os.environ.get("PATH", ""), **GO_GC_ENVIRONMENT},
     )

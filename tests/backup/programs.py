@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.servers import our_command
-from tests.upstream_tools import FOLDER, missing, need
+from tests.servers import command_under_test
+from tests.upstream_tools import TOOLS_DIRECTORY, require_tool, skip_or_fail
 
 
 def from_conda(name: str) -> Path:
-    path = FOLDER.with_name("conda") / "bin" / name
+    path = TOOLS_DIRECTORY.with_name("conda") / "bin" / name
     if not path.exists():
-        missing(f"{name} is not installed: run `make backup-peers` (needs micromamba)")
+        skip_or_fail(f"{name} is not installed: run `make backup-peers` (needs micromamba)")
     return path
 
 
 def source_program(name: str) -> Path:
     """Return the path of the server binary ``pyetcd``, ``etcd``, or ``etcd-3.4`` to ``etcd-3.6``."""
     if name == "pyetcd":
-        return Path(our_command()[0])
-    return from_conda("etcd") if name == "etcd-3.4" else need(name)
+        return Path(command_under_test()[0])
+    return from_conda("etcd") if name == "etcd-3.4" else require_tool(name)

@@ -19,7 +19,7 @@ from tests.backup.archiver import BackupProcess, backup, contents
 from tests.backup.load import Hash, Load
 from tests.backup.programs import source_program
 from tests.migrate.workload import Client
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 OTHERS = [pytest.param(name, marks=pytest.mark.all) for name in ("etcd-3.6", "etcd-3.5", "etcd-3.4", "pyetcd")]
 
@@ -37,10 +37,10 @@ def upstream_etcd_hash(archive: Archive, noted: Hash, folder: Path) -> int:
 
 def restored(snapshot: Path, folder: Path) -> EtcdProcess:
     """Restore a snapshot with ``etcdutl``, and return an upstream etcd server for the result without starting it."""
-    etcd = EtcdProcess(str(need("etcd")), folder)
+    etcd = EtcdProcess(str(require_tool("etcd")), folder)
     argv = ["snapshot", "restore", str(snapshot), f"--data-dir={etcd.data_dir}"]
     flags = [each for each in etcd.advertised.flags() if "client" not in each]
-    subprocess.run([need("etcdutl"), *argv, *flags], check=True, capture_output=True)
+    subprocess.run([require_tool("etcdutl"), *argv, *flags], check=True, capture_output=True)
     return etcd
 
 
@@ -81,7 +81,7 @@ def test_restored_hashes_match_source_after_backup_process_is_killed(program: st
 
 def test_compaction_past_the_backup_leaves_a_reported_gap(tmp_path: Path) -> None:
     archive = tmp_path / "archive"
-    with EtcdProcess(str(need("etcd"))) as source, BackupProcess(source.url, archive) as archiver:
+    with EtcdProcess(str(require_tool("etcd"))) as source, BackupProcess(source.url, archive) as archiver:
         client = Client(source.endpoint)
         before = client.put(b"k", b"before")
         archiver.wait_for(before)

@@ -21,7 +21,7 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from tests.backup.archiver import BackupProcess, contents
 from tests.backup.load import delete, put
 from tests.migrate.workload import KV, Client
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 CLUSTER = 7
 
@@ -146,7 +146,7 @@ def test_reconnect_in_the_middle_of_a_revision_duplicates_no_events(
 
 
 def test_compaction_at_last_revision_does_not_start_a_new_timeline(tmp_path: Path) -> None:
-    with EtcdProcess(str(need("etcd"))) as source, BackupProcess(source.url, tmp_path / "archive") as archiver:
+    with EtcdProcess(str(require_tool("etcd"))) as source, BackupProcess(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         client.put(b"z/again", b"first")
         twice = rpc.TxnRequest(success=[delete("z", "\0"), put("z/again")])  # compaction drops only the delete

@@ -18,7 +18,7 @@ from pyetcd.launch.kube_apiserver import KubeAPIServer
 from tests.backup.archiver import PATIENCE, BackupProcess, backup
 from tests.backup.programs import from_conda
 from tests.migrate.workload import Client, until
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 pytestmark = pytest.mark.all
 FLAGS = ["--etcd-compaction-interval=2s", "--service-cluster-ip-range=10.96.0.0/16"]
@@ -44,7 +44,7 @@ def kubectl(kubeconfig: Path, argv: str, given: str = "", status: int = 0) -> st
 @pytest.fixture(scope="module")
 def accident(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Accident]:
     with (
-        EtcdProcess(str(need("etcd"))) as etcd,
+        EtcdProcess(str(require_tool("etcd"))) as etcd,
         BackupProcess(etcd.url, tmp_path_factory.mktemp("kubernetes") / "archive") as archiver,
         KubeAPIServer(etcd.url, [str(from_conda("kube-apiserver"))], flags=FLAGS) as server,
     ):

@@ -20,14 +20,14 @@ from tests.backup.restored_data import restore, values_in
 from tests.migrate.cluster_contents import write_sample_data
 from tests.migrate.proxy import Proxy
 from tests.migrate.workload import Client, until
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 AUTH = "/etcdserverpb.Auth/"
 
 
 @pytest.fixture
 def source(tmp_path: Path) -> Iterator[EtcdProcess]:
-    with EtcdProcess(str(need("etcd")), tmp_path / "source") as etcd:
+    with EtcdProcess(str(require_tool("etcd")), tmp_path / "source") as etcd:
         yield etcd
 
 
@@ -71,7 +71,9 @@ def test_source_restored_from_older_backup_starts_a_new_timeline(source: EtcdPro
     client = Client(source.endpoint)
     client.put(b"k", b"old")
     older = tmp_path / "older.db"
-    subprocess.run([need("etcdctl"), f"--endpoints={source.endpoint}", "snapshot", "save", str(older)], check=True)
+    subprocess.run(
+        [require_tool("etcdctl"), f"--endpoints={source.endpoint}", "snapshot", "save", str(older)], check=True
+    )
     with BackupProcess(source.url, tmp_path / "archive") as archiver:
         for number in range(5):
             last = client.put(b"k", b"first %d" % number)
@@ -82,7 +84,7 @@ def test_source_restored_from_older_backup_starts_a_new_timeline(source: EtcdPro
         source.data_dir.rename(tmp_path / "lost")
         argv = ["snapshot", "restore", str(older), f"--data-dir={source.data_dir}"]
         flags = [each for each in source.advertised.flags() if "client" not in each]
-        subprocess.run([need("etcdutl"), *argv, *flags], check=True, capture_output=True)
+        subprocess.run([require_tool("etcdutl"), *argv, *flags], check=True, capture_output=True)
         source.start()
         second = Client(source.endpoint).put(b"k", b"second")
         assert second < last
@@ -97,7 +99,7 @@ def test_source_restored_from_older_backup_starts_a_new_timeline(source: EtcdPro
 @pytest.mark.all
 def test_different_cluster_at_same_address_is_not_backed_up(source: EtcdProcess, tmp_path: Path) -> None:
     with (
-        EtcdProcess(str(need("etcd"))) as other,
+        EtcdProcess(str(require_tool("etcd"))) as other,
         closing(Proxy(source.endpoint)) as proxy,
         BackupProcess(proxy.endpoint, tmp_path / "archive") as archiver,
     ):

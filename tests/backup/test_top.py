@@ -14,7 +14,7 @@ from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.backup.archiver import scrape_metrics
 from tests.migrate.workload import Client, until
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 @pytest.mark.parametrize(
@@ -33,7 +33,7 @@ def test_key_is_grouped_under_expected_prefix(key: bytes, place: str) -> None:
 
 
 def test_top_reports_writes_and_deletes_by_prefix() -> None:
-    with EtcdProcess(str(need("etcd")), flags=["--unsafe-no-fsync"]) as etcd:
+    with EtcdProcess(str(require_tool("etcd")), flags=["--unsafe-no-fsync"]) as etcd:
         client, over = Client(etcd.endpoint), threading.Event()
 
         def write() -> None:
@@ -67,7 +67,7 @@ def test_top_fails_when_cluster_is_unreachable(capsys: pytest.CaptureFixture[str
 @pytest.mark.all
 def test_top_metrics_resume_after_cluster_restart() -> None:
     port = free_port()
-    with EtcdProcess(str(need("etcd"))) as etcd:
+    with EtcdProcess(str(require_tool("etcd"))) as etcd:
         argv = [*PYETCD, "top", etcd.url, "--every=1", f"--metrics=:{port}"]
         with subprocess.Popen(argv, stdout=subprocess.PIPE) as top, ExitStack() as ending:
             ending.callback(top.kill)

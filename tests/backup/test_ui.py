@@ -15,7 +15,7 @@ import pytest
 from pyetcd.launch.etcd_process import PYETCD
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.ui_actions import KEYS, drag, press
-from tests.browser import Browser, need_chromium
+from tests.browser import Browser, require_chromium
 
 ODD = b'odd <b>&amp;"\n\x1b[31m'
 
@@ -60,7 +60,7 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 @pytest.fixture
 def browser(url: str, tmp_path: Path) -> Iterator[Browser]:
-    found = Browser(need_chromium(), tmp_path / "profile")
+    found = Browser(require_chromium(), tmp_path / "profile")
     found.open(url)
     found.wait(f"{KEYS}.children.length")
     yield found
@@ -95,7 +95,7 @@ def test_deleted_key_is_found_by_dragging_the_timeline(browser: Browser, tmp_pat
     browser.click("#as-changes")
     browser.wait("document.querySelector('#value .went')?.innerText.includes('red')")
     assert "blue" in browser.run("document.querySelector('#value .came').innerText")
-    browser.pictures("past", tmp_path)
+    browser.save_screenshots("past", tmp_path)
     drag(browser, 25)
     browser.wait("document.getElementById('state').innerText.startsWith('Deleted')")
     browser.wait("document.getElementById('none').innerText === 'No keys.'")
@@ -116,14 +116,14 @@ def test_compare_view_lists_changes_between_two_times(browser: Browser, tmp_path
     drag(browser, 25)
     browser.wait(f"{KEYS}.innerText.includes('deleted')")
     assert listed(browser) == ["0 deleted", "1 deleted", "2 deleted"]
-    browser.pictures("compared", tmp_path)
+    browser.save_screenshots("compared", tmp_path)
 
 
 @pytest.mark.all
 def test_web_ui_reports_a_gap(browser: Browser, tmp_path: Path) -> None:
     drag(browser, 60)
     browser.wait("document.getElementById('gap').innerText.includes('is in a gap')")
-    browser.pictures("gap", tmp_path)
+    browser.save_screenshots("gap", tmp_path)
 
 
 def test_keys_and_values_are_escaped_and_secrets_are_shown_on_request(browser: Browser) -> None:
@@ -150,7 +150,7 @@ def test_web_ui_is_usable_with_keyboard_only(browser: Browser) -> None:
         for kind in ("keyDown", "keyUp"):
             codes = {"ArrowLeft": 37, "ArrowDown": 40, "Enter": 13, "Tab": 9}
             text = {"text": "\r"} if name == "Enter" and kind == "keyDown" else {}
-            browser.do("Input.dispatchKeyEvent", type=kind, key=name, windowsVirtualKeyCode=codes[name], **text)
+            browser.command("Input.dispatchKeyEvent", type=kind, key=name, windowsVirtualKeyCode=codes[name], **text)
 
     def is_at(found: str) -> bool:
         return bool(browser.run(f"document.activeElement === {found}"))

@@ -24,7 +24,7 @@ from tests.bench.measure import Meter, machine, rss_bytes
 from tests.bench.tools import LOAD_CPU, benchmark, load
 from tests.clusters.cluster import Cluster, eventually
 from tests.doc_pages import rewrite
-from tests.upstream_tools import FOLDER, ROOT
+from tests.upstream_tools import ROOT, TOOLS_DIRECTORY
 
 KINDS = {"official": "ooo", "ours": "ppp"}
 SERVER_CPU = 0
@@ -107,7 +107,14 @@ EVENTS = {"The leader gets SIGKILL": kill, "The leader gets SIGTERM": terminate,
 def measure_gap(cluster: Cluster, event: Callable[[Cluster, str], None], seconds: float) -> Sample:
     """Trigger ``event`` while ten clients write, and measure the longest time without a successful put."""
     leading = cluster.leader()
-    command = ["taskset", "-c", str(LOAD_CPU), str(FOLDER / "load"), "gap", f"--endpoint={everywhere(cluster)}"]
+    command = [
+        "taskset",
+        "-c",
+        str(LOAD_CPU),
+        str(TOOLS_DIRECTORY / "load"),
+        "gap",
+        f"--endpoint={everywhere(cluster)}",
+    ]
     before = int(cluster.status(leading)["header"]["revision"])
     with subprocess.Popen([*command, "--clients=10", f"--seconds={seconds}"], stdout=subprocess.PIPE) as writing:
         eventually(lambda: int(cluster.status(leading)["header"]["revision"]) > before + 100)
@@ -129,7 +136,15 @@ def measure_learner(cluster: Cluster, kind: str, keys: int) -> Sample:
     """Measure how long a new learner needs to receive ``keys`` keys, and the leader's p99 latency in that time."""
     endpoint = leader(cluster)
     load(endpoint, f"fill --clients=10 --conns=4 --total={keys} --prefix=million/")
-    command = ["taskset", "-c", str(LOAD_CPU), str(FOLDER / "load"), "pace", f"--endpoint={endpoint}", "--seconds=20"]
+    command = [
+        "taskset",
+        "-c",
+        str(LOAD_CPU),
+        str(TOOLS_DIRECTORY / "load"),
+        "pace",
+        f"--endpoint={endpoint}",
+        "--seconds=20",
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as calling:
         started_at = time.monotonic()
         cluster.add("d", kind, learner=True)

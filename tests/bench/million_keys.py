@@ -18,7 +18,7 @@ from tests.bench import measure, messages
 from tests.bench.loads import fill
 from tests.bench.tools import Load, LoadFailed, h2load_command, in_background, load
 from tests.servers import Server
-from tests.upstream_tools import FOLDER
+from tests.upstream_tools import TOOLS_DIRECTORY
 
 KEYS = 1_000_000
 RESTARTS = 3
@@ -65,7 +65,7 @@ def big_range(server: Server, seconds: float) -> Load:
 
 def compaction(server: Server, seconds: float) -> Load:
     """Measure latency during a compaction that removes one old revision of every key."""
-    fields = [str(FOLDER / "etcdctl"), f"--endpoints={server.endpoint}"]
+    fields = [str(TOOLS_DIRECTORY / "etcdctl"), f"--endpoints={server.endpoint}"]
     output = subprocess.run([*fields, "get", "x", "-w", "fields"], capture_output=True, text=True, check=True).stdout
     revision = output.split('"Revision" : ')[1].split("\n")[0]
     with in_background([*fields, "compaction", revision]):
@@ -77,7 +77,7 @@ def delete(server: Server, seconds: float) -> Load:
 
     This must be the last benchmark. It sends only reads, because writes always wait for the deletion.
     """
-    etcdctl = f"{FOLDER / 'etcdctl'} --endpoints={server.endpoint} --command-timeout=60s"
+    etcdctl = f"{TOOLS_DIRECTORY / 'etcdctl'} --endpoints={server.endpoint} --command-timeout=60s"
     with in_background(["sh", "-c", f"sleep 1; {etcdctl} del '' --prefix; exec sleep 60"]):
         try:
             return measure_latency(server, seconds, " --reads")
@@ -89,7 +89,7 @@ def delete(server: Server, seconds: float) -> Load:
 
 def flush(server: Server, seconds: float) -> Load:
     """Measure latency while 16 KiB values are written so quickly that the server flushes to disk several times."""
-    command = [str(FOLDER / "benchmark"), f"--endpoints={server.endpoint}", "--clients=20", "--conns=2", "put"]
+    command = [str(TOOLS_DIRECTORY / "benchmark"), f"--endpoints={server.endpoint}", "--clients=20", "--conns=2", "put"]
     sizes = ["--total=1000000", "--rate=1000", "--key-space-size=1000", "--val-size=16384", "--key-size=16"]
     with in_background([*command, *sizes, "--sequential-keys"]):
         return measure_latency(server, seconds)

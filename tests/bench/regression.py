@@ -21,7 +21,7 @@ from statistics import median
 from tests.bench import table
 from tests.bench.loads import SETTINGS, Row
 from tests.bench.side_by_side import RESULTS_DIRECTORY, Suite, sample
-from tests.servers import Server, our_command
+from tests.servers import Server, command_under_test
 
 MAX_CPU_RATIO = 1.03
 
@@ -60,7 +60,7 @@ def options() -> argparse.Namespace:
     parser.add_argument(
         "before", type=shlex.split, help="Command of the earlier version, such as ../earlier/.venv/bin/pyetcd."
     )
-    parser.add_argument("--ours", type=shlex.split, default=our_command())
+    parser.add_argument("--ours", type=shlex.split, default=command_under_test())
     parser.add_argument("--only", nargs="+", choices=names, default=names, metavar="NAME", help=", ".join(names))
     parser.add_argument("--runs", type=int, default=5)
     return parser.parse_args()

@@ -28,8 +28,8 @@ from tests.bench.loads import MILLION_ROWS, SETTINGS, Row, Setting
 from tests.bench.measure import Meter, machine, rss_bytes, wait_for_idle_machine
 from tests.bench.tools import Load, LoadFailed, h2load_program
 from tests.doc_pages import rewrite
-from tests.servers import OFFICIAL, NotReady, Server, our_command
-from tests.upstream_tools import FOLDER, ROOT
+from tests.servers import UPSTREAM_ETCD, NotReady, Server, command_under_test
+from tests.upstream_tools import ROOT, TOOLS_DIRECTORY
 from tools import compiled
 
 SERVER_CPU = 0
@@ -222,8 +222,8 @@ def main() -> int:
     )
     sides = [*table.SIDES, table.COMPILED]
     parser.add_argument("--sides", nargs="+", choices=sides, default=sides if compiled.is_current() else sides[:2])
-    parser.add_argument("--official", default=shlex.join(OFFICIAL), help="Command that starts upstream etcd.")
-    parser.add_argument("--ours", default=shlex.join(our_command()), help="Command that starts pyetcd.")
+    parser.add_argument("--official", default=shlex.join(UPSTREAM_ETCD), help="Command that starts upstream etcd.")
+    parser.add_argument("--ours", default=shlex.join(command_under_test()), help="Command that starts pyetcd.")
     parser.add_argument("--compiled", default=str(compiled.SERVER), help="Command that starts the mypyc build.")
     parser.add_argument("--runs", type=int, default=5)
     parser.add_argument(
@@ -237,7 +237,7 @@ def main() -> int:
         help="Write the tables to this page (default for a full run: docs/concepts/benchmarks.md).",
     )
     options = parser.parse_args()
-    if not (FOLDER / "benchmark").exists():
+    if not (TOOLS_DIRECTORY / "benchmark").exists():
         parser.error("etcd's benchmark tool is not built. Run `make peers`")
     if {"h2load", "stalls"} & set(options.only):
         try:

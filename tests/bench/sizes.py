@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from tests.bench import measure
 from tests.bench.tools import load
-from tests.servers import OFFICIAL, Server, our_command
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test
 
 MIB = 1 << 20
 CLIENTS = 20
@@ -32,7 +32,7 @@ DATA_SETS = (DataSet(100_000, 256), DataSet(500_000, 256), DataSet(100_000, 256,
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--official", action="store_true", help="Measure upstream etcd instead of pyetcd.")
-    command = OFFICIAL if parser.parse_args().official else our_command()
+    command = UPSTREAM_ETCD if parser.parse_args().official else command_under_test()
     print(
         "| Keys | Value size (bytes) | Writes per key | Memory | Data directory |\n| ---: | ---: | ---: | ---: | ---: |"
     )

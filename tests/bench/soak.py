@@ -21,8 +21,8 @@ from pathlib import Path
 
 from tests.bench import measure
 from tests.bench.tools import benchmark, load
-from tests.servers import Server, our_command
-from tests.upstream_tools import FOLDER, ROOT
+from tests.servers import Server, command_under_test
+from tests.upstream_tools import ROOT, TOOLS_DIRECTORY
 
 GROWTH_MAX = 1.25
 """The maximum ratio between the medians of the second and the first half. It allows caches to fill, but not a leak."""
@@ -46,13 +46,13 @@ class ResourceUsage:
 
 
 def revision(server: Server) -> int:
-    command = [str(FOLDER / "etcdctl"), f"--endpoints={server.endpoint}", "get", "x", "-w", "fields"]
+    command = [str(TOOLS_DIRECTORY / "etcdctl"), f"--endpoints={server.endpoint}", "get", "x", "-w", "fields"]
     output = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
     return int(output.split('"Revision" : ')[1].split("\n")[0])
 
 
 def compact(server: Server, at: int) -> None:
-    command = [str(FOLDER / "etcdctl"), f"--endpoints={server.endpoint}", "compaction", str(at)]
+    command = [str(TOOLS_DIRECTORY / "etcdctl"), f"--endpoints={server.endpoint}", "compaction", str(at)]
     subprocess.run(command, capture_output=True, check=True, timeout=120)
 
 
@@ -88,7 +88,7 @@ def grew(samples: list[ResourceUsage], field: str) -> bool:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=float, default=300)
-    parser.add_argument("--server", default=shlex.join(our_command()))
+    parser.add_argument("--server", default=shlex.join(command_under_test()))
     parser.add_argument("--kill", type=int, default=5, help="Kill and restart the server after this many cycles.")
     options = parser.parse_args()
     end = time.monotonic() + options.seconds

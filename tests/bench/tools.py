@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.upstream_tools import FOLDER
+from tests.upstream_tools import TOOLS_DIRECTORY
 
 LOAD_CPU = 1
 
@@ -60,7 +60,7 @@ def in_background(command: list[str], cpu: int = LOAD_CPU, nice: int = 10) -> It
 
 def benchmark(endpoint: str, arguments: str, ops: int, *, latency: bool = True) -> Load:
     """Run etcd's ``benchmark`` tool."""
-    command = [str(FOLDER / "benchmark"), f"--endpoints={endpoint}", "--precise", *arguments.split()]
+    command = [str(TOOLS_DIRECTORY / "benchmark"), f"--endpoints={endpoint}", "--precise", *arguments.split()]
     return read_benchmark(pinned(command), ops, latency=latency)
 
 
@@ -85,7 +85,7 @@ def _milliseconds(text: str, pattern: str) -> float | None:
 
 def load(endpoint: str, arguments: str) -> Load:
     """Run the generator in load/, which has workloads for Kubernetes transactions, bulk loading and paced requests."""
-    command = [str(FOLDER / "load"), *arguments.split()]
+    command = [str(TOOLS_DIRECTORY / "load"), *arguments.split()]
     result = json.loads(pinned([*command[:2], f"--endpoint={endpoint}", *command[2:]]))
     return Load(result["ops"], result["ops"] / result["seconds"], result["p50_ms"], result["p99_ms"], result["max_ms"])
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.exposed_arguments import exposed_command_lines
-from tests.servers import Server, our_command
+from tests.servers import Server, command_under_test
 
 SECRET = "geheim"
 
@@ -26,7 +26,7 @@ SECRET = "geheim"
     ],
 )
 def test_a_server_shows_its_command_line_without_the_secret(tmp_path: Path, flags: list[str], shown: str) -> None:
-    server = Server(our_command(), tmp_path, ["--enable-pprof", *flags])
+    server = Server(command_under_test(), tmp_path, ["--enable-pprof", *flags])
     server.start()
     try:
         found = exposed_command_lines(server)
@@ -39,7 +39,7 @@ def test_a_server_shows_its_command_line_without_the_secret(tmp_path: Path, flag
 @pytest.mark.parametrize("name", ["ETCD_DISCOVERY_PASSWORD", "ETCD_ROOT_PASSWORD"])
 def test_a_variable_with_a_password_is_not_repeated_in_the_log(tmp_path: Path, name: str) -> None:
     """The value is hidden for both recognized and unrecognized variables."""
-    server = Server(our_command(), tmp_path, environment={**os.environ, name: SECRET})
+    server = Server(command_under_test(), tmp_path, environment={**os.environ, name: SECRET})
     server.start()
     server.stop()
     assert name in server.log_text() and SECRET not in server.log_text()

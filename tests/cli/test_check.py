@@ -29,9 +29,9 @@ from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
 from tests.cli.snapshot_files import restore, rows
 from tests.server.history import FLAGS, fill, fingerprint, trim_preallocated_space
-from tests.servers import Server, etcdctl, our_command
+from tests.servers import Server, command_under_test, etcdctl
 from tests.state.mvcc.encoding import encode_kv
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 Edit = Callable[[RocksBackend], object]
 
@@ -85,8 +85,8 @@ def test_directory_is_consistent_after_each_authentication_change(
     program: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The steps never create the ``root`` role, because a user can be granted that role without it."""
-    need("etcdctl")
-    command = our_command() if program == "pyetcd" else (str(need("etcd")),)
+    require_tool("etcdctl")
+    command = command_under_test() if program == "pyetcd" else (str(require_tool("etcd")),)
     server = Server(command, tmp_path, FLAGS)
     user: tuple[str, ...] = ()
     for steps in STEPS:
@@ -103,7 +103,7 @@ def test_directory_is_consistent_after_each_authentication_change(
 
 
 def test_directory_is_consistent_if_member_is_killed_before_first_flush(tmp_path: Path) -> None:
-    server = Server(our_command(), tmp_path)
+    server = Server(command_under_test(), tmp_path)
     server.start()
     server.kill()
     assert main([str(server.data_dir)]) == CONSISTENT
@@ -228,7 +228,7 @@ def test_corrupt_files_are_reported_by_path(data_dir: Path, capsys: pytest.Captu
 @pytest.fixture(scope="module")
 def official(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the data directory of an upstream etcd server that was killed while it was running."""
-    server = Server((str(need("etcd")),), tmp_path_factory.mktemp("official"), FLAGS)
+    server = Server((str(require_tool("etcd")),), tmp_path_factory.mktemp("official"), FLAGS)
     server.start()
     try:
         fill(server, 2000, alarm=True)
@@ -248,7 +248,7 @@ def test_etcd_directory_is_consistent_before_and_after_import(
     assert [part["notes"] for part in report["parts"] if part["name"] == "alarms"] == [
         ["alarm NOSPACE of member 4d is active"]
     ]
-    server = Server(our_command(), tmp_path, FLAGS)
+    server = Server(command_under_test(), tmp_path, FLAGS)
     server.start()
     assert main([str(tmp_path / "data")]) == NOT_CHECKED
     server.kill()

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from tests.servers import our_command
+from tests.servers import command_under_test
 
 SENTENCES = [
     (
@@ -30,7 +30,7 @@ SENTENCES = [
 
 @pytest.mark.parametrize(("words", "status", "text"), SENTENCES, ids=[each[0] for each in SENTENCES])
 def test_failure_prints_one_line(words: str, status: int, text: str) -> None:
-    done = subprocess.run([*our_command(), *words.split()], capture_output=True, text=True)
+    done = subprocess.run([*command_under_test(), *words.split()], capture_output=True, text=True)
     assert done.returncode == status
     assert text in done.stderr and len(done.stderr.splitlines()) == 1
 
@@ -39,6 +39,6 @@ def test_closed_output_pipe_exits_silently_with_status_141() -> None:
     """This simulates ``pyetcd compat list | head``."""
     reading, writing = os.pipe()
     os.close(reading)
-    done = subprocess.run([*our_command(), "compat", "list"], stdout=writing, stderr=subprocess.PIPE, text=True)
+    done = subprocess.run([*command_under_test(), "compat", "list"], stdout=writing, stderr=subprocess.PIPE, text=True)
     os.close(writing)
     assert (done.returncode, done.stderr) == (141, "")

@@ -22,8 +22,8 @@ from pyetcd.storage.directory import lock_directory
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal_reader import read_wal
 from tests.cli.snapshot_files import ME, image, restore, rows
-from tests.servers import NotReady, Server, our_command
-from tests.upstream_tools import need
+from tests.servers import NotReady, Server, command_under_test
+from tests.upstream_tools import require_tool
 
 
 @pytest.fixture
@@ -61,7 +61,7 @@ def test_server_does_not_start_on_interrupted_restore(snapshot: Path, tmp_path: 
     """The restore is killed after it copies the rows, and before it writes the new members and the WAL."""
     ending = "import os, sys, pyetcd.server.datadir.restore as r; r._join = lambda *_: os._exit(9); "
     program = ending + "from pyetcd.cli.snapshot import main; main(sys.argv[1:])"
-    server = Server(our_command(), tmp_path)
+    server = Server(command_under_test(), tmp_path)
     arguments = ["restore", str(snapshot), f"--data-dir={server.data_dir}", *ME]
     assert subprocess.run([sys.executable, "-c", program, *arguments]).returncode == 9
     with pytest.raises(NotReady, match=r"no WAL found in .* If a restore was interrupted, repeat the restore"):
@@ -202,7 +202,7 @@ def test_missing_file_fails_status_and_restore(tmp_path: Path, capsys: pytest.Ca
 @pytest.mark.parametrize("form", ["simple", "json", "fields", "table"])
 def test_status_output_matches_etcdutl(snapshot: Path, capsys: pytest.CaptureFixture[str], form: str) -> None:
     official = subprocess.run(
-        [str(need("etcdutl")), "snapshot", "status", str(snapshot), "-w", form], capture_output=True, text=True
+        [str(require_tool("etcdutl")), "snapshot", "status", str(snapshot), "-w", form], capture_output=True, text=True
     )
     assert main(["status", str(snapshot), "-w", form]) == 0
     assert official.returncode == 0 and capsys.readouterr().out == official.stdout
@@ -211,7 +211,14 @@ def test_status_output_matches_etcdutl(snapshot: Path, capsys: pytest.CaptureFix
 def test_restore_result_matches_etcdutl(snapshot: Path, tmp_path: Path) -> None:
     """Both tools must produce the same members and the same position in the Raft log."""
     done = subprocess.run(
-        [str(need("etcdutl")), "snapshot", "restore", str(snapshot), f"--data-dir={tmp_path / 'official'}", *ME],
+        [
+            str(require_tool("etcdutl")),
+            "snapshot",
+            "restore",
+            str(snapshot),
+            f"--data-dir={tmp_path / 'official'}",
+            *ME,
+        ],
         capture_output=True,
         text=True,
     )

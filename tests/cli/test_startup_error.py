@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.servers import free_ports, our_command
+from tests.servers import command_under_test, free_ports
 
 LAST_LINES = [
     ("start", 1, "pyetcd: \"start\" is not a command; run 'pyetcd' without a command to start the server"),
@@ -33,7 +33,7 @@ LAST_LINES = [
 def on_a_terminal(words: list[str], folder: Path) -> tuple[int, str]:
     """Run ``pyetcd`` on a pseudo-terminal, and return its exit status and all of its output."""
     ours, theirs = pty.openpty()
-    command = subprocess.Popen([*our_command(), *words], cwd=folder, stdin=theirs, stdout=theirs, stderr=theirs)
+    command = subprocess.Popen([*command_under_test(), *words], cwd=folder, stdin=theirs, stdout=theirs, stderr=theirs)
     os.close(theirs)
     output = b""
     with suppress(OSError):  # Linux reports the end of a closed terminal's output as an error.
@@ -60,5 +60,5 @@ def test_address_in_use_error_names_the_flag_to_change(tmp_path: Path) -> None:
 
 
 def test_extra_argument_without_terminal_prints_only_json_logs(tmp_path: Path) -> None:
-    done = subprocess.run([*our_command(), "start"], cwd=tmp_path, capture_output=True, text=True)
+    done = subprocess.run([*command_under_test(), "start"], cwd=tmp_path, capture_output=True, text=True)
     assert all(line.startswith("{") for line in done.stderr.splitlines())

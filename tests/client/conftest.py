@@ -11,8 +11,8 @@ import pytest
 
 from pyetcd.client import Client
 from pyetcd.launch.etcd_process import EtcdProcess
-from tests.servers import our_command
-from tests.upstream_tools import FOLDER, need
+from tests.servers import command_under_test
+from tests.upstream_tools import TOOLS_DIRECTORY, require_tool
 
 A = TypeVar("A")
 KINDS = (
@@ -24,9 +24,9 @@ KINDS = (
 
 def command_of(kind: str) -> tuple[str, ...]:
     """Return the command that starts a server of this kind. Skip the test if its binary is not built."""
-    if kind == "etcd-3.4" and not (FOLDER / kind).exists():  # not a Go module, so the Makefile cannot build it
+    if kind == "etcd-3.4" and not (TOOLS_DIRECTORY / kind).exists():  # not a Go module, so the Makefile cannot build it
         pytest.skip("etcd 3.4 is not installed: copy etcd from Debian's etcd-server package to .peers/bin/etcd-3.4")
-    return our_command() if kind == "pyetcd" else (str(need(kind)),)
+    return command_under_test() if kind == "pyetcd" else (str(require_tool(kind)),)
 
 
 @pytest.fixture(scope="package", params=KINDS)
@@ -39,7 +39,7 @@ def etcd(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 @pytest.fixture
 def own_etcd(tmp_path: Path) -> Iterator[EtcdProcess]:
     """Yield a dedicated server that the test may kill."""
-    with EtcdProcess(our_command(), tmp_path) as server:
+    with EtcdProcess(command_under_test(), tmp_path) as server:
         yield server
 
 

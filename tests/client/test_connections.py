@@ -21,8 +21,8 @@ from pyetcd.launch.certificates import Authority
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.client.conftest import command_of
-from tests.servers import CHEAP_HASHES, Server, etcdctl, our_command
-from tests.upstream_tools import need
+from tests.servers import LOW_BCRYPT_COST, Server, command_under_test, etcdctl
+from tests.upstream_tools import require_tool
 
 NOWHERE = "127.0.0.1:1"
 TIMEOUT = 60
@@ -204,8 +204,8 @@ EARLIER = [pytest.param(release, marks=pytest.mark.all) for release in ("etcd-3.
 @pytest.fixture(params=["pyetcd", "etcd", *EARLIER])
 def guarded(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[EtcdProcess]:
     """Yield a server with authentication enabled. The user ``app`` can read and write the keys under ``app/``."""
-    need("etcdctl")
-    with EtcdProcess(command_of(request.param), tmp_path, ["--auth-token-ttl=1", CHEAP_HASHES]) as server:
+    require_tool("etcdctl")
+    with EtcdProcess(command_of(request.param), tmp_path, ["--auth-token-ttl=1", LOW_BCRYPT_COST]) as server:
         for words in (
             "user add root:secret", "user add app:word", "role add app", "user grant-role app app",
             "role grant-permission app --prefix=true readwrite app/", "user grant-role root root", "auth enable",
@@ -244,7 +244,7 @@ def test_client_connects_with_mutual_tls(tmp_path: Path) -> None:
         f"--listen-client-urls=https://127.0.0.1:{port}", f"--cert-file={own.cert}", f"--key-file={own.key}",
         "--client-cert-auth", f"--trusted-ca-file={authority.file}",
     ]  # fmt: skip
-    with Server(our_command(), tmp_path / "server", flags):
+    with Server(command_under_test(), tmp_path / "server", flags):
         for spelled in ("https://", "HTTPS://", "", "http://"):  # with TLS settings, even http:// uses TLS
             with Client(f"{spelled}127.0.0.1:{port}", tls=Tls(authority.file, other.cert, other.key)) as client:
                 assert client.put("a", "1") > 0

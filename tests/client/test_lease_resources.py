@@ -20,7 +20,7 @@ from pyetcd.client import AsyncClient, Client, Instance, LeaseLost, NotAcquired,
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.servers import etcdctl
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 TIMEOUT = 60
 
@@ -78,7 +78,7 @@ def test_lease_is_kept_alive_inside_with_block(client: Client) -> None:
 
 
 def test_revoked_lease_is_marked_lost(client: Client, etcd: EtcdProcess) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     with client.lease(3) as lease:
         etcdctl(etcd.endpoint, "lease", "revoke", f"{lease.id:x}")
         assert lease.lost.wait(TIMEOUT)
@@ -128,7 +128,7 @@ def test_lock_raises_not_acquired_when_wait_time_is_exceeded(client: Client) -> 
 def test_lock_is_mutually_exclusive_with_etcdctl_lock(
     client: Client, etcd: EtcdProcess, request: pytest.FixtureRequest
 ) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     name = f"{request.node.name}/jobs"
     with client.lock("jobs"):
         pool = ThreadPoolExecutor(1)

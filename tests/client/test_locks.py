@@ -15,7 +15,7 @@ from pyetcd.client import AsyncClient, Client, LeaseLost, NotAcquired, NotHeld
 from pyetcd.client.aio.bodies import Body
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.servers import etcdctl
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 TIMEOUT = 60
 
@@ -108,7 +108,7 @@ def test_closed_lock_blocks_other_threads_until_with_block_ends(client: Client) 
 
 
 def test_releasing_lost_lock_raises_lease_lost(client: Client, etcd: EtcdProcess) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     lock = client.lock("jobs", ttl=3)
     assert lock.acquire()
     end_lease(client, etcd)
@@ -192,7 +192,7 @@ def test_canceled_waiters_are_removed_from_lock_queue(client: Client, etcd: Etcd
 
 
 def test_async_with_block_is_canceled_when_lock_is_lost(client: Client, etcd: EtcdProcess) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
 
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix=client._space.names.prefix) as own:

@@ -11,16 +11,16 @@ import pytest
 
 from pyetcd.client import Client, Unanswered
 from tests.clusters.cluster import Cluster
-from tests.upstream_tools import need, need_engine
+from tests.upstream_tools import require_raft_extension, require_tool
 
 TIMEOUT = 60
 
 
 @pytest.mark.parametrize("kinds", [pytest.param("ooo", marks=pytest.mark.all), "ppp"])
 def test_writes_watches_and_locks_survive_leader_crash(kinds: str, tmp_path: Path) -> None:
-    need("etcd")
+    require_tool("etcd")
     if "p" in kinds:
-        need_engine()
+        require_raft_extension()
     with Cluster(kinds, tmp_path) as cluster:
         leader = cluster.members[cluster.leader()]
         others = [member.endpoint for member in cluster.members.values() if member is not leader]

@@ -15,8 +15,8 @@ import pytest
 from pyetcd.client import AsyncClient, Client, ClientClosed, Compacted, PermissionDenied, put
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.client.conftest import command_of
-from tests.servers import CHEAP_HASHES, etcdctl
-from tests.upstream_tools import need
+from tests.servers import LOW_BCRYPT_COST, etcdctl
+from tests.upstream_tools import require_tool
 
 TIMEOUT = 60
 
@@ -111,7 +111,7 @@ def test_watch_stops_when_client_closes(etcd: EtcdProcess) -> None:
 
 
 def test_watch_of_compacted_revision_raises_compacted(client: Client, etcd: EtcdProcess) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     first = client.put("a", "1")
     last = client.put("a", "2")
     assert etcdctl(etcd.endpoint, "compact", str(last)).returncode == 0
@@ -135,8 +135,8 @@ def test_watch_resumes_after_server_restart(own_etcd: EtcdProcess) -> None:
 
 
 def test_watch_resumes_after_auth_token_becomes_invalid(tmp_path: Path) -> None:
-    need("etcdctl")
-    with EtcdProcess(command_of("pyetcd"), tmp_path, [CHEAP_HASHES]) as server:
+    require_tool("etcdctl")
+    with EtcdProcess(command_of("pyetcd"), tmp_path, [LOW_BCRYPT_COST]) as server:
         for words in ("user add root:secret", "user grant-role root root", "auth enable"):
             etcdctl(server.endpoint, *words.split())
         client = Client(server.endpoint, user="root", password="secret", timeout=TIMEOUT)
@@ -149,8 +149,8 @@ def test_watch_resumes_after_auth_token_becomes_invalid(tmp_path: Path) -> None:
 
 
 def test_watch_without_permission_raises_permission_denied(tmp_path: Path) -> None:
-    need("etcdctl")
-    with EtcdProcess(command_of("pyetcd"), tmp_path, [CHEAP_HASHES]) as server:
+    require_tool("etcdctl")
+    with EtcdProcess(command_of("pyetcd"), tmp_path, [LOW_BCRYPT_COST]) as server:
         for words in ("user add root:secret", "user grant-role root root", "user add app:word", "auth enable"):
             etcdctl(server.endpoint, *words.split())
         client = Client(server.endpoint, user="app", password="word")

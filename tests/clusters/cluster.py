@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from tests.clusters.raw_requests import put_all
-from tests.servers import CHEAP_HASHES, OFFICIAL, Server, etcdctl, our_command
-from tests.upstream_tools import need
+from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, Server, command_under_test, etcdctl
+from tests.upstream_tools import require_tool
 
 T = TypeVar("T")
-RELEASES = {"o": OFFICIAL, "6": (f"{OFFICIAL[0]}-3.6",), "5": (f"{OFFICIAL[0]}-3.5",)}
+RELEASES = {"o": UPSTREAM_ETCD, "6": (f"{UPSTREAM_ETCD[0]}-3.6",), "5": (f"{UPSTREAM_ETCD[0]}-3.5",)}
 """The upstream etcd command for each kind letter: ``o`` is 3.7.1, ``6`` is 3.6 and ``5`` is 3.5."""
 
 
@@ -38,7 +38,7 @@ class Cluster:
         self, kinds: str, folder: Path, flags: Iterable[str] = (), *, scheme: str = "http", cpu: int | None = None
     ) -> None:
         self.folder = folder
-        self.flags = (CHEAP_HASHES, *flags)
+        self.flags = (LOW_BCRYPT_COST, *flags)
         self._scheme = scheme
         self._cpu = cpu
         self.members = {name: self._member(kind, name) for name, kind in zip("abcde", kinds, strict=False)}
@@ -47,8 +47,8 @@ class Cluster:
 
     def _member(self, kind: str, name: str) -> Server:
         if kind in RELEASES:
-            need(Path(RELEASES[kind][0]).name)
-        return Server(RELEASES.get(kind) or our_command(), self.folder / name, cpu=self._cpu)
+            require_tool(Path(RELEASES[kind][0]).name)
+        return Server(RELEASES.get(kind) or command_under_test(), self.folder / name, cpu=self._cpu)
 
     def _configure(self, name: str, state: str) -> None:
         """Set a member's flags, with all current members in --initial-cluster."""

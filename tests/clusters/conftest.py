@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import RELEASES
-from tests.upstream_tools import need, need_engine
+from tests.upstream_tools import require_raft_extension, require_tool
 
 FOLDER = Path(__file__).parent
 
@@ -25,6 +25,6 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 @pytest.fixture(autouse=True)
 def programs() -> None:
-    need("etcd")
-    need("etcdctl")
-    need_engine()
+    require_tool("etcd")
+    require_tool("etcdctl")
+    require_raft_extension()

@@ -12,7 +12,7 @@ import sys
 from pyetcd.conformance import cli
 
 from tests.clusters.cluster import RELEASES
-from tests.servers import our_command
+from tests.servers import command_under_test
 
 OTHER_NAMES = {"freeze": "pause"}
 
@@ -24,7 +24,7 @@ def main() -> int:
     parser.add_argument("--folder", default="", help="Save logs and data in this directory after a violation.")
     parser.add_argument("--only", nargs="+", metavar="FAULT", default=[])
     options, rest = parser.parse_known_args()
-    servers = [f"--server={shlex.join(RELEASES.get(kind) or our_command())}" for kind in options.members]
+    servers = [f"--server={shlex.join(RELEASES.get(kind) or command_under_test())}" for kind in options.members]
     only = [f"--only={OTHER_NAMES.get(name, name)}" for name in options.only]
     usual = ["--seconds=60", "--load=never", "--again=0", "--outages", f"--keep={options.folder}"]
     return cli.main(["hunt", *servers, *only, *usual, *rest])

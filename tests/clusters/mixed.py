@@ -19,7 +19,7 @@ from pyetcd.launch.program import NotReady
 from tests.clusters.cluster import RELEASES, Cluster, eventually
 from tests.clusters.smoke_checks import check_all_requests, run_etcdutl, write
 from tests.doc_pages import rewrite
-from tests.servers import Server, our_command
+from tests.servers import Server, command_under_test
 
 PYETCD = "pyetcd"
 KINDS = {"3.7": "o", "3.6": "6", "3.5": "5"}
@@ -58,7 +58,7 @@ class MixedCluster(Cluster):
 def command(kind: str, release: str = "") -> tuple[str, ...]:
     """Return the command of a member with a short Raft log. A pyetcd member can emulate ``release``."""
     shown = (f"--compat-release={release}",) if release else ()
-    return (*(RELEASES.get(kind) or our_command()), *shown, *SHORT_LOGS.get(kind, SHORT_LOG))
+    return (*(RELEASES.get(kind) or command_under_test()), *shown, *SHORT_LOGS.get(kind, SHORT_LOG))
 
 
 # -- steps: after each step, all members have the same keys and history ------------------------------------------------

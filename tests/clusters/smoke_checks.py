@@ -10,7 +10,7 @@ from pyetcd.conformance.wire.client import connect
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import Cluster
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 TXN = """value("{key}") = "1"
 
@@ -46,7 +46,13 @@ def _keys(cluster: Cluster, name: str) -> None:
 def _watched(cluster: Cluster, name: str, key: str) -> list[str]:
     """Watch from the current revision, and return the type and key of the first event."""
     revision = cluster.status(name)["header"]["revision"]
-    command = [str(need("etcdctl")), f"--endpoints={cluster.members[name].endpoint}", "watch", key, f"--rev={revision}"]
+    command = [
+        str(require_tool("etcdctl")),
+        f"--endpoints={cluster.members[name].endpoint}",
+        "watch",
+        key,
+        f"--rev={revision}",
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as watching:
         assert watching.stdout is not None
         try:
@@ -93,7 +99,7 @@ def _backup(cluster: Cluster, name: str) -> None:
 
 def run_etcdutl(*arguments: str | Path) -> str:
     """Run etcdutl, assert that it succeeds, and return its output."""
-    done = subprocess.run([str(need("etcdutl")), *arguments], capture_output=True, text=True, check=False)
+    done = subprocess.run([str(require_tool("etcdutl")), *arguments], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout.strip()
 

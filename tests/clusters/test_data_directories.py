@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.clusters.cluster import Cluster, eventually
-from tests.servers import OFFICIAL, NotReady, our_command
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD, NotReady, command_under_test
+from tests.upstream_tools import require_tool
 
 
 @pytest.mark.all
@@ -25,7 +25,7 @@ def test_etcd_members_are_replaced_in_place_one_at_a_time(tmp_path: Path) -> Non
             member.stop()
             cluster.leader()  # the stopped member may have been the leader
             cluster.ask(rest, "put", "while-away", name)
-            member.command = our_command()
+            member.command = command_under_test()
             member.start()
             assert cluster.ask(name, "get", "while-away", "--print-value-only") == name
             assert eventually(cluster.in_step)
@@ -40,13 +40,13 @@ def test_etcd_does_not_start_on_directory_that_pyetcd_has_used(tmp_path: Path) -
         cluster.ask("a", "put", "key", "value")
         replaced = cluster.members["c"]
         replaced.stop()
-        replaced.command = our_command()
+        replaced.command = command_under_test()
         replaced.start()
         replaced.stop()
-        replaced.command = OFFICIAL
+        replaced.command = UPSTREAM_ETCD
         with pytest.raises(NotReady, match="has already been bootstrapped"):
             replaced.start()
-        replaced.command = our_command()
+        replaced.command = command_under_test()
         replaced.start()
         assert eventually(cluster.in_step)
 
@@ -83,7 +83,11 @@ def test_new_cluster_starts_from_restored_snapshot(saved: str, restored: str, ru
     with Cluster(saved, tmp_path / "old") as old:
         old.put_all("a", ((f"key/{number}", "value") for number in range(20)))
         old.ask("a", "snapshot", "save", str(snapshot))
-    tool = (*our_command(), "snapshot", "restore") if restored == "p" else (str(need("etcdutl")), "snapshot", "restore")
+    tool = (
+        (*command_under_test(), "snapshot", "restore")
+        if restored == "p"
+        else (str(require_tool("etcdutl")), "snapshot", "restore")
+    )
     new = Cluster(runs, tmp_path / "new")
     for member in new.members.values():
         flags = [f for f in member.flags if f.startswith(("--name", "--initial-cluster=", "--initial-advertise"))]
@@ -108,13 +112,13 @@ def test_check_passes_on_imported_member_with_separate_wal_dir(tmp_path: Path) -
             cluster.ask("a", "put", f"key/{number}", "value")
         moved.stop()
         cluster.ask("a", "put", "while-away", "value")
-        moved.command = our_command()
+        moved.command = command_under_test()
         for _ in range(2):
             moved.start()
             assert cluster.ask("c", "get", "while-away")
             assert eventually(cluster.in_step)
             assert moved.stop() == -signal.SIGTERM
         for part in ((), ("--original",)):
-            command = [*our_command(), "check", str(moved.data_dir), f"--wal-dir={logs}", *part]
+            command = [*command_under_test(), "check", str(moved.data_dir), f"--wal-dir={logs}", *part]
             done = subprocess.run(command, capture_output=True, text=True)
             assert (done.returncode, done.stderr) == (0, ""), done.stdout

@@ -11,7 +11,7 @@ import pytest
 from pyetcd.launch.certificates import Authority
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.dns_server import DnsServer, can_redirect
-from tests.servers import CHEAP_HASHES, OFFICIAL, NotReady, Server, etcdctl, our_command
+from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, NotReady, Server, command_under_test, etcdctl
 
 SIZE = "/_etcd/registry/secret/_config/size"
 
@@ -54,14 +54,14 @@ def test_cluster_bootstraps_through_discovery_service(kinds: str, service: str, 
 def secure_service(folder: Path, authority: Authority) -> Server:
     """Return an etcd server that requires a client certificate from ``authority``."""
     pair = authority.server()
-    server = Server(OFFICIAL, folder)
+    server = Server(UPSTREAM_ETCD, folder)
     server.flags = (
         f"--listen-client-urls=https://{server.endpoint}",
         f"--cert-file={pair.cert}",
         f"--key-file={pair.key}",
         f"--trusted-ca-file={authority.file}",
         "--client-cert-auth",
-        CHEAP_HASHES,
+        LOW_BCRYPT_COST,
     )
     return server
 
@@ -94,7 +94,7 @@ def test_cluster_bootstraps_through_discovery_service_with_tls_and_auth(checked:
         service.kill()
 
 
-@pytest.mark.parametrize("command", [OFFICIAL, our_command()], ids=["etcd", "pyetcd"])
+@pytest.mark.parametrize("command", [UPSTREAM_ETCD, command_under_test()], ids=["etcd", "pyetcd"])
 def test_discovery_fails_on_missing_or_invalid_size_or_full_cluster(command: Sequence[str], tmp_path: Path) -> None:
     with Cluster("o", tmp_path / "service") as meeting:
         endpoint = meeting.members["a"].endpoint
@@ -136,7 +136,7 @@ def test_cluster_bootstraps_through_dns_srv_records(kinds: str, scheme: str, tmp
 
 
 @pytest.mark.skipif(not can_redirect(), reason="overriding /etc/resolv.conf for a process requires root")
-@pytest.mark.parametrize("command", [OFFICIAL, our_command()], ids=["etcd", "pyetcd"])
+@pytest.mark.parametrize("command", [UPSTREAM_ETCD, command_under_test()], ids=["etcd", "pyetcd"])
 def test_startup_fails_when_srv_records_are_missing(command: Sequence[str], tmp_path: Path) -> None:
     with DnsServer("cluster.test", {}) as names:
         server = Unlisted(names.command(command, tmp_path), tmp_path, ["--discovery-srv=cluster.test"])

@@ -10,14 +10,14 @@ import pytest
 
 from pyetcd.launch.certificates import Authority
 from tests.clusters.cluster import eventually
-from tests.servers import OFFICIAL, Server, etcdctl, free_ports, our_command
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test, etcdctl, free_ports
 
 
 class Node(Server):
     """An etcd member with kubeadm's flags. ``cluster`` is the value of --initial-cluster, or "" on the first node."""
 
     def __init__(self, kind: str, number: int, folder: Path, pki: Authority) -> None:
-        super().__init__(OFFICIAL if kind == "o" else our_command(), folder / f"node{number}")
+        super().__init__(UPSTREAM_ETCD if kind == "o" else command_under_test(), folder / f"node{number}")
         self.name = f"node{number}"
         self.address = f"127.0.0.{number + 1}"
         self.metrics_port = next(free_ports)

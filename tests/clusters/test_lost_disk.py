@@ -11,7 +11,7 @@ import pytest
 
 from tests.clusters.cluster import Cluster, eventually
 from tests.servers import NotReady, Server, etcdctl
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 @pytest.mark.all
@@ -52,7 +52,7 @@ def follow_advice(text: str) -> None:
     """Run the etcdctl commands that the error message suggests, exactly as printed."""
     commands = re.findall(r"etcdctl (--endpoints=\S+ member .*?), then", text)
     assert [re.findall(r"member (\w+)", command)[0] for command in commands] == ["remove", "add"]
-    need("etcdctl")
+    require_tool("etcdctl")
     for command in commands:
         endpoints, *words = shlex.split(command)
         eventually(lambda e=endpoints, w=words: etcdctl(e.partition("=")[2], *w).returncode == 0)  # type: ignore[misc]

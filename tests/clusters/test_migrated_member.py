@@ -13,7 +13,7 @@ import pytest
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.raw_requests import get
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
-from tests.servers import Server, etcdctl, our_command
+from tests.servers import Server, command_under_test, etcdctl
 
 
 class Migrated(Cluster):
@@ -52,7 +52,7 @@ class Migrated(Cluster):
         """Kill the member, and return an unstarted ordinary server for it. The WAL still has the mirror entries."""
         mirror = self.members["a"]
         mirror.kill()
-        plain = self.members["a"] = Server(our_command(), mirror.folder, mirror.flags)
+        plain = self.members["a"] = Server(command_under_test(), mirror.folder, mirror.flags)
         plain.client_port, plain.peer_port = mirror.client_port, mirror.peer_port
         return plain
 

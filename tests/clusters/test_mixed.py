@@ -8,7 +8,7 @@ import pytest
 
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.mixed import KINDS, PYETCD, MixedCluster, command, snapshot
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 @pytest.mark.parametrize(
@@ -21,7 +21,7 @@ from tests.upstream_tools import need
 )
 def test_etcd_and_pyetcd_members_catch_up_from_each_others_snapshots(release: str, led_by: str, tmp_path: Path) -> None:
     if release != "3.7":
-        need(f"etcd-{release}")
+        require_tool(f"etcd-{release}")
     with MixedCluster(release, led_by, tmp_path) as cluster:
         cluster.lead()
         snapshot(cluster)
@@ -31,7 +31,7 @@ def test_etcd_and_pyetcd_members_catch_up_from_each_others_snapshots(release: st
 @pytest.mark.all  # requires an earlier etcd version
 def test_entry_of_older_version_is_not_sent_to_newer_member(tmp_path: Path) -> None:
     """etcd 3.7.1 crashes on entries written by 3.5, so a new member gets a snapshot instead."""
-    need("etcd-3.5")
+    require_tool("etcd-3.5")
     with Cluster("pp5", tmp_path) as cluster:
         cluster.remove("c")
         cluster.members.pop("c").kill()
@@ -42,7 +42,7 @@ def test_entry_of_older_version_is_not_sent_to_newer_member(tmp_path: Path) -> N
 @pytest.mark.all  # requires an earlier etcd version
 def test_newer_cluster_version_is_not_sent_to_older_member(tmp_path: Path) -> None:
     """etcd 3.6 crashes on an entry that sets version 3.7.0, even if the cluster was downgraded later."""
-    need("etcd-3.6")
+    require_tool("etcd-3.6")
     with Cluster("pp", tmp_path) as cluster:
         eventually(lambda: cluster.is_done("a", "downgrade", "validate", "3.6"))
         cluster.ask("a", "downgrade", "enable", "3.6")

@@ -9,7 +9,7 @@ import pytest
 
 from tests.clusters.cluster import Cluster
 from tests.clusters.removed_members import GONE, list_removed_member
-from tests.servers import our_command
+from tests.servers import command_under_test
 
 
 def names(cluster: Cluster, asked: str) -> list[str]:
@@ -26,7 +26,7 @@ def test_stale_member_in_etcd_3_5_directory_is_not_a_voter(tmp_path: Path) -> No
         member = cluster.members["a"]
         member.stop()
         list_removed_member(member.data_dir)
-        member.command = our_command()
+        member.command = command_under_test()
         for _ in range(2):
             member.start()
             assert names(cluster, "a") == ["a"]

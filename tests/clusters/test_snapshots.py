@@ -15,7 +15,7 @@ import pytest
 from tests.clusters.cluster import Cluster, eventually
 from tests.clusters.raw_requests import get
 from tests.servers import Server
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 SHORT_LOG = ("--snapshot-catchup-entries=20",)
 MANY = 1000
@@ -102,7 +102,7 @@ def test_watchers_miss_no_events_when_member_installs_snapshot(tmp_path: Path) -
             eventually(lambda: cluster.leader() == "a")
         member, seen = cluster.members["c"], tmp_path / "seen"
         with seen.open("wb") as output:
-            command = [str(need("etcdctl")), f"--endpoints={member.endpoint}", "watch", "--prefix", "key"]
+            command = [str(require_tool("etcdctl")), f"--endpoints={member.endpoint}", "watch", "--prefix", "key"]
             watching = subprocess.Popen(command, stdout=output)
         try:
             eventually(lambda: "etcd_debugging_mvcc_watcher_total 1" in get(member.endpoint, "/metrics")[1])

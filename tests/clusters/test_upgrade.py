@@ -8,14 +8,14 @@ import pytest
 
 from tests.clusters.cluster import Cluster
 from tests.doc_pages import blocks
-from tests.servers import our_command
+from tests.servers import command_under_test
 from tests.upgrades import rolling
 
 
 @pytest.mark.all
 def test_rolling_upgrade_succeeds_under_load(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster:
-        assert rolling.roll(cluster, "to the same", our_command(), seconds=0.5)
+        assert rolling.roll(cluster, "to the same", command_under_test(), seconds=0.5)
 
 
 def test_upgrade_guide_shows_the_tested_commands() -> None:

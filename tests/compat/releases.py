@@ -9,7 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.servers import our_command
+from tests.servers import command_under_test
 
 RECORDED = Path(__file__).resolve().parent.parent / "testdata" / "compat"
 CASES = (
@@ -61,7 +61,7 @@ def main() -> None:
     parser.add_argument("--server")
     parser.add_argument("--rewrite", action="store_true")
     arguments = parser.parse_args()
-    ours = shlex.join([*our_command(), f"--compat-release={arguments.release}"])
+    ours = shlex.join([*command_under_test(), f"--compat-release={arguments.release}"])
     text = differences(arguments.server or ours)
     if arguments.rewrite:
         RECORDED.mkdir(exist_ok=True)

@@ -9,8 +9,8 @@ from pyetcd.compat.client_list import select
 from pyetcd.compat.model import Client, Verdict
 from pyetcd.compat.runner import Commands, run_client
 
-from tests.servers import our_command
-from tests.upstream_tools import are_tools_required, need
+from tests.servers import command_under_test
+from tests.upstream_tools import are_tools_required, require_tool
 
 CLIENTS = [
     pytest.param(
@@ -22,8 +22,8 @@ CLIENTS = [
 
 @pytest.mark.parametrize("client", CLIENTS)
 def test_third_party_client_behaves_the_same_on_etcd_and_pyetcd(client: Client) -> None:
-    official = need("etcd")
-    row = run_client(client, Commands(shlex.quote(str(official)), shlex.join(our_command()), official.parent))
+    official = require_tool("etcd")
+    row = run_client(client, Commands(shlex.quote(str(official)), shlex.join(command_under_test()), official.parent))
     if not row.ran and not are_tools_required():
         pytest.skip(f"{client.name}: {row.cells[0].note}")
     assert {cell.feature: cell.note for cell in row.cells if cell.verdict is Verdict.NOT_RUN} == {}

@@ -12,7 +12,7 @@ from pyetcd.compat.kubernetes.error_log import ErrorLogReader, kinds
 from pyetcd.compat.kubernetes.store import Store
 from pyetcd.compat.model import Cell, Row
 
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 HEADER = "E1123 02:01:00.123456   12345"
 
@@ -83,7 +83,7 @@ def test_report_row_round_trips_through_json() -> None:
 
 @pytest.mark.parametrize("members", [1, 3])
 def test_store_recovers_after_leader_is_killed(members: int, tmp_path: Path) -> None:
-    store = Store(str(need("etcd")), tmp_path, members)
+    store = Store(str(require_tool("etcd")), tmp_path, members)
     try:
         store.start()
         assert len(store.urls) == members

@@ -7,11 +7,11 @@ import shlex
 import pytest
 
 from tests.compat.releases import RECORDED, differences
-from tests.servers import our_command
+from tests.servers import command_under_test
 
 
 @pytest.mark.parametrize("release", ["3.5", "3.6"])
 @pytest.mark.all  # earlier releases
 def test_compat_release_has_same_differences_as_that_etcd_version(release: str) -> None:
-    ours = differences(shlex.join([*our_command(), f"--compat-release={release}"]))
+    ours = differences(shlex.join([*command_under_test(), f"--compat-release={release}"]))
     assert ours == (RECORDED / f"release-{release}.txt").read_text()

@@ -21,7 +21,7 @@ from pyetcd.conformance.hunt.round_executor import RoundExecutor
 from pyetcd.conformance.hunt.sandbox.provisioning import Sandbox
 
 from tests.namespaces import enter
-from tests.upstream_tools import FOLDER
+from tests.upstream_tools import TOOLS_DIRECTORY
 
 STORE = ("durable", "linearizable", "log", "consistent")
 GAP = ("reliable", "resumable")
@@ -93,7 +93,7 @@ def hunt_release(site: Sandbox, release: str, seconds: float, seed: int) -> list
     """Test one version, dividing the time among its cluster sizes. Return the bugs that were not found."""
     started_at, missed = time.monotonic(), []
     for turn, (members, bugs) in enumerate(BUGS[release].items(), 1):
-        plan = Plan((shlex.quote(str(FOLDER / f"etcd-{release}")),), members, seed=seed)
+        plan = Plan((shlex.quote(str(TOOLS_DIRECTORY / f"etcd-{release}")),), members, seed=seed)
         print(plan.command(), flush=True)
         missed += hunt(site, plan, bugs, started_at + seconds * turn / len(BUGS[release]))
     return missed

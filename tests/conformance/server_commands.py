@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import shlex
 
-from tests.servers import CHEAP_HASHES, our_command
+from tests.servers import LOW_BCRYPT_COST, command_under_test
 
 
 def pyetcd_command() -> str:
     """Return a command that accepts etcd's flags, with fsync disabled and fast password hashing."""
-    return shlex.join([*our_command(), "--log-level=error", "--unsafe-no-fsync", CHEAP_HASHES])
+    return shlex.join([*command_under_test(), "--log-level=error", "--unsafe-no-fsync", LOW_BCRYPT_COST])
 
 
 def placeholder_command() -> str:
     """Return a command with placeholders, as for a server that does not accept etcd's flags."""
     urls = "--listen-client-urls=http://127.0.0.1:{port} --advertise-client-urls=http://127.0.0.1:{port}"
-    return f"{shlex.join(our_command())} --data-dir={{data}} {urls} --listen-peer-urls=http://127.0.0.1:{{peer}}"
+    return f"{shlex.join(command_under_test())} --data-dir={{data}} {urls} --listen-peer-urls=http://127.0.0.1:{{peer}}"

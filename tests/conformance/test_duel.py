@@ -18,11 +18,11 @@ from pyetcd.conformance.duel.side_by_side import parse_lines
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2
 from tests.conformance.tampering_proxy import tampering_proxy
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 def command() -> str:
-    return f"{need('etcd')} --log-level=error --unsafe-no-fsync"
+    return f"{require_tool('etcd')} --log-level=error --unsafe-no-fsync"
 
 
 @pytest.fixture

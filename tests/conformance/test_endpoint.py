@@ -19,7 +19,7 @@ from pyetcd.conformance.wire.probe import call_rpc
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.conformance.server_commands import pyetcd_command
-from tests.servers import our_command
+from tests.servers import command_under_test
 
 TIMEOUT = 120.0
 
@@ -74,7 +74,15 @@ def test_an_interrupted_run_leaves_the_server_as_it_was(
 ) -> None:
     """This holds however often the user presses Ctrl-C."""
     before = server_state(server)
-    arguments = [*our_command(), "conformance", "run", "--endpoint", f"http://{server.endpoint}", "--only", "auth"]
+    arguments = [
+        *command_under_test(),
+        "conformance",
+        "run",
+        "--endpoint",
+        f"http://{server.endpoint}",
+        "--only",
+        "auth",
+    ]
     running = subprocess.Popen(arguments, stderr=subprocess.PIPE, text=True)
     deadline = time.monotonic() + TIMEOUT
     while not is_auth_enabled(server):

@@ -25,8 +25,8 @@ from pyetcd.conformance.wire.probe import CannotTest, ServerInUse, call_rpc
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.conftest import programs
 from tests.conformance.external_cluster import ExternalCluster
-from tests.servers import our_command
-from tests.upstream_tools import need_engine
+from tests.servers import command_under_test
+from tests.upstream_tools import require_raft_extension
 
 __all__ = ["programs"]
 
@@ -42,7 +42,7 @@ def only(*names: str) -> list[str]:
 
 @pytest.fixture(scope="module", params=[pytest.param("ooo", marks=pytest.mark.all), "ppp"])
 def three(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExternalCluster]:
-    need_engine()
+    require_raft_extension()
     with ExternalCluster(request.param, tmp_path_factory.mktemp("three")) as cluster:
         yield cluster
 
@@ -236,7 +236,7 @@ def test_unsafe_steps_are_blocked_before_they_are_sent(target: RemoteTarget) -> 
 
 def test_printed_recovery_command_disables_auth_after_run_is_killed(alone: ExternalCluster) -> None:
     """The run prints this command before it enables authentication."""
-    arguments = [*our_command(), "conformance", "run", "--endpoint", alone.url, *only("auth")]
+    arguments = [*command_under_test(), "conformance", "run", "--endpoint", alone.url, *only("auth")]
     with subprocess.Popen(arguments, stderr=subprocess.PIPE, text=True) as running:
         assert running.stderr is not None
         while not is_auth_enabled(alone):

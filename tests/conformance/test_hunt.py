@@ -16,8 +16,8 @@ from pyetcd.conformance.hunt.sandbox.namespaces import MARK, has_private_namespa
 from pyetcd.conformance.hunt.sandbox.system import UnsupportedHost
 
 from tests.conformance.server_commands import placeholder_command
-from tests.servers import our_command
-from tests.upstream_tools import need
+from tests.servers import command_under_test
+from tests.upstream_tools import require_tool
 
 HUNT = [sys.executable, "-m", "pyetcd.cli.main", "conformance", "hunt"]
 
@@ -34,14 +34,14 @@ def power_cuts(tmp_path: Path) -> None:
 
 
 def hunt(*words: str, server: str = "", folder: Path | None = None) -> subprocess.CompletedProcess[str]:
-    command = [*HUNT, "--server", server or shlex.join(our_command()), "--seconds=1", "--load=never", *words]
+    command = [*HUNT, "--server", server or shlex.join(command_under_test()), "--seconds=1", "--load=never", *words]
     environment = {**os.environ, "TMPDIR": str(folder)} if folder else None
     return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=600)
 
 
 @pytest.mark.all
 def test_hunt_detects_writes_lost_without_fsync(power_cuts: None) -> None:
-    forgetful = f"{shlex.join(our_command())} --unsafe-no-fsync"
+    forgetful = f"{shlex.join(command_under_test())} --unsafe-no-fsync"
     done = hunt("--only=power_cut", "--again=0", "--json=-", server=forgetful)
     assert done.returncode == 1, done.stderr
     violations = json.loads(done.stdout)
@@ -65,7 +65,7 @@ def test_hunt_passes_server_that_syncs_and_leaves_no_files(power_cuts: None, tmp
 @pytest.mark.all
 def test_hunt_detects_inconsistency_bug_of_etcd_3_6(tmp_path: Path) -> None:
     only = ["--members=3", "--only=compacted_read_in_transaction", "--clients=2", "--keys=2"]
-    done = hunt(*only, "--again=1", "--json=-", f"--keep={tmp_path}", server=str(need("etcd-3.6")))
+    done = hunt(*only, "--again=1", "--json=-", f"--keep={tmp_path}", server=str(require_tool("etcd-3.6")))
     (violation,) = json.loads(done.stdout)
     assert (done.returncode, violation["guarantee"], violation["again"], violation["rounds"]) == (
         1,
@@ -86,7 +86,7 @@ def test_hunt_kills_wrapper_script_together_with_its_child() -> None:
 
 @pytest.mark.all
 def test_hunt_reports_and_cleans_up_on_sigterm(tmp_path: Path) -> None:
-    command = [*HUNT, "--server", shlex.join(our_command()), "--only=none", "--load=always", "--seconds=600"]
+    command = [*HUNT, "--server", shlex.join(command_under_test()), "--only=none", "--load=always", "--seconds=600"]
     with subprocess.Popen(command, env={**os.environ, "TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE) as process:
         assert process.stderr is not None and any(b": none" in line for line in process.stderr)
         process.terminate()

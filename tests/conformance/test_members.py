@@ -13,16 +13,16 @@ from pyetcd.conformance.duel.side_by_side import parse_lines
 from pyetcd.conformance.targets.members import is_served_locally
 
 from tests.conformance.server_commands import pyetcd_command
-from tests.upstream_tools import need, need_engine
+from tests.upstream_tools import require_raft_extension, require_tool
 
 
 @pytest.fixture(autouse=True)
 def engine() -> None:
-    need_engine()
+    require_raft_extension()
 
 
 def duel_against_etcd(*arguments: str) -> int:
-    official = f"{need('etcd')} --log-level=error --unsafe-no-fsync"
+    official = f"{require_tool('etcd')} --log-level=error --unsafe-no-fsync"
     return main(["duel", "--reference", official, "--endpoint", pyetcd_command(), "--members", "3", *arguments])
 
 
@@ -61,6 +61,6 @@ def test_recorded_cases_match_etcd_on_random_members(names: str, capsys: pytest.
 
 
 def test_duel_fails_when_members_do_not_start(capsys: pytest.CaptureFixture[str]) -> None:
-    official, case = f"{need('etcd')} --log-level=error", ("--cases", "kv/compact")
+    official, case = f"{require_tool('etcd')} --log-level=error", ("--cases", "kv/compact")
     assert main(["duel", "--reference", official, "--endpoint", "false", "--members", "3", *case]) == 2
     assert "did not start or had no leader in these cases: kv/compact" in capsys.readouterr().err

@@ -11,12 +11,12 @@ import pytest
 from pyetcd.conformance.cli import main
 
 from tests.conformance.server_commands import pyetcd_command
-from tests.upstream_tools import are_tools_required, has_engine, need
+from tests.upstream_tools import are_tools_required, has_raft_extension, require_tool
 
 
 def test_pyetcd_passes_every_recorded_case(capsys: pytest.CaptureFixture[str]) -> None:
     """Multi-node cases run only if the Raft extension is built, as it is in CI."""
-    alone = not has_engine() and not are_tools_required()
+    alone = not has_raft_extension() and not are_tools_required()
     skipped = ["--skip", "members"] if alone else []
     assert main(["run", "--server", pyetcd_command(), *skipped]) == 0, capsys.readouterr().err
     assert "(100.00%)" in capsys.readouterr().err
@@ -24,7 +24,7 @@ def test_pyetcd_passes_every_recorded_case(capsys: pytest.CaptureFixture[str]) -
 
 @pytest.mark.parametrize("seed", [100, *(pytest.param(seed, marks=pytest.mark.all) for seed in (101, 102))])
 def test_random_requests_match_etcd(seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    official = f"{need('etcd')} --log-level=error --unsafe-no-fsync"
+    official = f"{require_tool('etcd')} --log-level=error --unsafe-no-fsync"
     arguments = ["--seed", str(seed), "--seeds", "1", "--steps", "1500", "--save", str(tmp_path)]
     code = main(["duel", "--reference", official, "--endpoint", pyetcd_command(), *arguments])
     assert code == 0, "\n".join([capsys.readouterr().err, *(each.read_text() for each in tmp_path.iterdir())])

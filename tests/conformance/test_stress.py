@@ -11,12 +11,12 @@ from pyetcd.conformance.cli import main
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2
 from tests.conformance.tampering_proxy import tampering_proxy
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 @pytest.fixture
 def official() -> Iterator[EtcdProcess]:
-    with EtcdProcess(f"{need('etcd')} --log-level=error --unsafe-no-fsync", advertised=LOCALHOST) as server:
+    with EtcdProcess(f"{require_tool('etcd')} --log-level=error --unsafe-no-fsync", advertised=LOCALHOST) as server:
         yield server
 
 

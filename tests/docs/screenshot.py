@@ -14,7 +14,7 @@ from pathlib import Path
 from pyetcd.launch.etcd_process import PYETCD
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.ui_actions import drag, press
-from tests.browser import Browser, need_chromium
+from tests.browser import Browser, require_chromium
 from tests.doc_pages import DOCS
 
 SERVICES = ("cart", "checkout", "inventory", "payments", "search", "shipping")
@@ -45,8 +45,8 @@ def write_archive(archive: Path) -> None:
 
 
 def photograph(url: str, profile: Path) -> None:
-    with closing(Browser(need_chromium(), profile)) as browser:
-        browser.look(1100, 750)
+    with closing(Browser(require_chromium(), profile)) as browser:
+        browser.set_viewport(1100, 750)
         browser.open(url)
         browser.wait("document.getElementById('keys').children.length")
         drag(browser, CHANGED_AT + 5)

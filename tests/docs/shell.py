@@ -11,10 +11,10 @@ from pathlib import Path
 
 from pyetcd.launch.ports import free_port
 from tests.doc_pages import blocks
-from tests.upstream_tools import FOLDER
+from tests.upstream_tools import TOOLS_DIRECTORY
 
 TIMEOUT = 240
-PATH = os.pathsep.join([str(Path(sys.executable).parent), str(FOLDER), os.environ["PATH"]])
+PATH = os.pathsep.join([str(Path(sys.executable).parent), str(TOOLS_DIRECTORY), os.environ["PATH"]])
 ADDRESS = re.compile(r"(?:127\.0\.0\.1|10\.0\.0\.\d+):\d+")
 BACKGROUND_SERVER = re.compile(r"^(pyetcd [^>\n]*) &$", re.MULTILINE)
 """Matches a server that starts in the background and does not redirect its log."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 from tests.docs.shell import START, commands, run_on_free_ports
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 def test_tenant_can_write_only_under_its_prefix(tmp_path: Path) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     outside = "! etcdctl --user blue:blue-password put tenants/red/color ruby 2>&1\n"
     output = run_on_free_ports(START + commands("guides/authentication.md") + outside, tmp_path)
     assert "Authentication Enabled\nOK\n" in output

@@ -19,7 +19,7 @@ from tests.backup.archiver import PATIENCE, contents
 from tests.doc_pages import blocks
 from tests.docs.shell import run_on_free_ports
 from tests.migrate.workload import Client, until
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 EXAMPLE_TIME = "10:31:05"
 LONG_TIMEOUTS = {"ETCDCTL_DIAL_TIMEOUT": "60s", "ETCDCTL_COMMAND_TIMEOUT": "60s"}
@@ -30,7 +30,7 @@ class GuideCommand(Program):
 
     def __init__(self, line: str, folder: Path, awaited: str = "") -> None:
         name, *arguments = shlex.split(line.removesuffix("&"))
-        super().__init__(PYETCD if name == "pyetcd" else [str(need(name))], None, arguments, LONG_TIMEOUTS)
+        super().__init__(PYETCD if name == "pyetcd" else [str(require_tool(name))], None, arguments, LONG_TIMEOUTS)
         self.cwd, self.awaited = folder, awaited
 
     def arguments(self) -> list[str]:
@@ -57,7 +57,7 @@ def wait_for_restorable_second(archive: Path) -> str:
 
 
 def test_deleted_keys_are_recovered_and_the_whole_cluster_is_restored(tmp_path: Path) -> None:
-    with EtcdProcess(str(need("etcd"))) as etcd:
+    with EtcdProcess(str(require_tool("etcd"))) as etcd:
         run, serve, copy, restore, unpack = lines(etcd.endpoint, f"127.0.0.1:{free_port()}")
         client = Client(etcd.endpoint)
         client.put(b"/shop/apples", b"7")
@@ -70,7 +70,7 @@ def test_deleted_keys_are_recovered_and_the_whole_cluster_is_restored(tmp_path: 
                 assert until(lambda: [kv.value for kv in client.get_all().kvs] == [b"7"])
     GuideCommand(restore.replace(EXAMPLE_TIME, second), tmp_path).run()
     GuideCommand(unpack, tmp_path).run()
-    with EtcdProcess(str(need("etcd")), flags=[f"--data-dir={tmp_path / 'before.etcd'}"]) as restored:
+    with EtcdProcess(str(require_tool("etcd")), flags=[f"--data-dir={tmp_path / 'before.etcd'}"]) as restored:
         assert Client(restored.endpoint).get_all().kvs == before
 
 

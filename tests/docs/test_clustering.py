@@ -6,13 +6,13 @@ from pathlib import Path
 
 from tests.doc_pages import blocks
 from tests.docs.shell import START_WITH_KEY, STOP, commands, run_on_free_ports
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 PAGE = "guides/clustering.md"
 
 
 def test_server_with_default_peer_url_gains_a_voting_member(tmp_path: Path) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     update, restart = blocks(PAGE, "sh", "Prepare a single node for more members")
     check = "etcdctl --endpoints=10.0.0.4:2379 get greeting --print-value-only\netcdctl member list\n"
     script = START_WITH_KEY + update + STOP + restart + commands(PAGE, "Add a member") + check

@@ -11,13 +11,13 @@ from pyetcd.operations.config.initial_cluster import bootstrap_ids, parse_initia
 from pyetcd.server.bootstrap import identity
 from pyetcd.storage.wal_reader import read_wal
 from tests.docs.shell import START_WITH_KEY, commands, run, run_on_free_ports
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 PAGE = "guides/disaster-recovery.md"
 
 
 def test_restored_snapshot_has_the_keys_and_a_bumped_revision(tmp_path: Path) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     script = START_WITH_KEY + commands(PAGE, "Save a snapshot") + commands(PAGE, "Restore a snapshot")
     assert "\nconsistent\ngreeting\n" in run_on_free_ports(script, tmp_path)
     with EtcdProcess(PYETCD, flags=[f"--data-dir={tmp_path / 'kubernetes.etcd'}"]) as bumped:
@@ -27,7 +27,7 @@ def test_restored_snapshot_has_the_keys_and_a_bumped_revision(tmp_path: Path) ->
 
 
 def test_cluster_restored_with_a_new_token_has_new_ids(tmp_path: Path) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     run_on_free_ports(START_WITH_KEY + commands(PAGE, "Save a snapshot"), tmp_path)
     restore = commands(PAGE, "Recover from quorum loss")
     run(restore, tmp_path)

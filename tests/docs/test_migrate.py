@@ -15,17 +15,17 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.doc_pages import blocks
 from tests.docs.shell import commands, run, run_on_free_ports
-from tests.servers import OFFICIAL
-from tests.upstream_tools import need, need_engine
+from tests.servers import UPSTREAM_ETCD
+from tests.upstream_tools import require_raft_extension, require_tool
 
 
 def test_replicated_member_accepts_writes_after_cutover_rollback_and_completion(tmp_path: Path) -> None:
-    need("etcd")
+    require_tool("etcd")
     page = "guides/migration/replication.md"
     plan, start, verify, cutover, complete = blocks(page, "sh", "Migrate a cluster")
     check = "etcdctl --endpoints=127.0.0.1:4379 put a 1\netcdctl --endpoints=127.0.0.1:4379 get a --print-value-only\n"
     script = plan + start + verify + cutover + commands(page, "Roll back") + cutover + complete + check
-    with EtcdProcess(OFFICIAL, tmp_path / "old") as old:
+    with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
     assert "\npossible\n" in output and "\npassed: True\n" in output and output.endswith("OK\n1\n")
 
@@ -40,8 +40,8 @@ def kill_members(data_dir: Path) -> None:
 
 @pytest.mark.all  # tests/migrate/replace covers the same commands.
 def test_rolling_replacement_and_rollback_restore_the_original_members(tmp_path: Path) -> None:
-    need("etcd")
-    need_engine()
+    require_tool("etcd")
+    require_raft_extension()
     page = "guides/migration/rolling-replacement.md"
     start, *replace = blocks(page, "sh", "Replace the members")
     wait = 'for n in 1 2 3; do until grep -qs "ready to serve" old$n.log; do sleep 0.1; done; done\n'

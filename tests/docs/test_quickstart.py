@@ -15,8 +15,8 @@ from pyetcd.testing import Etcd
 from tests.doc_pages import blocks
 from tests.docs.shell import commands, run_on_free_ports
 from tests.e2e.transcript import Background, Side
-from tests.servers import our_command
-from tests.upstream_tools import need
+from tests.servers import command_under_test
+from tests.upstream_tools import require_tool
 
 PAGE = "getting-started/quickstart.md"
 PROMPTS = ("compares:", "success requests (get, put, del):", "failure requests (get, put, del):")
@@ -46,8 +46,8 @@ def printed_by(side: Side, arguments: list[str], expected: str) -> str:
 
 
 def test_etcdctl_session_prints_the_documented_output(tmp_path: Path) -> None:
-    need("etcdctl")
-    with EtcdProcess(our_command(), tmp_path, advertised=LOCALHOST) as server:
+    require_tool("etcdctl")
+    with EtcdProcess(command_under_test(), tmp_path, advertised=LOCALHOST) as server:
         side, seen = Side(server), 0
         for arguments, expected in calls():
             arguments = [re.sub("^694da2.*", "{lease}", each) for each in arguments]
@@ -62,7 +62,7 @@ def test_etcdctl_session_prints_the_documented_output(tmp_path: Path) -> None:
 
 
 def test_tutorial_prints_the_documented_output(tmp_path: Path) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     (etcdctl_output,) = blocks(PAGE, "text")
     assert run_on_free_ports(commands(PAGE), tmp_path) == f"{etcdctl_output}hello\n"
 

@@ -11,9 +11,9 @@ import pytest
 from pyetcd.launch.ports import free_port
 from tests.doc_pages import blocks
 from tests.docs.shell import commands, run
-from tests.upstream_tools import need_engine
+from tests.upstream_tools import require_raft_extension
 
-need_engine()
+require_raft_extension()
 
 
 def test_every_pytest_example_passes(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 from pyetcd.launch.ports import free_port
 from tests.doc_pages import section
 from tests.docs.shell import commands, run
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 PAGE = "guides/tls.md"
 OTHERS = """
@@ -26,7 +26,7 @@ echo == address; complaint env ETCDCTL_ENDPOINTS=https://127.0.0.2:PORT
 
 
 def test_client_with_certificate_connects_and_others_get_the_documented_errors(tmp_path: Path) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     port = str(free_port())
     text = commands(PAGE).replace("\\\n", "").replace("2379", port)
     text = text.replace("--client-cert-auth", f"--client-cert-auth --listen-peer-urls=http://127.0.0.1:{free_port()}")

@@ -6,11 +6,11 @@ from pathlib import Path
 
 from tests.doc_pages import blocks
 from tests.docs.shell import START_WITH_KEY, STOP, run_on_free_ports
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 def test_upgraded_node_is_consistent_and_keeps_its_keys(tmp_path: Path) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     snapshot, *restart = blocks("guides/upgrades.md", "sh", "Upgrade a single node")
     script = START_WITH_KEY + snapshot + STOP + "".join(restart) + "etcdctl get greeting\n"
     output = run_on_free_ports(script, tmp_path)

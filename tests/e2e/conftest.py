@@ -9,14 +9,14 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.servers import OFFICIAL, Server, our_command
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test
+from tests.upstream_tools import require_tool
 
 
 @pytest.fixture(scope="module")
 def official(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    need("etcd")
-    server = Server(OFFICIAL, tmp_path_factory.mktemp("official"))
+    require_tool("etcd")
+    server = Server(UPSTREAM_ETCD, tmp_path_factory.mktemp("official"))
     server.start()
     yield server
     server.stop()
@@ -24,7 +24,7 @@ def official(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
 
 @pytest.fixture(scope="module")
 def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    server = Server(our_command(), tmp_path_factory.mktemp("ours"))
+    server = Server(command_under_test(), tmp_path_factory.mktemp("ours"))
     server.start()
     yield server
     server.stop()

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from tests.servers import Server, etcdctl
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 @pytest.mark.all
 def test_check_perf_runs_without_errors(ours: Server) -> None:
     """Every result line is printed and no write fails. Whether the latencies pass depends on the machine."""
-    need("etcdctl")
+    require_tool("etcdctl")
     done = etcdctl(ours.endpoint, "check", "perf", timeout=180)
     assert all(judged in done.stdout for judged in (b"Throughput", b"Slowest request", b"Stddev")), done
     assert b"too many errors" not in done.stdout

@@ -11,7 +11,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.servers import NotReady, Server, our_command
+from tests.servers import NotReady, Server, command_under_test
 
 VALUE, KEYS = 1 << 20, 40  # larger than a memtable, so that RocksDB flushes a table
 DAMAGED = "etcdserver: the state on disk is damaged, restore this member from a snapshot"
@@ -58,7 +58,7 @@ def wait_for(condition: Callable[[], Any]) -> Any:
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[Server]:
     """Yield a server whose old values are all in a corrupt table."""
-    server = Server(our_command(), tmp_path)
+    server = Server(command_under_test(), tmp_path)
     server.start()
     with grpc.insecure_channel(server.endpoint) as channel:
         for number in range(KEYS):

@@ -17,7 +17,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.servers import NotReady, Server, our_command
+from tests.servers import NotReady, Server, command_under_test
 
 ROUNDS = 6
 WRITERS = 4
@@ -96,7 +96,7 @@ def history(endpoint: str, last: int) -> dict[int, list[tuple[bytes, bytes]]]:
 
 def test_nothing_acknowledged_is_lost_when_the_server_is_killed(tmp_path: Path) -> None:
     chance = random.Random(20260101)
-    server = Server(our_command(), tmp_path, ("--snapshot-count=1000",))
+    server = Server(command_under_test(), tmp_path, ("--snapshot-count=1000",))
     acknowledged: dict[str, list[tuple[int, int]]] = {f"w{n}": [] for n in range(WRITERS)}
     for _ in range(ROUNDS):
         server.start()
@@ -140,7 +140,7 @@ def check(endpoint: str, acknowledged: dict[str, list[tuple[int, int]]]) -> None
 @pytest.fixture
 def written(tmp_path: Path) -> Server:
     """Return a killed server whose WAL has 200 entries that are not yet in the database."""
-    server = Server(our_command(), tmp_path)
+    server = Server(command_under_test(), tmp_path)
     server.start()
     client = Client(server.endpoint)
     for number in range(200):
@@ -181,9 +181,9 @@ def test_corrupt_wal_record_fails_startup_with_file_and_offset(written: Server) 
 
 
 def test_second_server_on_same_data_directory_exits_with_error(tmp_path: Path) -> None:
-    first = Server(our_command(), tmp_path)
+    first = Server(command_under_test(), tmp_path)
     first.start()
-    second = Server(our_command(), tmp_path)
+    second = Server(command_under_test(), tmp_path)
     with pytest.raises(NotReady, match=f"in use by process {first.pid}"):
         second.start()
     assert Client(first.endpoint).put_pair("still", 1) == 2
@@ -193,7 +193,7 @@ def test_second_server_on_same_data_directory_exits_with_error(tmp_path: Path) -
 def test_second_server_on_same_wal_directory_does_not_modify_it(tmp_path: Path) -> None:
     """The servers share only --wal-dir. The newest record looks torn, as it does while it is being written."""
     log = f"--wal-dir={tmp_path / 'wal'}"
-    first = Server(our_command(), tmp_path / "1", (log,))
+    first = Server(command_under_test(), tmp_path / "1", (log,))
     first.start()
     client = Client(first.endpoint)
     client.put_pair("k", 1)
@@ -204,7 +204,7 @@ def test_second_server_on_same_wal_directory_does_not_modify_it(tmp_path: Path) 
         file.seek(end - 7)
         file.write(bytes(7))
     with pytest.raises(NotReady, match=r"\.wal is locked by another process"):
-        Server(our_command(), tmp_path / "2", (log,)).start()
+        Server(command_under_test(), tmp_path / "2", (log,)).start()
     with path.open("r+b") as file:
         file.seek(end - 7)
         file.write(data[end - 7 : end])
@@ -218,7 +218,7 @@ def test_second_server_on_same_wal_directory_does_not_modify_it(tmp_path: Path) 
 
 
 def test_clean_restart_replays_nothing_and_advances_term_by_one(tmp_path: Path) -> None:
-    server = Server(our_command(), tmp_path)
+    server = Server(command_under_test(), tmp_path)
     for term in (2, 3, 4):
         server.start()
         client = Client(server.endpoint)
@@ -231,7 +231,7 @@ def test_clean_restart_replays_nothing_and_advances_term_by_one(tmp_path: Path) 
 def test_interrupted_first_start_succeeds_on_retry(tmp_path: Path) -> None:
     """The server is killed at various points while it creates its directory. The next start has the same identity."""
     for delay in (0.05, 0.15, 0.25, 0.3, 0.35, 0.4, 0.5):
-        server = Server(our_command(), tmp_path / str(delay))
+        server = Server(command_under_test(), tmp_path / str(delay))
         server.launch()
         time.sleep(delay)
         server.kill()
@@ -245,7 +245,7 @@ def test_interrupted_first_start_succeeds_on_retry(tmp_path: Path) -> None:
 
 
 def test_database_without_wal_fails_startup(tmp_path: Path) -> None:
-    server = Server(our_command(), tmp_path)
+    server = Server(command_under_test(), tmp_path)
     server.start()
     server.stop()
     (server.data_dir / "member" / "wal").rename(tmp_path / "wal")

@@ -13,8 +13,8 @@ import pytest
 
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.operations.debug.profiles import Profiler
-from tests.servers import Server, etcdctl, our_command
-from tests.upstream_tools import need
+from tests.servers import Server, command_under_test, etcdctl
+from tests.upstream_tools import require_tool
 
 FLAGS = ["--enable-pprof", "--bootstrap-defrag-threshold-megabytes=1000"]
 
@@ -22,7 +22,7 @@ FLAGS = ["--enable-pprof", "--bootstrap-defrag-threshold-megabytes=1000"]
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     folder = tmp_path_factory.mktemp("aids")
-    started = Server(our_command(), folder, FLAGS, environment={"GODEBUG": "x=1,http2debug=2"})
+    started = Server(command_under_test(), folder, FLAGS, environment={"GODEBUG": "x=1,http2debug=2"})
     started.start()
     yield started
     started.stop()
@@ -68,7 +68,7 @@ def test_concurrent_cpu_profile_is_rejected() -> None:
 
 
 def test_pprof_is_disabled_by_default(tmp_path: Path) -> None:
-    plain = Server(our_command(), tmp_path)
+    plain = Server(command_under_test(), tmp_path)
     plain.start()
     try:
         assert get(plain, "") == (404, "404 page not found\n")
@@ -77,14 +77,14 @@ def test_pprof_is_disabled_by_default(tmp_path: Path) -> None:
 
 
 def test_http2_header_log_matches_go_format(server: Server) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     assert etcdctl(server.endpoint, "get", "a").returncode == 0
     line = f'http2: decoded hpack field header field ":authority" = "{server.endpoint}"\n'
     assert line in server.log.read_text()
 
 
 def test_skipped_bootstrap_defrag_logs_same_fields_as_etcd(server: Server, tmp_path: Path) -> None:
-    official = Server([str(need("etcd"))], tmp_path, ["--bootstrap-defrag-threshold-megabytes=1000"])
+    official = Server([str(require_tool("etcd"))], tmp_path, ["--bootstrap-defrag-threshold-megabytes=1000"])
     official.start()
     official.stop()
     lines = [skipped(official), skipped(server)]
@@ -101,14 +101,14 @@ def skipped(server: Server) -> dict[str, object]:
 
 def test_server_starts_on_database_with_unfinished_compaction(tmp_path: Path) -> None:
     """A restore with --mark-compacted leaves the database in this state."""
-    need("etcdctl")
-    first = Server(our_command(), tmp_path / "first")
+    require_tool("etcdctl")
+    first = Server(command_under_test(), tmp_path / "first")
     first.start()
-    snapshot, restored = tmp_path / "snapshot", Server(our_command(), tmp_path / "second")
+    snapshot, restored = tmp_path / "snapshot", Server(command_under_test(), tmp_path / "second")
     assert etcdctl(first.endpoint, "put", "a", "b").returncode == 0
     assert etcdctl(first.endpoint, "snapshot", "save", str(snapshot)).returncode == 0
     first.stop()
-    command = [*our_command(), "snapshot", "restore", str(snapshot), f"--data-dir={restored.data_dir}"]
+    command = [*command_under_test(), "snapshot", "restore", str(snapshot), f"--data-dir={restored.data_dir}"]
     command += ["--bump-revision=1000", "--mark-compacted", "--name=default"]
     command += [
         "--initial-cluster=default=http://127.0.0.1:2380",

@@ -10,21 +10,24 @@ import json
 import pytest
 
 from tests.e2e.transcript import Background, Pair, Side
-from tests.servers import OFFICIAL, Server, our_command
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test
+from tests.upstream_tools import require_tool
 
 
 @pytest.fixture(scope="module")
 def pair(official: Server, ours: Server) -> Pair:
-    need("etcdctl")
+    require_tool("etcdctl")
     return Pair(official, ours)
 
 
 @pytest.fixture
 def new_pair(tmp_path):
     """Return two servers that no other test has used."""
-    need("etcdctl")
-    with Server(OFFICIAL, tmp_path / "official") as official, Server(our_command(), tmp_path / "ours") as ours:
+    require_tool("etcdctl")
+    with (
+        Server(UPSTREAM_ETCD, tmp_path / "official") as official,
+        Server(command_under_test(), tmp_path / "ours") as ours,
+    ):
         yield Pair(official, ours)
 
 

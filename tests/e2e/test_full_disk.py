@@ -11,7 +11,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.servers import Server, our_command
+from tests.servers import Server, command_under_test
 
 VALUE = bytes(10_000)
 LIMIT = 1 << 20
@@ -37,7 +37,7 @@ def health(server: Server, path: str) -> int:
 
 
 def test_full_disk_fails_new_writes_and_keeps_acknowledged_writes(tmp_path: Path) -> None:
-    server = Server(our_command(), tmp_path)
+    server = Server(command_under_test(), tmp_path)
     server.start()
     resource.prlimit(server.pid, resource.RLIMIT_FSIZE, (LIMIT, LIMIT))
     acknowledged = 0

@@ -8,14 +8,14 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.servers import Server, our_command
+from tests.servers import Server, command_under_test
 
 PUT = ("/v3/kv/put", {"key": "YQ==", "value": "Yg=="})
 
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    found = Server(our_command(), tmp_path_factory.mktemp("half-closed"))
+    found = Server(command_under_test(), tmp_path_factory.mktemp("half-closed"))
     found.start()
     yield found
     found.stop()

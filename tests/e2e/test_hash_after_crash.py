@@ -10,16 +10,16 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.servers import OFFICIAL, Server, our_command
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test
+from tests.upstream_tools import require_tool
 
 Hashes = dict[int, tuple[int, ...] | str]
 
 
 @pytest.fixture
 def servers(tmp_path: Path) -> Iterator[list[Server]]:
-    need("etcd")
-    both = [Server(OFFICIAL, tmp_path / "official"), Server(our_command(), tmp_path / "ours")]
+    require_tool("etcd")
+    both = [Server(UPSTREAM_ETCD, tmp_path / "official"), Server(command_under_test(), tmp_path / "ours")]
     try:
         for server in both:
             server.start()

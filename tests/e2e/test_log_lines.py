@@ -11,7 +11,7 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.cluster import eventually
 from tests.clusters.raw_requests import OK, call, get, stream
-from tests.servers import OFFICIAL, Server, free_ports, our_command
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test, free_ports
 
 EXPECTED = {
     "info": (
@@ -43,7 +43,8 @@ EXPECTED = {
 
 
 @pytest.mark.parametrize(
-    "program", [pytest.param(our_command(), id="pyetcd"), pytest.param(OFFICIAL, id="etcd", marks=pytest.mark.all)]
+    "program",
+    [pytest.param(command_under_test(), id="pyetcd"), pytest.param(UPSTREAM_ETCD, id="etcd", marks=pytest.mark.all)],
 )
 def test_single_member_logs_the_lines_that_tools_wait_for(program: Sequence[str], tmp_path: Path) -> None:
     with Server(program, tmp_path, ["--feature-gates=InitialCorruptCheck=true"]) as server:

@@ -10,7 +10,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.servers import Server, our_command
+from tests.servers import Server, command_under_test
 
 KEYS = 20_000
 OPERATIONS = 128
@@ -26,7 +26,7 @@ def ours(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     A request times out after five seconds plus two election timeouts, and can take minutes on a busy machine.
     """
     patient = ("--heartbeat-interval=1000", "--election-timeout=50000")
-    server = Server(our_command(), tmp_path_factory.mktemp("patient"), patient)
+    server = Server(command_under_test(), tmp_path_factory.mktemp("patient"), patient)
     server.start()
     yield server
     server.stop()

@@ -17,8 +17,8 @@ import pytest
 
 from pyetcd.client import Client
 from tests.e2e.metrics_page import Page, scrape
-from tests.servers import OFFICIAL, Server, etcdctl, our_command
-from tests.upstream_tools import FOLDER
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test, etcdctl
+from tests.upstream_tools import TOOLS_DIRECTORY
 
 # These values depend on the process, the storage engine, the time or the load of the machine.
 DIFFERENT_VALUES = re.compile(
@@ -96,7 +96,7 @@ def traffic(server: Server) -> None:
 
 def _watch_one(server: Server) -> None:
     watch = subprocess.Popen(
-        [FOLDER / "etcdctl", "--endpoints", server.endpoint, "watch", "a3", "--rev=4"], stdout=subprocess.PIPE
+        [TOOLS_DIRECTORY / "etcdctl", "--endpoints", server.endpoint, "watch", "a3", "--rev=4"], stdout=subprocess.PIPE
     )
     assert watch.stdout is not None
     assert watch.stdout.readline() == b"PUT\n"
@@ -107,7 +107,7 @@ def _watch_one(server: Server) -> None:
 @pytest.fixture(scope="module")
 def pages(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Page, Page]]:
     found = []
-    for name, command in (("official", OFFICIAL), ("ours", our_command())):
+    for name, command in (("official", UPSTREAM_ETCD), ("ours", command_under_test())):
         server = Server(command, tmp_path_factory.mktemp(name), ("--metrics=extensive",))
         server.start()
         try:
@@ -186,7 +186,7 @@ def story_of_members(command: tuple[str, ...], folder: Path) -> Iterator[dict[An
 def test_metrics_sampled_every_hundred_entries_match_etcd(tmp_path: Path) -> None:
     official, ours = (
         list(story_of_members(command, tmp_path / name))
-        for name, command in (("official", OFFICIAL), ("ours", our_command()))
+        for name, command in (("official", UPSTREAM_ETCD), ("ours", command_under_test()))
     )
     assert ours == official
     assert official[0] == {} and len(official[3]) == 3

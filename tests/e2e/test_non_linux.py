@@ -9,13 +9,13 @@ from urllib.request import urlopen
 import pytest
 
 from tests.servers import Server, etcdctl
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 @pytest.mark.all
 @pytest.mark.parametrize("system", ["gvisor", "macos"])
 def test_server_works_without_recent_linux_system_calls(system: str, tmp_path: Path) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     with Server((sys.executable, "-m", "tests.e2e.without_linux", system), tmp_path) as server:
         assert etcdctl(server.endpoint, "put", "a", "b").stdout == b"OK\n"
         server.kill()

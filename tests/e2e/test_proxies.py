@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.transcript import Background, Pair, Side
-from tests.servers import OFFICIAL, Server
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD, Server
+from tests.upstream_tools import require_tool
 
 OWN_FLAGS = {"gateway": [], "grpc-proxy": ["--advertise-client-url=127.0.0.1:23790"]}
 
@@ -20,7 +20,7 @@ class Proxy(Server):
     """An etcd proxy, which the tests use as a server with its own endpoint."""
 
     def __init__(self, kind: str, behind: Server, folder: Path) -> None:
-        super().__init__([*OFFICIAL, kind, "start"], folder, OWN_FLAGS[kind])
+        super().__init__([*UPSTREAM_ETCD, kind, "start"], folder, OWN_FLAGS[kind])
         self._behind = behind
 
     def arguments(self) -> list[str]:
@@ -33,7 +33,7 @@ class Proxy(Server):
 
 @pytest.fixture(scope="module", params=OWN_FLAGS)
 def pair(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    need("etcdctl")
+    require_tool("etcdctl")
     servers = (request.getfixturevalue("official"), request.getfixturevalue("ours"))
     with ExitStack() as stack:
         folder = tmp_path_factory.mktemp(request.param)

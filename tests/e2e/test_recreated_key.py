@@ -2,13 +2,13 @@
 
 from pathlib import Path
 
-from tests.servers import Server, etcdctl, our_command
-from tests.upstream_tools import need
+from tests.servers import Server, command_under_test, etcdctl
+from tests.upstream_tools import require_tool
 
 
 def test_key_put_after_open_ended_delete_survives_compaction_and_crash(tmp_path: Path) -> None:
-    need("etcdctl")
-    server = Server(our_command(), tmp_path)
+    require_tool("etcdctl")
+    server = Server(command_under_test(), tmp_path)
 
     def ask(command: str, stdin: str | None = None) -> list[bytes]:
         return etcdctl(server.endpoint, *command.split(), stdin=stdin).stdout.split()

@@ -17,8 +17,8 @@ import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.e2e.metrics_page import Page, scrape
-from tests.servers import OFFICIAL, Server, our_command
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test
+from tests.upstream_tools import require_tool
 
 OWN, STRANGER = 0xB71F75320DC06A6C, 77
 COUNTED = (
@@ -113,8 +113,8 @@ STEPS: tuple[Callable[[Client], None], ...] = (promotions, removals, alarms, req
 
 @pytest.fixture
 def clients(tmp_path: Path) -> Iterator[tuple[Client, Client]]:
-    need("etcd")
-    official, ours = Server(OFFICIAL, tmp_path / "official"), Server(our_command(), tmp_path / "ours")
+    require_tool("etcd")
+    official, ours = Server(UPSTREAM_ETCD, tmp_path / "official"), Server(command_under_test(), tmp_path / "ours")
     try:
         for server in (official, ours):
             server.start()

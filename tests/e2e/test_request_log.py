@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.servers import OFFICIAL, Server, etcdctl, our_command
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test, etcdctl
 
 SLOW = ("--warning-unary-request-duration=1ns", "--warning-apply-duration=1ns")
 Lines = list[dict[str, Any]]
@@ -51,14 +51,14 @@ def lines_of(folder: Path, command: tuple[str, ...], flags: tuple[str, ...]) -> 
 
 @pytest.fixture(scope="module")
 def slow(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Lines, Lines]]:
-    commands = {"official": OFFICIAL, "ours": our_command()}
+    commands = {"official": UPSTREAM_ETCD, "ours": command_under_test()}
     found = [lines_of(tmp_path_factory.mktemp(name), command, SLOW) for name, command in commands.items()]
     yield found[0], found[1]
 
 
 @pytest.fixture(scope="module")
 def debugged(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Lines, Lines]]:
-    commands = {"official": OFFICIAL, "ours": our_command()}
+    commands = {"official": UPSTREAM_ETCD, "ours": command_under_test()}
     flags = ("--log-level=debug",)
     found = [lines_of(tmp_path_factory.mktemp(name), command, flags) for name, command in commands.items()]
     yield found[0], found[1]

@@ -16,8 +16,8 @@ import pytest
 from pyetcd.cli.check import CONSISTENT
 from pyetcd.cli.check import main as check
 from tests.server.history import FLAGS, Client, fill, read_everything
-from tests.servers import ADVERTISED_PEER, OFFICIAL, Server, our_command
-from tests.upstream_tools import need
+from tests.servers import ADVERTISED_PEER, UPSTREAM_ETCD, Server, command_under_test
+from tests.upstream_tools import require_tool
 
 KEYS = int(os.environ.get("PYETCD_ROUND_TRIP_KEYS", "20000"))
 IDENTITY = (
@@ -62,21 +62,21 @@ def told_by(server: Server) -> dict[str, Any]:
 
 @pytest.mark.all
 def test_data_is_unchanged_after_round_trip_between_etcd_and_pyetcd(tmp_path: Path, servers: list[Server]) -> None:
-    etcdutl = need("etcdutl")
-    need("etcd")
-    official = on(servers, OFFICIAL, tmp_path / "official")
+    etcdutl = require_tool("etcdutl")
+    require_tool("etcd")
+    official = on(servers, UPSTREAM_ETCD, tmp_path / "official")
     official.start()
     fill(official, KEYS)
     expected = read_everything(official)
     theirs = saved(official, tmp_path / "theirs.db")
     official.stop()
 
-    restored = on(servers, our_command(), tmp_path / "restored")
-    run(*our_command(), "snapshot", "restore", theirs, f"--data-dir={restored.data_dir}", *IDENTITY)
+    restored = on(servers, command_under_test(), tmp_path / "restored")
+    run(*command_under_test(), "snapshot", "restore", theirs, f"--data-dir={restored.data_dir}", *IDENTITY)
     assert told_by(restored) == expected
     restored.stop()
 
-    adopted = on(servers, our_command(), tmp_path / "adopted", official.data_dir)
+    adopted = on(servers, command_under_test(), tmp_path / "adopted", official.data_dir)
     assert told_by(adopted) == expected
     ours = saved(adopted, tmp_path / "ours.db")
     adopted.stop()
@@ -84,6 +84,6 @@ def test_data_is_unchanged_after_round_trip_between_etcd_and_pyetcd(tmp_path: Pa
 
     statuses = [run(etcdutl, "snapshot", "status", path, "-w", "fields").split("\n") for path in (theirs, ours)]
     assert statuses[0][1:3] == statuses[1][1:3]  # the revision and the number of keys
-    back = on(servers, OFFICIAL, tmp_path / "back")
+    back = on(servers, UPSTREAM_ETCD, tmp_path / "back")
     run(etcdutl, "snapshot", "restore", ours, f"--data-dir={back.data_dir}", *IDENTITY)
     assert told_by(back) == expected

@@ -10,7 +10,7 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from tests.servers import Server, our_command
+from tests.servers import Server, command_under_test
 
 PASSWORD, WRONG = "the-password", "a-wrong-one"
 FLAGS = (
@@ -37,7 +37,7 @@ def page(server: Server, path: str) -> str:
 
 def test_passwords_and_tokens_do_not_leak(tmp_path: Path) -> None:
     """See CVE-2021-28235 (debug endpoints) and GHSA-528j-9r78-wffx (the WAL)."""
-    server = Server(our_command(), tmp_path, FLAGS, environment={"GODEBUG": "http2debug=2"})
+    server = Server(command_under_test(), tmp_path, FLAGS, environment={"GODEBUG": "http2debug=2"})
     server.start()
     try:
         post(server, "auth/user/add", name="root", password=PASSWORD)

@@ -14,14 +14,14 @@ from typing import Any
 import grpc
 import pytest
 
-from tests.servers import OFFICIAL, Server, etcdctl, our_command
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test, etcdctl
 
 pytest.importorskip("opentelemetry.sdk.trace", reason="the optional `tracing` dependencies are not installed")
 pytest.importorskip("opentelemetry.exporter.otlp.proto.grpc.trace_exporter")
 
 from opentelemetry.proto.collector.trace.v1 import trace_service_pb2 as service
 
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 OF_OPERATIONS = {"range", "put", "delete_range", "txn", "compact", "lease_grant", "lease_revoke"}
 TRACE, PARENT = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
@@ -82,7 +82,7 @@ def traffic(server: Server) -> None:
 
 
 def run(folder: Path, command: tuple[str, ...], *flags: str) -> Collector:
-    need("etcdctl")
+    require_tool("etcdctl")
     collector = Collector()
     address = f"--distributed-tracing-address=127.0.0.1:{collector.port}"
     server = Server(command, folder, ("--enable-distributed-tracing", address, *flags))
@@ -98,8 +98,8 @@ def run(folder: Path, command: tuple[str, ...], *flags: str) -> Collector:
 @pytest.fixture(scope="module")
 def collectors(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Collector, Collector]]:
     flags = "--distributed-tracing-sampling-rate=1000000", "--distributed-tracing-instance-id=one"
-    official = run(tmp_path_factory.mktemp("official"), OFFICIAL, *flags)
-    yield official, run(tmp_path_factory.mktemp("ours"), our_command(), *flags)
+    official = run(tmp_path_factory.mktemp("official"), UPSTREAM_ETCD, *flags)
+    yield official, run(tmp_path_factory.mktemp("ours"), command_under_test(), *flags)
 
 
 def described(span: Any) -> tuple[str, str]:
@@ -142,14 +142,14 @@ def test_spans_carry_service_name_and_instance_id(collectors: tuple[Collector, C
 
 
 def test_only_caller_traces_are_exported_without_sampling_rate(tmp_path: Path) -> None:
-    collector = run(tmp_path, our_command())
+    collector = run(tmp_path, command_under_test())
     assert {span.trace_id.hex() for span in collector.spans()} == {TRACE}
 
 
 def test_unreachable_collector_blocks_neither_requests_nor_shutdown(tmp_path: Path) -> None:
-    need("etcdctl")
+    require_tool("etcdctl")
     flags = ("--enable-distributed-tracing", "--distributed-tracing-address=127.0.0.1:1")
-    server = Server(our_command(), tmp_path, (*flags, "--distributed-tracing-sampling-rate=1000000"))
+    server = Server(command_under_test(), tmp_path, (*flags, "--distributed-tracing-sampling-rate=1000000"))
     server.start()
     assert etcdctl(server.endpoint, "put", "a", "b").returncode == 0
     server.stop()

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.servers import OFFICIAL, Server, etcdctl, our_command
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test, etcdctl
+from tests.upstream_tools import require_tool
 
 ZERO = (
     *("max-concurrent-streams", "grpc-keepalive-min-time", "grpc-keepalive-interval", "grpc-keepalive-timeout"),
@@ -18,9 +18,9 @@ ZERO = (
 )
 
 
-@pytest.mark.parametrize("command", [OFFICIAL, our_command()], ids=["official", "ours"])
+@pytest.mark.parametrize("command", [UPSTREAM_ETCD, command_under_test()], ids=["official", "ours"])
 def test_server_serves_when_all_limits_are_zero(command: tuple[str, ...], tmp_path: Path) -> None:
-    need("etcdctl"), need("etcd")
+    require_tool("etcdctl"), require_tool("etcd")
     with Server(command, tmp_path, [f"--{name}=0" for name in ZERO]) as server:
         assert etcdctl(server.endpoint, "put", "a", "b").stdout == b"OK\n"
         assert etcdctl(server.endpoint, "get", "a", "--print-value-only").stdout == b"b\n"

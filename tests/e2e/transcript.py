@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from typing import TypeVar
 
 from tests.servers import Server, etcdctl
-from tests.upstream_tools import FOLDER
+from tests.upstream_tools import TOOLS_DIRECTORY
 
 T = TypeVar("T")
 
@@ -128,7 +128,7 @@ class Background:
         self.lines: list[str] = []
         self._arrived = threading.Condition()
         self.process = subprocess.Popen(
-            [str(FOLDER / "etcdctl"), f"--endpoints={side.server.endpoint}", *map(side.fill, arguments)],
+            [str(TOOLS_DIRECTORY / "etcdctl"), f"--endpoints={side.server.endpoint}", *map(side.fill, arguments)],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

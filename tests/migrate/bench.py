@@ -14,7 +14,7 @@ from pathlib import Path
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, Writer, until
 from tests.servers import Server
-from tests.upstream_tools import FOLDER
+from tests.upstream_tools import TOOLS_DIRECTORY
 
 TXN = 120  # keys per transaction
 MAKE_MIRROR_SECONDS = 10
@@ -33,7 +33,7 @@ def make_mirror_rate(source: Server, folder: Path) -> float:
     target = upstream_server(folder)
     target.start()
     mirror = subprocess.Popen(
-        [str(FOLDER / "etcdctl"), "--endpoints", source.endpoint, "make-mirror", target.endpoint],
+        [str(TOOLS_DIRECTORY / "etcdctl"), "--endpoints", source.endpoint, "make-mirror", target.endpoint],
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
     )

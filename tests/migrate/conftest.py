@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.browser import Browser, need_chromium
+from tests.browser import Browser, require_chromium
 from tests.migrate.migration_process import Mirror, upstream_server
 from tests.migrate.workload import Watcher, Writer
 from tests.servers import Server
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 @pytest.fixture(autouse=True)
@@ -27,7 +27,7 @@ def clients_end() -> Iterator[None]:
 @pytest.fixture
 def source(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Server]:
     """Return a running upstream etcd server. A test can select the version with an indirect parameter."""
-    server = upstream_server(tmp_path / "source", program=(str(need(getattr(request, "param", "etcd"))),))
+    server = upstream_server(tmp_path / "source", program=(str(require_tool(getattr(request, "param", "etcd"))),))
     server.start()
     yield server
     server.kill()
@@ -44,6 +44,6 @@ def mirror(source: Server, tmp_path: Path) -> Iterator[Mirror]:
 
 @pytest.fixture
 def browser(tmp_path: Path) -> Iterator[Browser]:
-    found = Browser(need_chromium(), tmp_path / "profile")
+    found = Browser(require_chromium(), tmp_path / "profile")
     yield found
     found.close()

@@ -33,7 +33,7 @@ from tests.migrate.source_clusters import three_member_cluster
 from tests.migrate.unrelated_clusters import start_diverged_copy
 from tests.migrate.workload import Client, Watcher, Writer, until
 from tests.servers import NotReady, Server
-from tests.upstream_tools import FOLDER
+from tests.upstream_tools import TOOLS_DIRECTORY
 
 FAULTS = 4  # in each phase
 DISK_MEGABYTES = 400  # two 61 MB WAL segments during a new copy, plus the databases
@@ -44,7 +44,7 @@ class Scenario:
 
     def __init__(self, seed: int, folder: Path) -> None:
         self.random = random.Random(seed)
-        self.members = three_member_cluster(FOLDER / "etcd", folder)
+        self.members = three_member_cluster(TOOLS_DIRECTORY / "etcd", folder)
         with ThreadPoolExecutor() as together:
             list(together.map(Server.start, self.members))
         self.endpoints = [member.endpoint for member in self.members]

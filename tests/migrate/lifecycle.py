@@ -26,7 +26,7 @@ from tests.migrate.proxy import Proxy
 from tests.migrate.small_disk import SmallDisk
 from tests.migrate.workload import Client, until
 from tests.migrate.write_ledger import Ledger
-from tests.servers import NotReady, Server, our_command
+from tests.servers import NotReady, Server, command_under_test
 
 CLOCK = Path(__file__).parent / "clock"
 DISK_MEGABYTES = 500  # two 61 MB WAL segments during a new copy, plus the free space that a restart requires
@@ -72,7 +72,7 @@ class MigrationLifecycle:
         self.data_dir = self.disk.path / "data"
         self.clock = folder / "clock"
         self.state = ""
-        self.source = self.mirror = Server(our_command(), folder)  # placeholders
+        self.source = self.mirror = Server(command_under_test(), folder)  # placeholders
         self.switch: Future[Any] | None = None  # the cutover in progress
         self.beside = ThreadPoolExecutor()
         self._number = 0
@@ -117,7 +117,7 @@ class MigrationLifecycle:
         if self.state not in ("planned", "copying", "failed", "following", "rolled back"):
             self.source.kill()
             self._number += 1
-            self.source = Server(our_command(), self.folder / f"source{self._number}")
+            self.source = Server(command_under_test(), self.folder / f"source{self._number}")
             self.source.start()
             write_sample_data(self.there, "source", keys=20)
             self.people = people(self.there)
@@ -171,7 +171,7 @@ class MigrationLifecycle:
         self.proxy.cut()
         self.proxy.mend()
         if self.state == "done":  # a completed migration starts as an ordinary member
-            plain = Server(our_command(), self.mirror.folder)
+            plain = Server(command_under_test(), self.mirror.folder)
             plain.data_dir, plain.client_port = self.data_dir, self.mirror.client_port
             self.mirror = plain
         self.mirror.start()

@@ -11,7 +11,7 @@ from typing import Any
 from pyetcd.migrate.control_socket import NotRunning, ask
 
 from tests.migrate.workload import until
-from tests.servers import CHEAP_HASHES, OFFICIAL, Server, our_command
+from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, Server, command_under_test
 
 RELAXED_LIMITS = {
     "cutover": ("--max-pause=60", "--max-lag-seconds=60", "--max-lag=100000"),
@@ -26,8 +26,8 @@ class Mirror(Server):
     """A ``pyetcd migrate start`` process."""
 
     def __init__(self, source: Sequence[str], folder: Path, *flags: str) -> None:
-        command = (*our_command(), "migrate", "start", f"--from={','.join(source)}")
-        super().__init__(command, folder, (CHEAP_HASHES, *flags))
+        command = (*command_under_test(), "migrate", "start", f"--from={','.join(source)}")
+        super().__init__(command, folder, (LOW_BCRYPT_COST, *flags))
 
     def start(self, timeout: float = 60) -> float:
         """Start the process and wait until it replicates, which happens shortly after it begins to serve."""
@@ -55,7 +55,7 @@ class Mirror(Server):
 def run_subcommand(name: str, data_dir: Path, *arguments: str, check: bool = True) -> dict[str, Any]:
     """Run a subcommand, and return its JSON output with the additional fields ``exit_status`` and ``stderr``."""
     command = [
-        *our_command(),
+        *command_under_test(),
         "migrate",
         name,
         f"--data-dir={data_dir}",
@@ -72,6 +72,6 @@ def run_subcommand(name: str, data_dir: Path, *arguments: str, check: bool = Tru
     return {**result, "exit_status": done.returncode, "stderr": done.stderr.decode()}
 
 
-def upstream_server(folder: Path, *flags: str, program: Sequence[str] = OFFICIAL) -> Server:
+def upstream_server(folder: Path, *flags: str, program: Sequence[str] = UPSTREAM_ETCD) -> Server:
     """Return an unstarted single-node upstream etcd server."""
-    return Server(program, folder, (CHEAP_HASHES, *flags))
+    return Server(program, folder, (LOW_BCRYPT_COST, *flags))

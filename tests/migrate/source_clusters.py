@@ -7,7 +7,7 @@ from pathlib import Path
 from pyetcd.launch.certificates import Authority
 from tests.migrate.migration_process import upstream_server
 from tests.servers import Server, etcdctl
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 def three_member_cluster(program: Path, folder: Path) -> list[Server]:
@@ -30,7 +30,7 @@ class SecuredSource:
     """An upstream etcd server that requires mutual TLS and has a single user, root."""
 
     def __init__(self, folder: Path, password: str) -> None:
-        need("etcd")
+        require_tool("etcd")
         authority = Authority(folder / "ca")
         pair, own = authority.server(), authority.issue("own")
         self.files = {"cacert": authority.file, "cert": own.cert, "key": own.key}

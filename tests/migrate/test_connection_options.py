@@ -11,7 +11,7 @@ import pytest
 from tests.clusters.cluster import eventually
 from tests.migrate.migration_process import run_subcommand
 from tests.migrate.source_clusters import SecuredSource
-from tests.servers import free_ports, our_command
+from tests.servers import command_under_test, free_ports
 
 
 @pytest.fixture(scope="module")
@@ -36,7 +36,7 @@ def test_endpoints_are_parsed_as_etcdctl_parses_them(guarded: SecuredSource, tmp
     assert found["possible"] and found["findings"][0]["level"] == "ok", found
     ports = [next(free_ports) for _ in range(2)]
     new = "--new=p=" + ",".join(f"https://127.0.0.1:{port}" for port in ports)
-    command = [*our_command(), "migrate", "replace", "plan", f"--data-dir={tmp_path / 'replace'}"]
+    command = [*command_under_test(), "migrate", "replace", "plan", f"--data-dir={tmp_path / 'replace'}"]
     done = subprocess.run([*command, source, new, *guarded.flags()], capture_output=True, text=True)
     assert done.returncode == 0 and "possible" in done.stdout, done.stdout + done.stderr
 
@@ -71,7 +71,7 @@ def test_export_uses_separate_credentials_and_certificates_for_each_cluster(
 ) -> None:
     target = SecuredSource(tmp_path / "target", "two")
     flags = [f"--from={guarded.endpoint}", f"--to={target.endpoint}", *guarded.flags(), *target.flags("to-")]
-    command = [*our_command(), "migrate", "export", f"--data-dir={tmp_path / 'state'}", *flags]
+    command = [*command_under_test(), "migrate", "export", f"--data-dir={tmp_path / 'state'}", *flags]
     with subprocess.Popen(command) as export:
         try:
             guarded.etcdctl("put", "a", "b")

@@ -22,7 +22,7 @@ from pyetcd.storage.wal_reader import read_wal
 from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.workload import Client, until
 from tests.server.history import fingerprint
-from tests.servers import ADVERTISED_PEER, NotReady, Server, our_command
+from tests.servers import ADVERTISED_PEER, NotReady, Server, command_under_test
 
 PATIENCE = 300
 
@@ -38,7 +38,7 @@ def servers() -> Iterator[list[Server]]:
 
 @pytest.fixture
 def source(tmp_path: Path, servers: list[Server]) -> Server:
-    server = Server(our_command(), tmp_path / "source")
+    server = Server(command_under_test(), tmp_path / "source")
     servers.append(server)
     server.start()
     Client(server.endpoint).put(b"a", b"1")
@@ -47,7 +47,7 @@ def source(tmp_path: Path, servers: list[Server]) -> Server:
 
 def run(*words: object, environment: Mapping[str, str] | None = None) -> tuple[int, str]:
     """Run a pyetcd command, and return its exit status and standard error."""
-    command = [*our_command(), *map(str, words)]
+    command = [*command_under_test(), *map(str, words)]
     done = subprocess.run(
         command, capture_output=True, text=True, timeout=PATIENCE, env={**os.environ, **(environment or {})}
     )
@@ -82,12 +82,12 @@ def test_commands_cannot_use_directory_of_running_mirror(source: Server, tmp_pat
 
 
 def test_export_requires_a_state_directory_of_its_own(source: Server, tmp_path: Path, servers: list[Server]) -> None:
-    target = Server(our_command(), tmp_path / "target")
+    target = Server(command_under_test(), tmp_path / "target")
     servers.append(target)
     target.start()
     state = tmp_path / "state"
     words = ("migrate", "export", f"--from={source.endpoint}", f"--to={target.endpoint}")
-    first = subprocess.Popen([*our_command(), *words, f"--data-dir={state}"])
+    first = subprocess.Popen([*command_under_test(), *words, f"--data-dir={state}"])
     try:
         assert until(lambda: revision(state) >= 2)
         status, told = run(*words, f"--data-dir={state}")
@@ -142,7 +142,7 @@ def test_mirror_with_emptied_member_directory_is_copied_again(
     mirror.kill()
     shutil.rmtree(mirror.data_dir / "member")
     with pytest.raises(NotReady, match="contains a mirror of another cluster"):
-        Server(our_command(), mirror.folder).start()
+        Server(command_under_test(), mirror.folder).start()
 
 
 def test_finished_copy_is_moved_into_place_without_copying_again(tmp_path: Path) -> None:
@@ -222,7 +222,7 @@ def test_config_file_with_same_directory_works_during_and_after_migration(
     run_subcommand("stop", mirror.data_dir, "--complete")
     mirror.stop()
     plain = Configured((), mirror.folder, f"--config-file={file}")
-    plain.command, plain.client_port = our_command(), mirror.client_port
+    plain.command, plain.client_port = command_under_test(), mirror.client_port
     servers.append(plain)
     Server.start(plain)
     assert {kv.key for kv in Client(plain.endpoint).get_all().kvs} == {b"a", b"late"}

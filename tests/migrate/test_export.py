@@ -9,15 +9,15 @@ import pytest
 from pyetcd.migrate.control_socket import NotRunning, ask
 
 from tests.migrate.workload import Client, Writer, until
-from tests.servers import ADVERTISED_PEER, OFFICIAL, Server, etcdctl, our_command
-from tests.upstream_tools import FOLDER, need
+from tests.servers import ADVERTISED_PEER, UPSTREAM_ETCD, Server, command_under_test, etcdctl
+from tests.upstream_tools import TOOLS_DIRECTORY, require_tool
 
 
 @pytest.mark.all
 def test_export_to_restored_cluster_stays_in_lockstep(tmp_path: Path) -> None:
     """The hashes are equal after leases, compactions and a killed exporter."""
-    need("etcdutl")
-    ours = Server(our_command(), tmp_path / "ours")
+    require_tool("etcdutl")
+    ours = Server(command_under_test(), tmp_path / "ours")
     ours.start()
     here = Client(ours.endpoint)
     for n in range(50):
@@ -28,7 +28,7 @@ def test_export_to_restored_cluster_stays_in_lockstep(tmp_path: Path) -> None:
     writer = Writer("w", ours.endpoint, ttl=15)  # long enough to survive in the target while the exporter is down
     writer.start()
     state = tmp_path / "state"
-    command = [*our_command(), "migrate", "export", f"--from={ours.endpoint}", f"--to={official.endpoint}"]
+    command = [*command_under_test(), "migrate", "export", f"--from={ours.endpoint}", f"--to={official.endpoint}"]
     exporter = subprocess.Popen([*command, f"--data-dir={state}"])
     try:
         lease = here.grant(300)
@@ -55,15 +55,15 @@ def test_export_to_restored_cluster_stays_in_lockstep(tmp_path: Path) -> None:
 
 
 def test_export_to_unrelated_cluster_requires_overwrite(tmp_path: Path) -> None:
-    ours, official = Server(our_command(), tmp_path / "ours"), Server(OFFICIAL, tmp_path / "official")
-    need("etcd")
+    ours, official = Server(command_under_test(), tmp_path / "ours"), Server(UPSTREAM_ETCD, tmp_path / "official")
+    require_tool("etcd")
     ours.start()
     official.start()
     here, there = Client(ours.endpoint), Client(official.endpoint)
     for n in range(20):
         here.put(b"k%d" % n, b"ours")
     there.txn({b"k1": b"other", b"stray": b"other"}, [])
-    command = [*our_command(), "migrate", "export", f"--from={ours.endpoint}", f"--to={official.endpoint}"]
+    command = [*command_under_test(), "migrate", "export", f"--from={ours.endpoint}", f"--to={official.endpoint}"]
     command.append(f"--data-dir={tmp_path / 'state'}")
     refused = subprocess.run(command, capture_output=True, timeout=120)
     assert refused.returncode == 1 and b"--overwrite" in refused.stderr
@@ -85,10 +85,10 @@ def restored(ours: Server, folder: Path) -> Server:
     snapshot, data = folder / "snapshot.db", folder / "official" / "data"
     data.parent.mkdir()
     assert etcdctl(ours.endpoint, "snapshot", "save", str(snapshot)).returncode == 0
-    restore = [str(FOLDER / "etcdutl"), "snapshot", "restore", str(snapshot), f"--data-dir={data}"]
+    restore = [str(TOOLS_DIRECTORY / "etcdutl"), "snapshot", "restore", str(snapshot), f"--data-dir={data}"]
     restore += [f"--initial-cluster=default={ADVERTISED_PEER}", f"--initial-advertise-peer-urls={ADVERTISED_PEER}"]
     subprocess.run([*restore, "--name=default"], check=True, capture_output=True)
-    return Server(OFFICIAL, data.parent)
+    return Server(UPSTREAM_ETCD, data.parent)
 
 
 def transient(client: Client) -> bool:

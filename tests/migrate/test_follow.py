@@ -10,7 +10,7 @@ import pytest
 
 from tests.migrate.migration_process import Mirror
 from tests.migrate.workload import Client, Watcher, Writer, until
-from tests.servers import Server, our_command
+from tests.servers import Server, command_under_test
 
 
 @pytest.fixture
@@ -80,7 +80,7 @@ def test_fenced_mirror_rejects_writes_and_ordinary_start(source: Server, mirror:
     assert here.txn({}, []) == 2
     assert here.get_all().kvs == client.get_all().kvs
     mirror.kill()
-    plain = Server(our_command(), mirror.folder)
+    plain = Server(command_under_test(), mirror.folder)
     with pytest.raises(RuntimeError, match="contains a mirror of another cluster"):
         plain.start()
 

@@ -16,7 +16,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.migration_process import Mirror, run_subcommand
 from tests.migrate.workload import KV, Client, Watcher, Writer, until
 from tests.servers import Server
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 @pytest.fixture
@@ -92,7 +92,7 @@ def test_renewed_lease_survives_cutover_and_rollback(source: Server, mirror: Mir
     here = Client(mirror.endpoint)
     lease = here.grant(LIFE)
     here.put(b"held", b"1", lease)
-    command = [str(need("etcdctl")), f"--endpoints={mirror.endpoint}", "lease", "keep-alive", f"{lease:x}"]
+    command = [str(require_tool("etcdctl")), f"--endpoints={mirror.endpoint}", "lease", "keep-alive", f"{lease:x}"]
     keeper = subprocess.Popen(command, stdout=subprocess.PIPE)
     try:
         assert keeper.stdout is not None and b"keepalived" in keeper.stdout.readline()

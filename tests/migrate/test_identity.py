@@ -21,7 +21,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.proxy import Proxy
 from tests.migrate.workload import Client, until
-from tests.servers import NotReady, Server, etcdctl, our_command
+from tests.servers import NotReady, Server, command_under_test, etcdctl
 
 OTHER_ID = ("--initial-cluster-token=another",)
 
@@ -305,7 +305,7 @@ def test_old_cluster_is_recognized_after_lockstep_ends(source: Server, twin: Ser
 
 def export(source: Server, target: str, state: Path, *flags: str) -> list[str]:
     ends = (f"--from={source.endpoint}", f"--to={target}", f"--data-dir={state}")
-    return [*our_command(), "migrate", "export", *ends, *flags]
+    return [*command_under_test(), "migrate", "export", *ends, *flags]
 
 
 def refused_export(*arguments: Any) -> str:

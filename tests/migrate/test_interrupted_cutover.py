@@ -24,8 +24,8 @@ from tests.migrate.migration_process import Mirror, run_subcommand, upstream_ser
 from tests.migrate.proxy import Proxy
 from tests.migrate.workload import Client, until
 from tests.plugins.cleanup import after_test
-from tests.servers import Server, our_command
-from tests.upstream_tools import need
+from tests.servers import Server, command_under_test
+from tests.upstream_tools import require_tool
 
 
 class Gate:
@@ -46,7 +46,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def source(folder: Path) -> Iterator[Server]:
-    need("etcd")
+    require_tool("etcd")
     server = upstream_server(folder / "source")
     server.start()
     Client(server.endpoint).put(b"k", b"v")
@@ -169,7 +169,7 @@ def test_any_command_unfences_the_source_after_sigkill(
 @pytest.mark.all
 def test_command_removes_auth_fence_after_crash_without_stored_password(tmp_path: Path) -> None:
     """Authentication was already enabled. The fence has revoked permissions, and no process knows a password."""
-    need("etcd")
+    require_tool("etcd")
     source = upstream_server(tmp_path / "source")
     source.start()
     client = Client(source.endpoint)
@@ -254,5 +254,5 @@ def test_stop_ends_the_process_during_the_initial_copy(tmp_path: Path) -> None:
 
 
 def test_status_without_migration_prints_no_fence_warning(tmp_path: Path) -> None:
-    done = subprocess.run([*our_command(), "migrate", "status", f"--data-dir={tmp_path}"], capture_output=True)
+    done = subprocess.run([*command_under_test(), "migrate", "status", f"--data-dir={tmp_path}"], capture_output=True)
     assert done.stderr.decode() == f"Error: no migration found in {tmp_path}\n"

@@ -11,12 +11,12 @@ from pyetcd.migrate.control_socket import NotRunning, ask
 
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, Writer, until
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 @pytest.mark.all
 def test_range_copy_resumes_after_kill(tmp_path: Path) -> None:
-    need("etcd")
+    require_tool("etcd")
     source = upstream_server(tmp_path / "source")
     source.start()
     client = Client(source.endpoint)

@@ -16,7 +16,7 @@ from tests.migrate.auth_client import User, add_user, ask
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, until
 from tests.servers import Server
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 SECRET = "geheim"
 
@@ -24,7 +24,7 @@ SECRET = "geheim"
 @pytest.fixture
 def source(tmp_path: Path) -> Iterator[Server]:
     """Return an etcd server that has authentication enabled and only the root user."""
-    need("etcd")
+    require_tool("etcd")
     server = upstream_server(tmp_path / "source")
     server.start()
     client = Client(server.endpoint)

@@ -12,12 +12,12 @@ from tests.migrate.migration_process import Mirror
 from tests.migrate.source_clusters import three_member_cluster
 from tests.migrate.workload import Client, Watcher, Writer, until
 from tests.servers import Server
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 @pytest.fixture(params=["etcd-3.5"])
 def members(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[Server]]:
-    made = three_member_cluster(need(request.param), tmp_path)
+    made = three_member_cluster(require_tool(request.param), tmp_path)
     with ThreadPoolExecutor() as together:  # a member becomes ready only when it has a quorum
         list(together.map(Server.start, made))
     yield made

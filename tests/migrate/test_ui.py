@@ -17,7 +17,7 @@ from pyetcd.migrate.ui.access_token import load_or_create_token
 
 from tests.migrate.migration_process import Mirror
 from tests.migrate.workload import until
-from tests.servers import free_ports, our_command
+from tests.servers import command_under_test, free_ports
 
 NOBODY = "127.0.0.1:1"
 JSON = "application/json"
@@ -158,7 +158,7 @@ def test_invalid_or_busy_ui_address_fails_startup(owner: Visitor, tmp_path: Path
 
 
 def watch(waiting: Mirror) -> list[str]:
-    return [*our_command(), "migrate", "status", "--watch", f"--data-dir={waiting.data_dir}"]
+    return [*command_under_test(), "migrate", "status", "--watch", f"--data-dir={waiting.data_dir}"]
 
 
 def test_watch_prints_plain_lines_without_a_terminal(waiting: Mirror) -> None:

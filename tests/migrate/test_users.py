@@ -14,7 +14,7 @@ from tests.migrate.auth_client import User, add_user, ask
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, until
 from tests.servers import Server
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 READWRITE = authpb.Permission.READWRITE
 
@@ -22,7 +22,7 @@ READWRITE = authpb.Permission.READWRITE
 @pytest.fixture
 def source(tmp_path: Path) -> Iterator[Server]:
     """Return an etcd server with root and a user ann, who has access to /ann/. Auth tokens expire after 3 seconds."""
-    need("etcd")
+    require_tool("etcd")
     server = upstream_server(tmp_path / "source", "--auth-token-ttl=3")
     server.start()
     client = Client(server.endpoint)

@@ -23,7 +23,7 @@ from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, Writer, until
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 pages = st.dictionaries(st.binary(min_size=1, max_size=3), st.integers(1, 3), max_size=12)
 
@@ -75,7 +75,7 @@ def test_corrupt_result_file_counts_as_no_verification(tmp_path: Path, text: str
 
 @pytest.mark.all
 def test_verification_passes_under_load_and_resumes_after_crash(tmp_path: Path) -> None:
-    need("etcd")
+    require_tool("etcd")
     source = upstream_server(tmp_path / "source")
     source.start()
     client = Client(source.endpoint)

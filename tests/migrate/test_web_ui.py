@@ -50,7 +50,7 @@ def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Br
         browser.open(address(mirror))
         browser.wait("(bar => bar.value > 0 && bar.value < bar.max)(document.getElementById('copy-bar'))")
         assert browser.run(STATE) == "copying"
-        browser.pictures("copying", tmp_path)
+        browser.save_screenshots("copying", tmp_path)
         proxy.mend()
         browser.wait(f"{STATE} === 'following'")
         browser.wait(
@@ -59,7 +59,7 @@ def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Br
         assert browser.run("document.getElementById('do-cutover').disabled")
         browser.click("#do-verify")
         browser.wait("document.getElementById('verify-text').innerText.includes('No differences in 4,000 keys')")
-        browser.pictures("ready", tmp_path)
+        browser.save_screenshots("ready", tmp_path)
         browser.run("document.getElementById('max-pause').value = 60")
         press(browser, "#do-cutover", "reversing")
         assert until(lambda: "pause_ms" in mirror.status()["cutover"])  # reported only after writes have resumed
@@ -72,10 +72,10 @@ def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Br
         command = shlex.split(browser.run("document.getElementById('afterwards').innerText").replace("\\\n", ""))
         assert command[:2] == ["pyetcd", f"--data-dir={mirror.data_dir}"]
         assert "--from" not in " ".join(command) and "--ui" not in " ".join(command)
-        browser.pictures("switched", tmp_path)
+        browser.save_screenshots("switched", tmp_path)
         mirror.kill()
         browser.wait("document.getElementById('lost').innerText.startsWith('Connection lost')")
-        browser.pictures("lost", tmp_path)
+        browser.save_screenshots("lost", tmp_path)
         mirror.start()
         browser.wait("document.getElementById('lost').hidden")
         press(browser, "#do-rollback", "following")

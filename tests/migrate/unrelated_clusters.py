@@ -7,15 +7,15 @@ from pathlib import Path
 
 from tests.migrate.cluster_contents import Bystander, write_sample_data
 from tests.migrate.workload import Client
-from tests.servers import Server, free_ports, our_command
+from tests.servers import Server, command_under_test, free_ports
 
 
 class Bystanders:
     """Two unrelated clusters. ``twin`` has the default cluster and member IDs, which the source also has."""
 
     def __init__(self, folder: Path) -> None:
-        self.twin = Server(our_command(), folder / "twin")
-        self.other = Server(our_command(), folder / "other", ["--initial-cluster-token=other"])
+        self.twin = Server(command_under_test(), folder / "twin")
+        self.other = Server(command_under_test(), folder / "other", ["--initial-cluster-token=other"])
         self.nobody = f"127.0.0.1:{next(free_ports)}"
         for server in (self.twin, self.other):
             server.start()

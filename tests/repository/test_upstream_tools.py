@@ -11,7 +11,7 @@ from tests import upstream_tools
 
 @pytest.fixture
 def no_peers(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(upstream_tools, "FOLDER", tmp_path)
+    monkeypatch.setattr(upstream_tools, "TOOLS_DIRECTORY", tmp_path)
 
 
 @pytest.mark.usefixtures("no_peers")
@@ -19,11 +19,11 @@ def test_missing_upstream_tool_skips_the_test(monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.delenv("PYETCD_REQUIRE_TOOLS", raising=False)
     monkeypatch.setenv("CI", "true")
     with pytest.raises(pytest.skip.Exception, match="make peers"):
-        upstream_tools.need("etcd")
+        upstream_tools.require_tool("etcd")
 
 
 @pytest.mark.usefixtures("no_peers")
 def test_missing_upstream_tool_fails_when_tools_are_required(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYETCD_REQUIRE_TOOLS", "1")
     with pytest.raises(pytest.fail.Exception, match="make peers"):
-        upstream_tools.need("etcd")
+        upstream_tools.require_tool("etcd")

@@ -13,11 +13,11 @@ import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.storage.wal_reader import read_wal
-from tests.servers import CHEAP_HASHES, Server
+from tests.servers import LOW_BCRYPT_COST, Server
 
 BATCH = 1000
 MORE_OPS = "--max-txn-ops=5000"
-FLAGS = (MORE_OPS, CHEAP_HASHES)
+FLAGS = (MORE_OPS, LOW_BCRYPT_COST)
 NOSPACE = 1
 
 

@@ -18,8 +18,8 @@ from pyetcd.server.corruption.checks import CorruptionChecks
 from pyetcd.state.cluster.alarms import CORRUPT
 from pyetcd.state.mvcc.hashes import HashResult
 from tests.server.history import Client
-from tests.servers import Server, our_command
-from tests.upstream_tools import need
+from tests.servers import Server, command_under_test
+from tests.upstream_tools import require_tool
 
 FLAGS = (
     "--feature-gates=InitialCorruptCheck=true,CompactHashCheck=true",
@@ -68,8 +68,8 @@ def lived(command: tuple[str, ...], folder: Path) -> Server:
 
 
 def test_corruption_check_log_lines_match_etcd(tmp_path: Path) -> None:
-    official = checks_of(lived((str(need("etcd")),), tmp_path / "official"))
-    ours = checks_of(lived(our_command(), tmp_path / "ours"))
+    official = checks_of(lived((str(require_tool("etcd")),), tmp_path / "official"))
+    ours = checks_of(lived(command_under_test(), tmp_path / "ours"))
     assert ours == official
     assert {"level": "info", "msg": "finished peer corruption check", "number-of-peers-checked": 0} in ours
 

@@ -14,8 +14,8 @@ from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.joining import running_cluster
 from pyetcd.storage.directory import DataDirectory
 from pyetcd.storage.wal import create_wal
-from tests.servers import OFFICIAL, NotReady, Server, our_command
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD, NotReady, Server, command_under_test
+from tests.upstream_tools import require_tool
 
 
 def blank_log(data_dir: Path) -> None:
@@ -33,13 +33,13 @@ EMPTIED: dict[str, Callable[[Path], object]] = {
 }
 
 
-@pytest.mark.parametrize("program", [OFFICIAL, our_command()], ids=["official", "ours"])
+@pytest.mark.parametrize("program", [UPSTREAM_ETCD, command_under_test()], ids=["official", "ours"])
 @pytest.mark.parametrize("case", EMPTIED)
 def test_existing_cluster_state_does_not_bootstrap_an_empty_directory(
     case: str, program: Sequence[str], tmp_path: Path
 ) -> None:
     """The second attempt checks that the files left by the first attempt do not count as a member."""
-    need("etcd")
+    require_tool("etcd")
     server = Server(program, tmp_path, ["--initial-cluster-state=existing"])
     EMPTIED[case](server.data_dir)
     for _ in range(2):
@@ -48,7 +48,7 @@ def test_existing_cluster_state_does_not_bootstrap_an_empty_directory(
 
 
 def test_existing_cluster_state_does_not_bootstrap_from_a_blank_wal(tmp_path: Path) -> None:
-    server = Server(our_command(), tmp_path, ["--initial-cluster-state=existing"])
+    server = Server(command_under_test(), tmp_path, ["--initial-cluster-state=existing"])
     blank_log(server.data_dir)
     with pytest.raises(NotReady, match="cannot fetch cluster info from peer urls"):
         server.start()

@@ -21,7 +21,7 @@ from pyetcd.transport.net.reactor.reactor import LoopReactor
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.server.many_servers import new_server, open_files
 from tests.transport.net.on_reactor import run
-from tests.upstream_tools import need_engine
+from tests.upstream_tools import require_raft_extension
 
 
 def is_free(address: str) -> bool:
@@ -84,7 +84,7 @@ def test_failed_construction_leaves_no_open_files(tmp_path: Path) -> None:
 
 def test_member_waits_for_unknown_tokens_after_its_cluster_grows(tmp_path: Path) -> None:
     """An unknown token may come from another member. This applies immediately, and to clients of every API version."""
-    need_engine()
+    require_raft_extension()
 
     async def live(reactor: LoopReactor) -> None:
         server = new_server(reactor, str(tmp_path), "m")

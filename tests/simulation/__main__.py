@@ -12,7 +12,7 @@ from importlib.util import find_spec
 
 from tests.simulation.failover_seeds import failover_script
 from tests.simulation.member_seeds import guarded_script, members_script
-from tests.simulation.seeds import explain, first_failure, script, violation
+from tests.simulation.seeds import find_violation, first_failure, format_failure, script
 from tests.simulation.voter_seeds import voters_script
 
 WORLDS = {
@@ -35,8 +35,8 @@ def main() -> str | int:
     options = parser.parse_args()
     if options.script:
         steps = options.script.split(";")
-        found = violation(steps)
-        return explain(steps, found) if found else 0
+        found = find_violation(steps)
+        return format_failure(steps, found) if found else 0
     for seed in range(options.first, options.first + options.seeds):
         for world in options.worlds:
             if failure := first_failure(WORLDS[world], [seed]):

@@ -35,4 +35,4 @@ def _propose(node: Node, change: changes.ConfChange) -> None:
     node.member.propose_conf_change(change, lambda result: None)
 
 
-CHANGES = {"add": _add, "remove": _remove, "promote": _promote, "lead": _transfer_leadership}
+MEMBERSHIP_STEPS = {"add": _add, "remove": _remove, "promote": _promote, "lead": _transfer_leadership}

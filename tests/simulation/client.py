@@ -80,7 +80,7 @@ class Call(RecordedCall):
         self.since = client.history.seen
         client.calls.append(self)
         if client.node.methods:
-            client.node.when_gone.append(self.drop_connection)
+            client.node.exit_callbacks.append(self.drop_connection)
             client.node.loop.soon(self._arrive, client.node.methods[b"/etcdserverpb." + path])
         else:
             self.drop_connection()
@@ -138,7 +138,7 @@ class Request(Call):
             client.history.denied[self.field, self.body] += 1
         elif text in TIMED_OUT and client.node.loop.now() < self.began + REQUEST_TIMEOUT:
             elapsed = client.node.loop.now() - self.began
-            client.history.complain(
+            client.history.report(
                 f"a {self.field} request timed out after {elapsed:.3f} s, expected {REQUEST_TIMEOUT} s"
             )
         elif text and text not in INDETERMINATE_MESSAGES:
@@ -236,9 +236,9 @@ class Watcher:
 
     def check(self, *, to_the_end: bool) -> None:
         """Check that the received events have no gaps. With ``to_the_end``, the latest event must also have arrived."""
-        expected = self.client.history.events_of(self.interval, self.start)
+        expected = self.client.history.events_in(self.interval, self.start)
         if self.got != expected[: None if to_the_end else len(self.got)]:
-            self.client.history.complain(
+            self.client.history.report(
                 f"a watcher of {self.interval} from revision {self.start} received {self.got}, expected {expected}"
             )
 

@@ -83,7 +83,7 @@ def _forbid(client: Client, step: Command) -> None:
     client.change("auth_role_revoke_permission", revoke)
 
 
-CALLS = {
+REQUEST_STEPS = {
     "alarm": _alarm,
     "disarm": _alarm,
     "user": _user,

@@ -22,7 +22,7 @@ from pyetcd.storage.wal_reader import SnapshotRecord
 from pyetcd.storage.worker import Done
 from tests.simulation.network import Network
 from tests.simulation.node import Node
-from tests.simulation.other_members import Neighbours
+from tests.simulation.other_members import SimulatedPeers
 from tests.simulation.read_contexts import RawReadContexts
 
 
@@ -82,17 +82,17 @@ class ClusterNode(Node):
 
         member.switch_engine(multi_node_engine(self.config, member.membership, self.chance), switched)
 
-    def _connect_peers(self) -> Neighbours:
+    def _connect_peers(self) -> SimulatedPeers:
         member = self.member
         self._append_reorder = EarlyAppends(lambda: member.engine.last_index, member.receive, member.later)
         self.raw_contexts = RawReadContexts() if self.has_old_reads else None
-        peers = Neighbours(self, self.others, self.network)
-        self.when_gone.append(peers.tell_end)
+        peers = SimulatedPeers(self, self.others, self.network)
+        self.exit_callbacks.append(peers.announce_exit)
         return peers
 
     def follow_leader(self) -> None:
         if self.member.is_leader:
-            self.witness.leads(self)
+            self.history.record_leader(self)
             self.network.elected(self.id)
 
     def receive(self, message: bytes, state: MemoryBackend | None) -> None:
@@ -105,7 +105,7 @@ class ClusterNode(Node):
     def install(self, snapshot: bytes, done: Done) -> None:
         def installed(error: BaseException | None) -> None:
             if error is None:
-                self.witness.restored(self, raftpb.Snapshot.FromString(snapshot).metadata.index)
+                self.history.restored(self, raftpb.Snapshot.FromString(snapshot).metadata.index)
             done(error)
 
         parts = self.member, self.compactor, self.compactor, self.wal, self.checkpoints, self.background
@@ -138,5 +138,5 @@ class StateInMemory:
         node = self._node
         node.disk.sync_directory(str(node.snap))
         node.accepted = self._backend
-        node.witness.installed(node, self._record.index)
+        node.history.installed(node, self._record.index)
         node.disk.sync_directory(str(node.snap))

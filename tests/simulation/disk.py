@@ -92,7 +92,7 @@ class DirectoryVersion:
     synced: float = inf
 
 
-def close_below(directory: Path, kept: Collection[int] = ()) -> None:
+def close_files_in(directory: Path, kept: Collection[int] = ()) -> None:
     """Close every descriptor, except those in ``kept``, that this process has open in ``directory``."""
     for name in os.listdir("/proc/self/fd"):
         with suppress(FileNotFoundError):  # The descriptor of the listing itself is closed by now.
@@ -105,7 +105,7 @@ class Disk(Files):
 
     def __init__(self, directory: Path) -> None:
         super().__init__()
-        self.folder = directory
+        self.directory = directory
         self.latency: Callable[[], float] = lambda: DEFAULT_LATENCY
         self.stalled_until = 0.0
         self.is_full = False
@@ -142,24 +142,24 @@ class Disk(Files):
     def close_all(self) -> None:
         """Close the process's files, which releases their locks. Unsynced writes stay in the page cache."""
         self._scheduled_errors.clear()
-        close_below(self.folder, {file.descriptor for file in self._files.values()})
+        close_files_in(self.directory, {file.descriptor for file in self._files.values()})
 
     def cut_power(self, when: float, random: Random | None) -> None:
         """Keep only the data that was synced by ``when``. With ``random``, also keep a random part of the rest."""
         surviving = self._after_power_cut(when, random)
         for file in self._files.values():
             os.close(file.descriptor)
-        shutil.rmtree(self.folder)
-        self.folder.mkdir()
+        shutil.rmtree(self.directory)
+        self.directory.mkdir()
         for name, content in surviving.items():
-            path = self.folder / name
+            path = self.directory / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_bytes(content)
         self._reset()
 
-    def damage(self, pattern: str, random: Random) -> None:
+    def corrupt(self, pattern: str, random: Random) -> None:
         """Flip one bit in the last file that matches ``pattern``. Call this method after a power loss."""
-        path = max(self.folder.rglob(pattern))
+        path = max(self.directory.rglob(pattern))
         content = bytearray(path.read_bytes())
         at = random.choice([at for at, byte in enumerate(content) if byte])
         content[at] ^= 1 << random.randrange(8)
@@ -264,11 +264,11 @@ class Disk(Files):
     def _scan_files(self) -> dict[str, File]:
         """Return the files that currently exist, by relative path."""
         found = {}
-        for directory, _, names in os.walk(self.folder):
+        for directory, _, names in os.walk(self.directory):
             for name in names:
                 path = f"{directory}/{name}"
                 number = os.stat(path).st_ino
                 if number not in self._files:
                     self._files[number] = self._open(path)
-                found[path[len(str(self.folder)) + 1 :]] = self._files[number]
+                found[path[len(str(self.directory)) + 1 :]] = self._files[number]
         return found

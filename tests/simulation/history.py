@@ -18,18 +18,18 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.consensus.raft import Entry
 from pyetcd.state.apply import payload
 from pyetcd.storage.wal_reader import WalContents, read_wal
-from tests.model import KV, Answer, DeleteRange, Event, Model, Op, Put, Range, Refused, Txn, inside
+from tests.model import KV, DeleteRange, Event, Model, Op, OpReply, Put, Range, Refused, Txn, in_range
 from tests.simulation.durability import Durability
 from tests.simulation.lease_rules import LeaseRules
 from tests.simulation.raft_rules import RaftRules
-from tests.simulation.rejections import OLD_REVISION, Refusals, Users
+from tests.simulation.rejections import OLD_REVISION, RejectionModel, Users
 from tests.state.apply import translate
 
 if TYPE_CHECKING:
     from tests.simulation.node import Node
 
 LEASE_EXISTS = "etcdserver: lease already exists"
-Outcome = Answer | int | str
+Outcome = OpReply | int | str
 Request = tuple[str, bytes]  # the name of the request's field in a log entry, and the serialized request
 
 
@@ -37,9 +37,9 @@ class History:
     """The entries, states, events and request outcomes of a simulation. ``report`` is called for each violation."""
 
     def __init__(self, report: Callable[[str], object]) -> None:
-        self.complain = report
+        self.report = report
         self.requests: dict[Request, Op] = {}  # the model operation of each client request
-        self.asked: Counter[Request] = Counter()
+        self.request_counts: Counter[Request] = Counter()
         self.denied: Counter[Request] = Counter()  # requests whose error said that they had no effect
         self.outcomes: dict[Request, list[Outcome]] = {}
         self._elected: dict[int, float] = {}  # when the leader of each term was elected
@@ -52,9 +52,9 @@ class History:
         self._logs: dict[str, dict[int, Entry]] = {}  # by node and index
         self._applied_index: dict[str, int] = {}  # the last applied index of each node
         self._applied: list[Entry] = []  # the entries that any node has applied, starting at index 1
-        self.refusals = Refusals(self.model)
+        self.rejections = RejectionModel(self.model)
         # the revision, compact revision and users after each entry, by index
-        self._state_by_index = [(1, -1, self.refusals.users)]
+        self._state_by_index = [(1, -1, self.rejections.users)]
         self.rules = RaftRules(report)
 
     # -- events of nodes --------------------------------------------------------------------------------------------
@@ -68,8 +68,8 @@ class History:
         disk.recovered(applied, contents.entries, contents.hard_state)
 
     def _report_data_loss(self, node: Node, text: str) -> None:
-        if not node.is_damaged:  # A corrupt last record is indistinguishable from a torn write.
-            self.complain(text)
+        if not node.has_corrupt_wal:  # A corrupt last record is indistinguishable from a torn write.
+            self.report(text)
 
     def logged(self, node: Node, entries: list[Entry]) -> None:
         """Record entries that are about to be written."""
@@ -94,9 +94,7 @@ class History:
             if at > len(self._applied):
                 self._apply_entry(log[at], node)
             elif log[at].row() != self._applied[at - 1].row():
-                self.complain(
-                    f"member {node.name} applied an entry at index {at} that differs from the committed entry"
-                )
+                self.report(f"member {node.name} applied an entry at index {at} that differs from the committed entry")
         self.restored(node, index)
 
     def restored(self, node: Node, index: int) -> None:
@@ -105,9 +103,7 @@ class History:
         self._try_recovery(node, index)
         revision = self._state_by_index[index][0]
         if node.store.revision != revision:
-            self.complain(
-                f"member {node.name} has revision {node.store.revision} at index {index}, expected {revision}"
-            )
+            self.report(f"member {node.name} has revision {node.store.revision} at index {index}, expected {revision}")
 
     def _try_recovery(self, node: Node, applied: int) -> None:
         """Check what a restart would recover now.  Random crashes rarely hit the short time after an overwrite."""
@@ -115,8 +111,8 @@ class History:
         if node.accepted is None and disk.has_recent_overwrite(applied):
             disk.check_log(applied, read_wal(node.wal.directory, applied).entries)
 
-    def leads(self, node: Node) -> None:
-        self.rules.leads(node.name, node.member.engine.term)
+    def record_leader(self, node: Node) -> None:
+        self.rules.record_leader(node.name, node.member.engine.term)
         self._elected.setdefault(node.member.engine.term, node.loop.now())
 
     def check_leadership(self, node: Node) -> None:
@@ -125,11 +121,11 @@ class History:
         if not member.is_leader:
             return
         if member.applier.term == term and not member.lessor.primary:
-            self.complain(f"leader {node.name} applied an entry of its own term but did not take over the leases")
+            self.report(f"leader {node.name} applied an entry of its own term but did not take over the leases")
         replaced = min((when for later, when in self._elected.items() if later > term), default=inf)
         overlap = member.leadership.confirmed_until - replaced
         if overlap > member.limits.election_timeout:
-            self.complain(f"leader {node.name} would renew leases for {overlap:.3f} s after its successor's election")
+            self.report(f"leader {node.name} would renew leases for {overlap:.3f} s after its successor's election")
         if replaced == inf:
             for lease in member.lessor._leases.values():
                 self.leases.check_deadline(lease.id, lease.deadline)
@@ -142,14 +138,14 @@ class History:
             field, message, caller = payload.decode(entry.data)
             request = field, message.SerializeToString()
             try:
-                self.refusals.check(field, message, self.requests.get(request), caller)
+                self.rejections.check(field, message, self.requests.get(request), caller)
                 outcome = self._execute(request, message, node)
             except Refused as refused:
                 outcome = refused.text
             self.outcomes.setdefault(request, []).append(outcome)
             self.states.update(self.model.states)
             self.events.update(self.model.events)
-        self._state_by_index.append((self.model.revision, self.model.compacted, self.refusals.users))
+        self._state_by_index.append((self.model.revision, self.model.compacted, self.rejections.users))
 
     def _execute(self, request: Request, message: Any, node: Node) -> Outcome:
         model, field = self.model, request[0]
@@ -163,7 +159,7 @@ class History:
         elif field == "lease_revoke":
             model.revoke(message.ID)
             self.leases.revocation_applied(message.ID, node.loop.now())
-        self.refusals.carry_out(field, message)
+        self.rejections.apply_entry(field, message)
         op = self.requests.get(request)
         if isinstance(op, Txn):
             return model.txn(op)
@@ -177,7 +173,7 @@ class History:
 
     def ask(self, request: Request, op: Op) -> None:
         """Record a request that a client is about to send."""
-        self.asked[request] += 1
+        self.request_counts[request] += 1
         self.requests[request] = op
 
     def read(self, op: Range, actual: Outcome, since: int, user: str) -> None:
@@ -190,9 +186,7 @@ class History:
         if actual == OLD_REVISION and len({users for *_, users in candidates}) > 1:
             return
         if actual not in (self._expected_read(op, user, *state) for state in candidates):
-            self.complain(
-                f"non-linearizable read: {op} returned {actual}, which matches no state since revision {since}"
-            )
+            self.report(f"non-linearizable read: {op} returned {actual}, which matches no state since revision {since}")
 
     def _expected_read(self, op: Range, user: str, revision: int, compacted: int, users: Users) -> Outcome:
         try:
@@ -205,12 +199,12 @@ class History:
         """Check that the response to a write matches the model's result for the same entry."""
         if actual not in self.outcomes.get(request, ()):
             write = self.requests.get(request, request)
-            self.complain(f"{write} returned {actual}, expected one of {self.outcomes.get(request)}")
+            self.report(f"{write} returned {actual}, expected one of {self.outcomes.get(request)}")
 
-    def events_of(self, interval: DeleteRange, start: int) -> list[Event]:
+    def events_in(self, interval: DeleteRange, start: int) -> list[Event]:
         """Return the events for the keys in ``interval`` from revision ``start`` on, without their previous values."""
         changes = [event for revision in sorted(self.events) if revision >= start for event in self.events[revision]]
-        return [replace(e, prev=None) for e in changes if inside(e.kv.key, interval.key, interval.end)]
+        return [replace(e, prev=None) for e in changes if in_range(e.kv.key, interval.key, interval.end)]
 
     def check_denied(self) -> None:
         """Check that no write was applied after its error said that the write had no effect.
@@ -218,5 +212,8 @@ class History:
         Revocations are exempt, because the leader also revokes leases when they expire.
         """
         for request, count in self.denied.items():
-            if request[0] != "lease_revoke" and len(self.outcomes.get(request, ())) > self.asked[request] - count:
-                self.complain(f"{self.requests[request] or request} was applied although it was reported as not stored")
+            if (
+                request[0] != "lease_revoke"
+                and len(self.outcomes.get(request, ())) > self.request_counts[request] - count
+            ):
+                self.report(f"{self.requests[request] or request} was applied although it was reported as not stored")

@@ -18,7 +18,7 @@ class LeaseRules:
     """
 
     def __init__(self, report: Callable[[str], object]) -> None:
-        self.complain = report
+        self.report = report
         self.leader_may_lag = False
         """Suspends the third guarantee.  As in etcd, a leader renews a lease until it has applied the revocation."""
         self._promised: dict[int, float] = {}  # the earliest time at which each lease may expire
@@ -41,7 +41,7 @@ class LeaseRules:
         """Check the time at which the current leader would let a lease expire."""
         early = self._promised.get(lease, 0.0) - deadline
         if early > 0 and lease not in self._released:
-            self.complain(f"lease {lease} would expire {early:.3f} s too early")
+            self.report(f"lease {lease} would expire {early:.3f} s too early")
 
     # -- clients ----------------------------------------------------------------------------------------------------
 
@@ -59,12 +59,12 @@ class LeaseRules:
         self._promise(lease, began + ttl)
         late = began - self._ended.get(lease, began)
         if late > STALE_SECONDS and not self.leader_may_lag:
-            self.complain(f"lease {lease} was renewed {late:.3f} s after it was revoked")
+            self.report(f"lease {lease} was renewed {late:.3f} s after it was revoked")
 
     def reported_missing(self, lease: int, began: float) -> None:
         """Check a "lease not found" response to a request that was sent at ``began``."""
         if lease in self._acknowledged and self._acknowledged[lease] <= began and lease not in self._ever_ended:
-            self.complain(f"lease {lease} was reported as missing while it existed")
+            self.report(f"lease {lease} was reported as missing while it existed")
 
     def _promise(self, lease: int, until: float) -> None:
         self._promised[lease] = max(until, self._promised.get(lease, 0.0))
@@ -74,4 +74,4 @@ class LeaseRules:
         if lease in self._ended and lease not in self._released:
             early = self._promised.get(lease, 0.0) - self._ended[lease]
             if early > 0:
-                self.complain(f"lease {lease} expired {early:.3f} s too early")
+                self.report(f"lease {lease} expired {early:.3f} s too early")

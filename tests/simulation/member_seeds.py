@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from random import Random
 
-from tests.simulation.seeds import calls, lease
-from tests.simulation.voter_seeds import troubles
+from tests.simulation.seeds import lease_steps, request_steps
+from tests.simulation.voter_seeds import fault_steps
 
 STEPS = 60
 ALARM_AND_AUTH_STEPS = (
@@ -24,15 +24,15 @@ def members_script(seed: int) -> list[str]:
     while len(steps) < STEPS:
         kind = random.random()
         if kind < 0.65:
-            steps += _on_random_members(random, members, calls(random, len(steps)))
+            steps += _on_random_members(random, members, request_steps(random, len(steps)))
         elif kind < 0.7:
-            steps += _on_random_members(random, members, lease(random, len(steps)))
+            steps += _on_random_members(random, members, lease_steps(random, len(steps)))
         elif kind < 0.8:
             steps += _on_random_members(random, members, [next(membership_changes, f"lead {random.choice(members)}")])
         elif kind < 0.83:
             steps += _disk_fault(random, random.choice(members))
         else:
-            steps += troubles(random, [*members, size + 1])
+            steps += fault_steps(random, [*members, size + 1])
     return steps
 
 
@@ -57,17 +57,17 @@ def _can_run_as_user(step: str) -> bool:
     return step.startswith(("put", "get", "delete", "both", "swap", "grant", "revoke", "keep"))
 
 
-def damaged_script(seed: int) -> list[str]:
+def corrupt_wal_script(seed: int) -> list[str]:
     """Return a script in which the WAL of one of three members is corrupted. The other members must keep serving."""
     random = Random(seed)
     steps = [f"seed {seed}", "members 3", "put a 1 on=1"]
     while len(steps) < STEPS // 2:
-        steps += [*_on_random_members(random, [1, 2], calls(random, len(steps))), "wait 0.01"]
+        steps += [*_on_random_members(random, [1, 2], request_steps(random, len(steps))), "wait 0.01"]
     steps += [f"damage-log on={random.choice((1, 2, 3))} seed={seed}"]
     while len(steps) < STEPS:
         end = random.choice(("crash", "cut-power"))
         member = random.choice((1, 2, 3))
-        steps += _on_random_members(random, [1, 2], calls(random, len(steps)))
+        steps += _on_random_members(random, [1, 2], request_steps(random, len(steps)))
         steps += random.choice(([], ["wait 0.5"], [f"{end} on={member}", "wait 0.1", f"start on={member}", "wait 3"]))
     return steps
 

@@ -13,9 +13,9 @@ from pyetcd.state.mvcc.backend import Bucket
 from tests.datadriven import Command
 from tests.model import Put
 from tests.simulation import traffic
-from tests.simulation.changes import CHANGES
+from tests.simulation.changes import MEMBERSHIP_STEPS
 from tests.simulation.client import Client
-from tests.simulation.client_requests import CALLS
+from tests.simulation.client_requests import REQUEST_STEPS
 from tests.simulation.history import History
 from tests.simulation.network import STEPS, Network
 from tests.simulation.node import Node
@@ -41,7 +41,7 @@ class Members(World):
         self._traffic = traffic.Traffic(self.clock, self.random)
         self._targets: list[str] = []
         self._is_settled = False
-        self.history = History(self.complain)
+        self.history = History(self.report)
         self.members: dict[str, Node] = {}
         self.clients: dict[str, Client] = {}
         self.removed: set[str] = set()
@@ -60,7 +60,7 @@ class Members(World):
 
     def add(self, name: str) -> None:
         """Add a single node."""
-        node = Node(name, len(self.members) + 1, self.clock, self.folder / name, self.history)
+        node = Node(name, len(self.members) + 1, self.clock, self.directory / name, self.history)
         self._add(node)
         self.run(1.0)
 
@@ -70,7 +70,7 @@ class Members(World):
         if id in self._cluster:
             return
         name, nodes = str(id), self._cluster
-        node_arguments = name, id, self.clock, self.folder / name, self.history
+        node_arguments = name, id, self.clock, self.directory / name, self.history
         nodes[id] = node = ClusterNode(nodes, self.network, founders, self._follow_membership, *node_arguments)
         node.has_old_reads = "old-reads" in self._options
         if "long-log" in self._options:
@@ -108,16 +108,16 @@ class Members(World):
             self._cluster_steps[step.name](step)
         elif step.name in STEPS:
             STEPS[step.name](self.network, step)
-        elif step.name in CHANGES:
+        elif step.name in MEMBERSHIP_STEPS:
             node = self.members.get(step.options["on"])
             if node is not None and node.is_up:
-                node.loop.soon(CHANGES[step.name], node, step)
+                node.loop.soon(MEMBERSHIP_STEPS[step.name], node, step)
         elif client := self.clients.get(step.options.get("on", next(iter(self.clients)))):
             client.user = step.options.get("as", ROOT)
             if step.name in traffic.STEPS:
                 self._traffic.take(client, step)
             else:
-                CALLS[step.name](client, step)
+                REQUEST_STEPS[step.name](client, step)
 
     # -- roles ------------------------------------------------------------------------------------------------------
 
@@ -220,7 +220,7 @@ class Members(World):
 
         if not self._run_until(is_settled, SETTLE_SECONDS, 1.0):
             problem = f"leases {sorted(model.leases)} did not expire" if model.leases else "no write succeeded"
-            self.complain(f"{problem} within {SETTLE_SECONDS} s after the last fault")
+            self.report(f"{problem} within {SETTLE_SECONDS} s after the last fault")
         self._is_settled = True
 
     # -- final checks -----------------------------------------------------------------------------------------------
@@ -228,25 +228,25 @@ class Members(World):
     def finish(self) -> None:
         self._end_faults()
         self.run(0.0 if self._is_settled else QUIET_SECONDS)
-        self.begin_anew()
+        self.restart_all()
         self.run(QUIET_SECONDS)
         nodes = self.nodes.values()
         for node in nodes:
             self._check_node(node)
         if len({_state(node) for node in nodes}) != 1:
-            self.complain("the members have different states at the end of the simulation")
+            self.report("the members have different states at the end of the simulation")
         self.history.check_denied()
         self.check()
 
     def _check_node(self, node: Node) -> None:
         model, client = self.history.model, self.clients[node.name]
         if node.store.revision != model.revision:
-            self.complain(f"member {node.name} finished at revision {node.store.revision}, expected {model.revision}")
+            self.report(f"member {node.name} finished at revision {node.store.revision}, expected {model.revision}")
         for watcher in client.watchers:
             watcher.check(to_the_end=True)
         for call in client.calls:
             if call.field != "watch":
-                self.complain(f"a {call.field} request that was sent at time {call.began} never finished")
+                self.report(f"a {call.field} request that was sent at time {call.began} never finished")
         node.store.check()
 
 

@@ -15,7 +15,7 @@ from functools import cache
 
 from tests.simulation.failover_seeds import failover_script
 from tests.simulation.mutations import MUTATIONS, planted
-from tests.simulation.seeds import violation
+from tests.simulation.seeds import find_violation
 from tests.simulation.world import Violation
 
 
@@ -23,7 +23,7 @@ def first_detection(name: str, seeds: Iterable[int]) -> tuple[int, Violation] | 
     """Return the first seed whose simulation fails with this mutation, and the violation."""
     for seed in seeds:
         with planted(name):
-            found = violation(failover_script(seed))
+            found = find_violation(failover_script(seed))
         if found:
             return seed, found
     return None
@@ -31,7 +31,7 @@ def first_detection(name: str, seeds: Iterable[int]) -> tuple[int, Violation] | 
 
 @cache
 def unmutated_violation(seed: int) -> Violation | None:
-    return violation(failover_script(seed))
+    return find_violation(failover_script(seed))
 
 
 def main() -> int | str:

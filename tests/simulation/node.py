@@ -53,7 +53,7 @@ RETRY_SECONDS = 0.05
 NO_DISK_USAGE: Any = None  # Only snapshot and size requests use the disk usage, and the simulation sends neither.
 
 
-class WitnessedLog:
+class ObservedWal:
     """Wraps the WAL, and reports every write to the History."""
 
     def __init__(self, wal: WriteAheadLog, node: Node) -> None:
@@ -61,11 +61,11 @@ class WitnessedLog:
         self.node = node
 
     def save(self, ready: Ready, done: Callable[[BaseException | None], object]) -> bool:
-        self.node.witness.logged(self.node, ready.entries)
+        self.node.history.logged(self.node, ready.entries)
 
         def saved(error: BaseException | None) -> None:
             if error is None:
-                self.node.witness.saved(self.node, ready.entries)
+                self.node.history.saved(self.node, ready.entries)
             done(error)
 
         done_now = self.wal.save(ready, saved)
@@ -86,7 +86,7 @@ class Node(Process):
         super().__init__(name, clock, directory)
         self.id = id
         self.founders = [id]  # the members of a new cluster; empty if this member joins a running cluster
-        self.witness = history
+        self.history = history
         self.backend = MemoryBackend(crashable=True)
         self.accepted: MemoryBackend | None = None  # the state that a restart opens instead of the current state
         self.methods: dict[bytes, Method] = {}  # empty until the member is ready to serve
@@ -117,7 +117,7 @@ class Node(Process):
             segment_size=SEGMENT_SIZE,
             now=lambda: loop.running.now(),
         )
-        self.witness.recovered(self, applied, contents)
+        self.history.recovered(self, applied, contents)
         machine = load_machine(backend, self.checkpoint_interval)
         machine.membership.alone = engine.is_alone
         self.store = store = machine.store
@@ -126,7 +126,7 @@ class Node(Process):
         self.member = Member(
             State(machine, backend, WatchHub(store), compactor),
             engine,
-            WitnessedLog(self.wal, self),
+            ObservedWal(self.wal, self),
             loop,
             request_ids(self.id, int(self.clock.time * 1000)),
             Limits(),
@@ -145,7 +145,7 @@ class Node(Process):
         self.loop.errors.append(error)
 
     def _read_log(self, applied: int) -> tuple[WalContents, Engine]:
-        directory = str(self.disk.folder / "wal")
+        directory = str(self.disk.directory / "wal")
         if os.path.exists(directory):
             contents = recover(directory, applied, self.disk)
             if not contents.is_blank:
@@ -168,7 +168,7 @@ class Node(Process):
         raise NotImplementedError("a single node needs no random numbers")
 
     def _open_checkpoints(self, applied: int) -> None:
-        self.snap = snap = self.disk.folder / "snap"
+        self.snap = snap = self.disk.directory / "snap"
         snap.mkdir(exist_ok=True)
         backend: Any = self.backend
         self.background = Worker(self.loop)
@@ -185,7 +185,7 @@ class Node(Process):
         )
 
     def _applied(self, index: int, term: int) -> None:
-        self.witness.applied(self, index)
+        self.history.applied(self, index)
         self.checkpoints.applied(index, term, self.member.membership.conf_state)
 
     def _start_services(self) -> None:

@@ -26,7 +26,7 @@ HEARTBEAT = 0.1
 RESPONSE_SECONDS = 0.5
 
 
-class Neighbours:
+class SimulatedPeers:
     """Implements pyetcd.member.peers.PeerAccess over the simulated network."""
 
     def __init__(self, node: ClusterNode, nodes: Mapping[int, Node], network: Network) -> None:
@@ -45,7 +45,7 @@ class Neighbours:
 
     def _next_heartbeat(self) -> None:
         """Check the leader between event loop iterations. The first ``start`` can run in the middle of an iteration."""
-        self.node.witness.check_leadership(self.node)
+        self.node.history.check_leadership(self.node)
         self.start()
 
     def follow_members(self) -> None:
@@ -65,7 +65,7 @@ class Neighbours:
         if self.node.raw_contexts is not None:
             self.node.raw_contexts.outgoing(messages)
         for to, message in messages:
-            self.node.witness.sent(self.node, message)
+            self.node.history.sent(self.node, message)
             if message[1] == raftpb.MsgSnap:
                 arrived = self._send(to, message, self._copy_database(message))
                 self.node.loop.later(RESPONSE_SECONDS, partial(self.member.engine.report_snapshot, to, arrived))
@@ -101,7 +101,7 @@ class Neighbours:
         elif self.node.id not in node.member.membership.removed:
             node.loop.soon(node.receive, message, state)
 
-    def tell_end(self) -> None:
+    def announce_exit(self) -> None:
         """Notify the reachable members that this process has exited.
 
         Each member first receives the messages in flight, and then finds that its connection is refused.
@@ -125,7 +125,7 @@ class Neighbours:
 class LeaseRequest:
     """A lease request to the leader's peer port. The server's own handlers serve the request."""
 
-    def __init__(self, peers: Neighbours, request: Request, answered: Answered) -> None:
+    def __init__(self, peers: SimulatedPeers, request: Request, answered: Answered) -> None:
         self._node = peers.node
         self._nodes = peers.nodes
         self._network = peers.network

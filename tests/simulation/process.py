@@ -21,9 +21,9 @@ class Process:
         self.disk = Disk(directory)
         self.loop = Loop(clock, self._on_exit)
         self.loop.alive = False
-        self.when_gone: list[Callable[[], object]] = []  # callbacks that close connections when the process exits
+        self.exit_callbacks: list[Callable[[], object]] = []  # callbacks that close connections when the process exits
         self._crash_options = (False, 0)
-        self.is_damaged = False  # The WAL was corrupted, and the node must detect that at startup.
+        self.has_corrupt_wal = False  # The WAL was corrupted, and the node must detect that at startup.
         self.is_lost = False  # The node detected the corruption and stays down.
 
     @property
@@ -65,7 +65,7 @@ class Process:
                 raise Killed from error
             raise
         except CorruptWal as error:
-            self.is_lost = self.is_damaged
+            self.is_lost = self.has_corrupt_wal
             if self.is_lost:
                 raise Killed from error
             raise
@@ -77,6 +77,6 @@ class Process:
         if power_cut:
             self.disk.cut_power(when, random)
         self.lose_unsynced(random)
-        when_gone, self.when_gone = self.when_gone, []
+        when_gone, self.exit_callbacks = self.exit_callbacks, []
         for action in when_gone:
             action()

@@ -14,7 +14,7 @@ class RaftRules:
     """
 
     def __init__(self, report: Callable[[str], object]) -> None:
-        self.complain = report
+        self.report = report
         self._leaders: dict[int, object] = {}  # by term
         self._entries: dict[tuple[int, int], Entry] = {}  # by term and index
 
@@ -22,9 +22,9 @@ class RaftRules:
         """Record and check entries that a member has written to its log."""
         for entry in entries:
             if self._entries.setdefault((entry.term, entry.index), entry).row() != entry.row():
-                self.complain(f"two different entries have term {entry.term} and index {entry.index}")
+                self.report(f"two different entries have term {entry.term} and index {entry.index}")
 
-    def leads(self, name: str, term: int) -> None:
+    def record_leader(self, name: str, term: int) -> None:
         """Record and check that a member is the leader in ``term``."""
         if (leader := self._leaders.setdefault(term, name)) != name:
-            self.complain(f"members {name} and {leader} are both leaders in term {term}")
+            self.report(f"members {name} and {leader} are both leaders in term {term}")

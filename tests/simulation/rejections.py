@@ -56,7 +56,7 @@ class Users:
         return Users(changed.backend, self._model)
 
 
-class Refusals:
+class RejectionModel:
     """The alarms and users after the last applied entry."""
 
     def __init__(self, model: Model) -> None:
@@ -74,7 +74,7 @@ class Refusals:
             raise Refused(status(NoSpace())[1])
         self.users.check(field, message, caller)
 
-    def carry_out(self, field: str, message: Any) -> None:
+    def apply_entry(self, field: str, message: Any) -> None:
         """Apply an entry that changes alarms or users. Raises Refused if the entry fails."""
         if field == "alarm":
             change = self.alarms.add if message.action == rpc.AlarmRequest.ACTIVATE else self.alarms.discard

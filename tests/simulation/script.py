@@ -76,13 +76,13 @@ from tests.simulation.process import Process
 from tests.simulation.world import World
 
 
-def play(script: str, directory: Path) -> World:
+def run_script(script: str, directory: Path) -> World:
     """Run a script to its end.  Raises Violation."""
     steps = [parse(line, at) for at, line in enumerate(script.replace(";", "\n").splitlines(), 1) if line.strip()]
     seed = int(steps.pop(0).words[0]) if steps and steps[0].name == "seed" else 0
     world = _world(steps, directory, seed)
     for step in steps:
-        take(world, step)
+        run_step(world, step)
     world.finish()
     return world
 
@@ -101,7 +101,7 @@ def _world(steps: list[Command], directory: Path, seed: int) -> World:
     return world
 
 
-def take(world: World, step: Command) -> None:
+def run_step(world: World, step: Command) -> None:
     """Run the actions that are due, and then run one step."""
     if "together" not in step.words:
         world.run()
@@ -131,8 +131,8 @@ def _crash(world: World, node: Process, step: Command) -> None:
 def _damage_log(world: World, node: Process, step: Command) -> None:
     if node.is_up:
         node.crash(power_cut=True)
-        node.disk.damage("*.wal", Random(int(step.options.get("seed", 0))))
-        node.is_damaged = True
+        node.disk.corrupt("*.wal", Random(int(step.options.get("seed", 0))))
+        node.has_corrupt_wal = True
         world.start(node)
 
 

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from random import Random
 
-from tests.simulation.disk import close_below
-from tests.simulation.script import play
+from tests.simulation.disk import close_files_in
+from tests.simulation.script import run_script
 from tests.simulation.world import Violation
 
 STEPS = 60
@@ -30,7 +30,7 @@ def _random_steps(random: Random, number: int) -> list[str]:
         (_writes, 12),
         (_reads, 4),
         (_wait, 8),
-        (lease, 1),
+        (lease_steps, 1),
         (_watch, 1),
         (_compaction, 1),
         (_fault, 2),
@@ -40,7 +40,7 @@ def _random_steps(random: Random, number: int) -> list[str]:
     return kind(random, number)
 
 
-def calls(random: Random, number: int) -> list[str]:
+def request_steps(random: Random, number: int) -> list[str]:
     """Return client requests without any faults."""
     return random.choices((_writes, _reads, _watch, _compaction), (12, 6, 1, 1))[0](random, number)
 
@@ -65,7 +65,7 @@ def _wait(random: Random, number: int) -> list[str]:
     return [f"wait {random.choice((0, 0.0003, 0.001, 0.002, 0.005, 0.1, 1, 8))}"]
 
 
-def lease(random: Random, number: int) -> list[str]:
+def lease_steps(random: Random, number: int) -> list[str]:
     """Return steps that grant a lease, attach a key, and then renew the lease, revoke the lease or do nothing."""
     ttl, key = random.choice((2, 5)), random.choice(KEYS)
     later = random.choice(([f"keep {number}", "wait 1"], [f"revoke {number}"], []))
@@ -97,15 +97,15 @@ def _crash_and_restart(random: Random, number: int) -> list[str]:
     return [random.choice(("crash", "cut-power")) + options, f"put a {number}", "wait 0.01", "start", "wait 0.1"]
 
 
-def violation(steps: list[str]) -> Violation | None:
+def find_violation(steps: list[str]) -> Violation | None:
     """Run a script, and return its violation, or None if the script passes."""
     with tempfile.TemporaryDirectory() as directory:
         try:
-            play("\n".join(steps), Path(directory) / "world")
+            run_script("\n".join(steps), Path(directory) / "world")
         except Violation as found:
             return found
         finally:
-            close_below(Path(directory))
+            close_files_in(Path(directory))
     return None
 
 
@@ -127,12 +127,12 @@ def shrink(steps: list[str]) -> list[str]:
 def _still_fails(steps: list[str]) -> bool:
     """Return whether the script still fails. Return False if the script is invalid without the removed steps."""
     try:
-        return bool(violation(steps))
+        return bool(find_violation(steps))
     except LookupError:
         return False
 
 
-def explain(steps: list[str], found: Violation) -> str:
+def format_failure(steps: list[str], found: Violation) -> str:
     """Return the violation's message and the command that reproduces the violation."""
     text = "; ".join(step.strip() for step in steps)
     return f"{found}\n\nTo reproduce the violation, run:\npython -m tests.simulation --script '{text}'"
@@ -141,7 +141,7 @@ def explain(steps: list[str], found: Violation) -> str:
 def first_failure(generate_script: Callable[[int], list[str]], seeds: Iterable[int]) -> str:
     """Return a report with a minimized script for the first seed that fails, or "" if all seeds pass."""
     for seed in seeds:
-        if found := violation(generate_script(seed)):
+        if found := find_violation(generate_script(seed)):
             steps = shrink(generate_script(seed))
-            return f"seed {seed}: {explain(steps, violation(steps) or found)}"
+            return f"seed {seed}: {format_failure(steps, find_violation(steps) or found)}"
     return ""

@@ -9,7 +9,7 @@ import pytest
 import tests.consensus.raft.extension  # noqa: F401  This import skips the file without the Raft extension.
 from tests.model import Put
 from tests.simulation.failover_seeds import failover_script
-from tests.simulation.member_seeds import damaged_script, guarded_script, members_script
+from tests.simulation.member_seeds import corrupt_wal_script, guarded_script, members_script
 from tests.simulation.members import Members
 from tests.simulation.seeds import first_failure
 
@@ -32,7 +32,7 @@ def test_clusters_under_load_keep_all_guarantees_during_failovers(seeds: range) 
 @pytest.mark.all
 def test_member_that_lost_part_of_its_wal_stays_down() -> None:
     """The member may have acknowledged entries that it no longer has."""
-    assert not first_failure(damaged_script, range(1, 21))
+    assert not first_failure(corrupt_wal_script, range(1, 21))
 
 
 @pytest.mark.parametrize("seed", range(1, 21))

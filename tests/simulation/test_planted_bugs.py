@@ -9,7 +9,7 @@ from pyetcd.state.cluster.alarms import Alarms
 from pyetcd.state.watch.hub import WatchHub
 from tests.simulation.member_seeds import guarded_script
 from tests.simulation.planted_bugs import first_violation
-from tests.simulation.seeds import violation
+from tests.simulation.seeds import find_violation
 
 
 def test_simulation_detects_snapshot_not_announced_to_watchers(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -27,9 +27,9 @@ def test_simulation_detects_snapshot_not_announced_to_watchers(monkeypatch: pyte
         "wait 3",
         "put a 30 on=1",
     ]
-    assert not violation(script)
+    assert not find_violation(script)
     monkeypatch.setattr(WatchHub, "replaced", lambda hub, known: None)
-    assert "a watcher" in str(violation(script))
+    assert "a watcher" in str(find_violation(script))
 
 
 def test_simulation_detects_alarms_lost_on_restart(monkeypatch: pytest.MonkeyPatch) -> None:

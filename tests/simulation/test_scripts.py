@@ -8,16 +8,16 @@ import pytest
 
 from tests.datadriven import parse
 from tests.simulation.members import Members
-from tests.simulation.script import play, take
-from tests.upstream_tools import need_engine
+from tests.simulation.script import run_script, run_step
+from tests.upstream_tools import require_raft_extension
 
 
 @pytest.mark.parametrize("seed", range(1, 8))
 def test_follower_restarts_after_power_loss_during_committing_write(seed: int, tmp_path: Path) -> None:
     """The follower receives entries together with their commit, but part of the write may not reach the disk."""
-    need_engine()
+    require_raft_extension()
     script = "voters 3; isolate 3; propose on=1 count=3 size=700; propose on=2 count=3 size=700; wait 3"
-    play(
+    run_script(
         f"{script}; slow-disk 0.3 on=3; heal-network; wait 0.2; cut-power on=3 seed={seed}; start on=3",
         tmp_path / "world",
     )
@@ -26,66 +26,66 @@ def test_follower_restarts_after_power_loss_during_committing_write(seed: int, t
 def test_batched_proposal_gets_its_full_timeout(tmp_path: Path) -> None:
     """``d`` arrives 0.6 s before the other proposals of its batch time out."""
     batch = "put a 1; put a 2 together; put b 2; wait 0; put c 3; wait 6.8; put d 4"
-    play(f"slow-disk 6.9; put z 0; wait 10; {batch}; wait 9", tmp_path / "world")
+    run_script(f"slow-disk 6.9; put z 0; wait 10; {batch}; wait 9", tmp_path / "world")
 
 
 def test_stored_write_is_not_reported_as_lost_after_later_disk_error(tmp_path: Path) -> None:
     """The write succeeds, but allocating space for the next write fails."""
-    play("put a 1 size=3000; wait 1; break-disk 2; put b 1 size=3000; wait 2; get a z", tmp_path / "world")
+    run_script("put a 1 size=3000; wait 1; break-disk 2; put b 1 size=3000; wait 2; get a z", tmp_path / "world")
 
 
 @pytest.mark.parametrize("seed", range(1, 8))
 def test_failed_write_does_not_reappear_after_power_loss(seed: int, tmp_path: Path) -> None:
     """A failed write may have reached the disk, so it must also be truncated there."""
-    play(f"put b 1; wait 1; break-disk 1; put a 2; wait 0.01; cut-power seed={seed}", tmp_path / "world")
+    run_script(f"put b 1; wait 1; break-disk 1; put a 2; wait 0.01; cut-power seed={seed}", tmp_path / "world")
 
 
 def test_stalled_member_catches_up_before_serving_reads(tmp_path: Path) -> None:
-    need_engine()
-    play("members 3; stall 3 on=3; put a 1 on=1; wait 0.5; get a on=3", tmp_path / "world")
+    require_raft_extension()
+    run_script("members 3; stall 3 on=3; put a 1 on=1; wait 0.5; get a on=3", tmp_path / "world")
 
 
 def test_a_leader_that_removes_itself_steps_down(tmp_path: Path) -> None:
     """A write is still in progress when the removal is applied. Raft would panic at the end of that write."""
-    need_engine()
-    play("seed 12; members 3; put b 1 on=2; remove 3 on=3; wait 1; put b 2 on=1", tmp_path / "world")
+    require_raft_extension()
+    run_script("seed 12; members 3; put b 1 on=2; remove 3 on=3; wait 1; put b 2 on=1", tmp_path / "world")
 
 
 def test_member_does_not_acknowledge_entries_after_wal_write_fails(tmp_path: Path) -> None:
     """The leader must not be told about entries that the member will not have after a restart."""
-    need_engine()
-    play("members 5; add 6 learner on=3; break-disk 1 on=4; wait 0.1; crash on=4; start on=4", tmp_path / "world")
+    require_raft_extension()
+    run_script("members 5; add 6 learner on=3; break-disk 1 on=4; wait 0.1; crash on=4; start on=4", tmp_path / "world")
 
 
 def test_leader_with_failed_wal_does_not_report_write_as_not_stored(tmp_path: Path) -> None:
     """The followers may already have the entry."""
-    need_engine()
+    require_raft_extension()
     breaks = "; ".join(f"break-disk 1 on={member}; put a {member} on={member}; wait 3" for member in (1, 2, 3))
-    play(f"members 3; {breaks}", tmp_path / "world")
+    run_script(f"members 3; {breaks}", tmp_path / "world")
 
 
 def test_joining_member_without_membership_does_not_elect_itself(tmp_path: Path) -> None:
     """A WAL with a term and no entries must not be mistaken for that of a single-node cluster."""
-    need_engine()
-    play("members 1; add 2 learner on=1; break-disk 1 on=1", tmp_path / "one")
-    play("members 5; isolate 6; add 6 learner on=3; wait 3; cut-power on=6 seed=27 at=4", tmp_path / "five")
+    require_raft_extension()
+    run_script("members 1; add 2 learner on=1; break-disk 1 on=1", tmp_path / "one")
+    run_script("members 5; isolate 6; add 6 learner on=3; wait 3; cut-power on=6 seed=27 at=4", tmp_path / "five")
 
 
 def test_leader_removal_in_two_member_cluster_survives_message_loss(tmp_path: Path) -> None:
     """The removed leader keeps announcing the commit until the other member can continue alone."""
-    need_engine()
+    require_raft_extension()
     for seed in range(1, 6):
         removal = "add 2 on=1; wait 2; loss 0.5; remove 1 on=1; wait 3"
         script = f"seed {seed}; members 1; {removal}; heal-network; wait 5; put a 1 on=2"
-        play(script, tmp_path / str(seed))
+        run_script(script, tmp_path / str(seed))
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_last_member_remembers_peer_removal_after_power_loss(seed: int, tmp_path: Path) -> None:
     """Otherwise it would wait forever for the vote of the removed member."""
-    need_engine()
+    require_raft_extension()
     removal = "lead 1 on=2; wait 1; remove 2 on=1; wait 0.05"
-    world = play(f"seed {seed}; members 2; {removal}; cut-power on=1; start on=1; wait 5", tmp_path / "world")
+    world = run_script(f"seed {seed}; members 2; {removal}; cut-power on=1; start on=1; wait 5", tmp_path / "world")
     assert isinstance(world, Members)
     assert world.members["1"].member.is_leader
 
@@ -93,28 +93,28 @@ def test_last_member_remembers_peer_removal_after_power_loss(seed: int, tmp_path
 @pytest.mark.parametrize("seed", range(1, 6))
 def test_member_that_learned_of_removal_late_remembers_it_after_power_loss(seed: int, tmp_path: Path) -> None:
     """Member 3 gets the removal and its commit in one message. Later only 2 and 3 are running, and only 3 can win."""
-    need_engine()
+    require_raft_extension()
     removal = "wait 1; isolate 3; remove 4 on=1; wait 2; heal-network; wait 0.15"
     write = "isolate 2; put a 1 on=1; wait 0.05; cut-power on=1; cut-power on=3; heal-network; start on=3; wait 8"
     world = Members(tmp_path, seed, 4)
     for line in f"lead 1 on=2; lead 1 on=3; lead 1 on=4; {removal}; {write}".split("; "):
-        take(world, parse(line, 0))
+        run_step(world, parse(line, 0))
     assert world.members["3"].member.is_leader
     world.finish()
 
 
 def test_member_does_not_campaign_while_installing_snapshot(tmp_path: Path) -> None:
     """Raft would read entries that the snapshot replaced. The leader crashes before the slow disk has the snapshot."""
-    need_engine()
+    require_raft_extension()
     snapshot = "cut-power on=4 seed=78; wait 0.1; start on=4; put a 1 size=3000 on=1; wait 1; crash on=1"
     calls = "delete b together on=5; compact 8 on=1; get a z revision=5 on=1"
     script = f"seed 5057; members 5; wait 0.1; slow-disk 0.3 on=2; wait 0.05; repeats 0.3; {calls}; {snapshot}"
-    play(script, tmp_path / "world")
+    run_script(script, tmp_path / "world")
 
 
 def test_member_compacts_again_after_snapshot_interrupted_its_compaction(tmp_path: Path) -> None:
-    need_engine()
+    require_raft_extension()
     writes = "; ".join(f"put a {value} on=1" for value in range(150))
     behind = "compact 140 on=1; wait 0.05; isolate 3; " + "; ".join(f"put b {value} on=1" for value in range(10))
     script = f"members 3; lead 1 on=2; lead 1 on=3; wait 1; {writes}; wait 1; {behind}; wait 0.5; heal-network; wait 2"
-    play(f"{script}; compact 155 on=1; wait 10", tmp_path / "world")
+    run_script(f"{script}; compact 155 on=1; wait 10", tmp_path / "world")

@@ -13,9 +13,9 @@ from pyetcd.state.watch.hub import WatchHub
 from pyetcd.storage.segment_writer import SegmentWriter
 from tests.simulation import seeds
 from tests.simulation.disk import Disk
-from tests.simulation.node import WitnessedLog
-from tests.simulation.planted_bugs import answer_before_the_write, first_violation
-from tests.simulation.script import play
+from tests.simulation.node import ObservedWal
+from tests.simulation.planted_bugs import acknowledge_before_write, first_violation
+from tests.simulation.script import run_script
 from tests.simulation.seeds import first_failure, script, shrink
 
 SEEDS = range(1, 101)
@@ -29,13 +29,13 @@ def test_random_single_node_simulations_keep_invariants(seeds: range) -> None:
 def test_same_script_gives_same_simulation(tmp_path: Path) -> None:
     for seed in (1, 2, 3):
         text = "\n".join(script(seed))
-        one, other = (play(text, tmp_path / f"{seed}-{time}") for time in (1, 2))
+        one, other = (run_script(text, tmp_path / f"{seed}-{time}") for time in (1, 2))
         assert one.history.outcomes == other.history.outcomes
         assert one.nodes["m"].disk.operations == other.nodes["m"].disk.operations
 
 
 def test_shrink_removes_steps_that_failure_does_not_need(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(seeds, "violation", lambda steps: {"watch b", "crash"} <= set(steps))
+    monkeypatch.setattr(seeds, "find_violation", lambda steps: {"watch b", "crash"} <= set(steps))
     assert shrink(["put a 1", "watch b", "wait 1", "put c 2", "put b 3", "crash", "start"]) == ["watch b", "crash"]
 
 
@@ -43,7 +43,7 @@ def test_shrink_removes_steps_that_failure_does_not_need(monkeypatch: pytest.Mon
 
 
 def test_simulation_detects_response_sent_before_write(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(WitnessedLog, "save", answer_before_the_write)
+    monkeypatch.setattr(ObservedWal, "save", acknowledge_before_write)
     assert first_violation(script, SEEDS)
 
 

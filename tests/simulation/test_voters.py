@@ -8,7 +8,7 @@ import pytest
 
 import tests.consensus.raft.extension  # noqa: F401  This import skips the file without the Raft extension.
 from pyetcd.consensus.raft import Ready
-from tests.simulation.seeds import first_failure, violation
+from tests.simulation.seeds import find_violation, first_failure
 from tests.simulation.voter import Voter, WriteAheadLog
 from tests.simulation.voter_seeds import voters_script
 
@@ -21,7 +21,7 @@ def test_random_raft_simulations_keep_invariants() -> None:
 
 def is_found(text: str = "") -> bool:
     """Return whether any seed produces a violation whose message contains ``text``."""
-    found = (violation(voters_script(seed)) for seed in range(1, SEEDS + 1))
+    found = (find_violation(voters_script(seed)) for seed in range(1, SEEDS + 1))
     return any(each is not None and text in str(each) for each in found)
 
 

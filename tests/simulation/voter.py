@@ -93,7 +93,7 @@ class Voter(Process):
         self._unflushed = [self.state]
 
     def _log_directory(self, state: State) -> str:
-        return str(self.disk.folder / f"wal-{state.log}")
+        return str(self.disk.directory / f"wal-{state.log}")
 
     def _open_wal(self, state: State) -> tuple[WriteAheadLog, WalContents]:
         contents = recover(self._log_directory(state), state.index, self.disk)
@@ -197,7 +197,7 @@ class Voter(Process):
         The new WAL, including this member's vote, is on disk before the state that refers to that WAL takes effect.
         """
         index, term = snapshot.metadata.index, snapshot.metadata.term
-        logs = len(list(self.disk.folder.glob("wal-*")))
+        logs = len(list(self.disk.directory.glob("wal-*")))
         state = State(index, term, int.from_bytes(snapshot.data, "big"), logs)
         create_wal(self._log_directory(state), b"", self.disk, SEGMENT_SIZE, index=index + 1)
         self.wal, _ = self._open_wal(state)

@@ -21,10 +21,10 @@ def _random_steps(random: Random, members: list[int]) -> list[str]:
     if random.random() < 0.3:
         to = random.choice(members)
         return [f"propose on={to} count={random.choice((1, 3, 30))}{random.choice(('', ' size=700'))}"]
-    return troubles(random, members)
+    return fault_steps(random, members)
 
 
-def troubles(random: Random, members: list[int]) -> list[str]:
+def fault_steps(random: Random, members: list[int]) -> list[str]:
     """Return the steps of a random wait, crash, stall, disk fault or network fault."""
     member, *others = random.sample(members, random.randint(2, len(members)))
     crash = f"{random.choice(('crash', 'cut-power'))} on={member} seed={random.randint(0, 99)}"

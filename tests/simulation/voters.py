@@ -28,7 +28,7 @@ class Voters(World):
     def __init__(self, directory: Path, size: int, seed: int = 0) -> None:
         super().__init__(directory, seed)
         self.network = Network(self.clock, self.random, range(1, size + 1))
-        self.rules = RaftRules(self.complain)
+        self.rules = RaftRules(self.report)
         self.committed: dict[int, tuple[Entry, int]] = {}  # each entry and the checksum after that entry, by index
         self.votes: dict[str, Votes] = {}
         self.numbers = count(1)
@@ -51,15 +51,15 @@ class Voters(World):
 
     def applied(self, voter: Voter, entry: Entry, checksum: int) -> None:
         if self.committed.setdefault(entry.index, (entry, checksum)) != (entry, checksum):
-            self.complain(f"member {voter.name} diverged from the other members at index {entry.index}")
+            self.report(f"member {voter.name} diverged from the other members at index {entry.index}")
 
     def recovered(self, voter: Voter) -> None:
-        self.votes.setdefault(voter.name, Votes(voter.name, self.complain)).recovered(voter.hard_state)
+        self.votes.setdefault(voter.name, Votes(voter.name, self.report)).recovered(voter.hard_state)
 
     def acted(self, voter: Voter) -> None:
         role, term, *_ = voter.core.status()
         if role == LEADER:
-            self.rules.leads(voter.name, term)
+            self.rules.record_leader(voter.name, term)
 
     # -- network ----------------------------------------------------------------------------------------------------
 
@@ -98,7 +98,7 @@ class Voters(World):
     def finish(self) -> None:
         """End all faults, and check that the members converge on one state and commit new entries."""
         self.network.heal()
-        self.begin_anew()
+        self.restart_all()
         self.run(QUIET_SECONDS)
         before = max(self.committed)
         for voter in self.voters.values():
@@ -106,7 +106,7 @@ class Voters(World):
         self.run(QUIET_SECONDS)
         states = {voter.state[:3] for voter in self.voters.values()}
         if len(states) > 1 or max(self.committed) == before:
-            self.complain(
+            self.report(
                 f"the members did not converge on an index above {before}: their (index, term, checksum) are {states}"
             )
         self.check()

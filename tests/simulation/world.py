@@ -19,19 +19,19 @@ class World:
     """Named nodes that share one clock. ``seed`` determines all delays, so the same steps give the same result."""
 
     def __init__(self, directory: Path, seed: int = 0) -> None:
-        self.folder = directory
+        self.directory = directory
         self.random = Random(seed)
         self.clock = Clock()
-        self.wrong: list[str] = []
+        self.violations: list[str] = []
 
     @property
     def nodes(self) -> Mapping[str, Process]:
         """The nodes by name."""
         raise NotImplementedError
 
-    def complain(self, text: str) -> None:
+    def report(self, text: str) -> None:
         """Record a violation, which the next ``check`` raises."""
-        self.wrong.append(text)
+        self.violations.append(text)
 
     def set_latency(self, node: Process, seconds: float = 0.0) -> None:
         """Set the duration of each synced write. 0.0 selects the default, a random time of about a millisecond."""
@@ -52,10 +52,10 @@ class World:
         errors = [error for node in self.nodes.values() for error in node.loop.errors]
         if errors:
             raise Violation(f"{type(errors[0]).__name__}: {errors[0]}") from errors[0]
-        if self.wrong:
-            raise Violation(self.wrong[0])
+        if self.violations:
+            raise Violation(self.violations[0])
 
-    def begin_anew(self) -> None:
+    def restart_all(self) -> None:
         """End all disk faults, and restart every process after a power loss."""
         for node in self.nodes.values():
             node.disk.heal()

@@ -13,7 +13,7 @@ from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.storage.wal_reader import list_segments, read_wal
 from tests.servers import etcdctl, free_ports
 from tests.storage.stepped import METADATA, SteppedLog
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 ME = 0x8E9E05C52164694D
 KEYS = 400
@@ -56,7 +56,7 @@ def test_etcd_starts_on_a_pyetcd_wal_and_pyetcd_reads_its_new_entries(tmp_path: 
     before = len(list_segments(str(tmp_path / "data" / "member" / "wal")))
     port = next(free_ports)
     url = f"http://127.0.0.1:{port}"
-    command = [str(need("etcd")), "--data-dir", str(tmp_path / "data"), "--log-level", "error"]
+    command = [str(require_tool("etcd")), "--data-dir", str(tmp_path / "data"), "--log-level", "error"]
     command += ["--listen-client-urls", url, "--advertise-client-urls", url, "--listen-peer-urls", "http://127.0.0.1:0"]
     with open(tmp_path / "etcd.log", "wb") as output:
         server = subprocess.Popen(command, stdout=output, stderr=output)

@@ -18,7 +18,7 @@ from pathlib import Path
 from pyetcd.compat.environment import prepare
 from pyetcd.compat.kubernetes import build
 
-from tests.servers import our_command
+from tests.servers import command_under_test
 from tests.upstream_tools import ROOT
 
 HERE = Path(__file__).parent
@@ -46,7 +46,7 @@ def run_envtest_example(programs: Path) -> int:
     """Run the Go envtest example with an assets directory in which ``etcd`` is a link to pyetcd."""
     with tempfile.TemporaryDirectory() as folder:
         for name, program in (
-            ("etcd", our_command()[0]),
+            ("etcd", command_under_test()[0]),
             ("kube-apiserver", programs / "kube-apiserver"),
             ("kubectl", programs / "kubectl"),
         ):

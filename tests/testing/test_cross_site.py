@@ -9,7 +9,7 @@ import pytest
 
 from pyetcd.client import Client
 from pyetcd.testing import Etcd
-from tests.browser import Browser, need_chromium
+from tests.browser import Browser, require_chromium
 from tests.testing.control_process import ControlProcess
 
 TRY = """(async () => {{
@@ -24,7 +24,7 @@ TRY = """(async () => {{
 
 @pytest.fixture
 def browser(tmp_path: Path) -> Iterator[Browser]:
-    browser = Browser(need_chromium(), tmp_path / "profile")
+    browser = Browser(require_chromium(), tmp_path / "profile")
     yield browser
     browser.close()
 

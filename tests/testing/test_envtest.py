@@ -9,7 +9,7 @@ import urllib.request
 from pathlib import Path
 
 from pyetcd.launch.ports import free_port
-from tests.servers import our_command
+from tests.servers import command_under_test
 
 PATIENCE = 60
 
@@ -17,7 +17,7 @@ PATIENCE = 60
 def test_server_becomes_healthy_with_envtest_flags(tmp_path: Path) -> None:
     etcd = tmp_path / "assets" / "etcd"
     etcd.parent.mkdir()
-    etcd.symlink_to(our_command()[0])
+    etcd.symlink_to(command_under_test()[0])
     url = f"http://127.0.0.1:{free_port()}"
     flags = [f"--advertise-client-urls={url}", f"--listen-client-urls={url}", f"--data-dir={tmp_path / 'data'}"]
     process = subprocess.Popen([etcd, "--listen-peer-urls=http://localhost:0", *flags], stderr=subprocess.DEVNULL)

@@ -19,7 +19,7 @@ from pyetcd.client import Client
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd, EtcdCluster, EtcdProcess
 from pyetcd.testing.existing import ExistingEtcd
-from tests.upstream_tools import need_engine
+from tests.upstream_tools import require_raft_extension
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
 
@@ -133,7 +133,7 @@ def test_closing_existing_etcd_in_child_keeps_keys_of_parent() -> None:
 
 
 def test_cluster_fails_over_while_forked_child_is_alive() -> None:
-    need_engine()
+    require_raft_extension()
     with EtcdCluster(3) as cluster:
         client = cluster.client()
         client.put("a", "1")

@@ -16,7 +16,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.testing import Etcd, EtcdCluster
 from tests.plugins.cleanup import after_test
 from tests.testing.raw_grpc import PATIENCE, Raw
-from tests.upstream_tools import need, need_engine
+from tests.upstream_tools import require_raft_extension, require_tool
 
 HOUR = 3600
 
@@ -101,7 +101,7 @@ def test_keepalive_streams_are_notified_only_of_their_own_leases() -> None:
 
 
 def test_etcdctl_notices_expiry_immediately() -> None:
-    command = [need("etcdctl"), "lease", "keep-alive", "1"]
+    command = [require_tool("etcdctl"), "lease", "keep-alive", "1"]
     with Etcd() as etcd, Raw(etcd.endpoint) as raw:
         grant(raw, 1)
         command.append(f"--endpoints={etcd.endpoint}")
@@ -113,7 +113,7 @@ def test_etcdctl_notices_expiry_immediately() -> None:
 
 
 def test_clients_of_every_member_are_notified_of_expiry() -> None:
-    need_engine()
+    require_raft_extension()
     with EtcdCluster(3) as cluster, ExitStack() as connections:
         raws = [connections.enter_context(Raw(member.endpoint)) for member in cluster.members]
         grant(raws[0], 1)

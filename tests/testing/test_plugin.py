@@ -11,7 +11,7 @@ import pytest
 
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd
-from tests.upstream_tools import need_engine
+from tests.upstream_tools import require_raft_extension
 
 TEST = """
 def test_colour(etcd):
@@ -93,7 +93,7 @@ def test_factory_fixture_starts_servers_of_any_kind(tmp_path: Path) -> None:
 
 @pytest.mark.all
 def test_cluster_fixture_starts_a_cluster(tmp_path: Path) -> None:
-    need_engine()
+    require_raft_extension()
     assert "1 passed" in run(tmp_path, CLUSTER)
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.clusters.cluster import Cluster
-from tests.servers import OFFICIAL, Server
+from tests.servers import UPSTREAM_ETCD, Server
 from tests.upgrades import contents
 from tests.upgrades.versions import installed
 
@@ -29,7 +29,7 @@ MULTI_NODE_COMMITS = RECORDED_COMMITS[RECORDED_COMMITS.index("4289078") :]
 
 def main() -> None:
     RECORDED.mkdir(exist_ok=True)
-    expected = record(OFFICIAL)
+    expected = record(UPSTREAM_ETCD)
     ANSWERS.write_text(json.dumps(expected, indent=1) + "\n")
     for version in sys.argv[1:] or RECORDED_COMMITS:
         archive = RECORDED / f"{version}.tar.xz"

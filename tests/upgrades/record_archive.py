@@ -15,7 +15,7 @@ from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from tests.backup.archiver import KEY, BackupProcess
 from tests.migrate.workload import Client
 from tests.upgrades.record import RECORDED
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 ARCHIVES = RECORDED / "archives"
 STATES = {
@@ -42,7 +42,7 @@ def write(client: Client) -> None:
 def main(commit: str) -> None:
     with tempfile.TemporaryDirectory(prefix="recorded-") as folder:
         archive = Path(folder, "archive")
-        with EtcdProcess(str(need("etcd")), advertised=LOCALHOST) as source:
+        with EtcdProcess(str(require_tool("etcd")), advertised=LOCALHOST) as source:
             client = Client(source.endpoint)
             client.put(b"a", b"1")
             client.put(b"b", b"1")

@@ -20,7 +20,7 @@ from pyetcd.conformance.stress.command import Run, find_violations, run_workload
 from pyetcd.conformance.stress.traffic import Load
 
 from tests.clusters.cluster import Cluster, eventually
-from tests.servers import our_command
+from tests.servers import command_under_test
 from tests.upgrades.record import RECORDED_COMMITS
 from tests.upgrades.versions import installed
 
@@ -42,7 +42,7 @@ def main() -> int:
         for member in cluster.members.values():
             member.command = earlier
         with cluster:
-            there = roll(cluster, f"{options.version} → this version", our_command(), options.seconds)
+            there = roll(cluster, f"{options.version} → this version", command_under_test(), options.seconds)
             back = there and roll(cluster, f"this version → {options.version}", earlier, options.seconds)
     return 0 if back else 1
 

@@ -14,7 +14,7 @@ from tests.backup.restored_data import restore, values_in
 from tests.migrate.workload import Client
 from tests.unpacking import unpack
 from tests.upgrades.record_archive import ARCHIVES, STATES, key_of
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 VERSIONS = sorted(path.name.removesuffix(".tar.xz") for path in ARCHIVES.glob("*.tar.xz"))
 
@@ -45,7 +45,7 @@ def test_archive_of_earlier_version_restores_every_revision(archive: Path, key: 
 def test_backup_continues_archive_of_earlier_version(
     archive: Path, version: str, key: list[str], tmp_path: Path
 ) -> None:
-    with EtcdProcess(str(need("etcd")), tmp_path / "source", advertised=LOCALHOST) as etcd:
+    with EtcdProcess(str(require_tool("etcd")), tmp_path / "source", advertised=LOCALHOST) as etcd:
         etcd.stop()
         etcd.data_dir.rename(tmp_path / "new")
         flags = [each for each in LOCALHOST.flags() if "client" not in each]
@@ -56,7 +56,7 @@ def test_backup_continues_archive_of_earlier_version(
             f"--data-dir={etcd.data_dir}",
             *flags,
         ]
-        subprocess.run([need("etcdutl"), *words], check=True, capture_output=True)
+        subprocess.run([require_tool("etcdutl"), *words], check=True, capture_output=True)
         etcd.start()
         with BackupProcess(etcd.url, archive, key=key_of(version)) as archiver:
             archiver.wait_for(Client(etcd.endpoint).put(b"new", b"1"))

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.servers import WITHOUT_ENGINE, Server, our_command
+from tests.servers import WITHOUT_ENGINE, Server, command_under_test
 from tests.unpacking import unpack
 from tests.upgrades import contents
 from tests.upgrades.record import ANSWERS, MULTI_NODE_COMMITS, RECORDED, RECORDED_COMMITS
@@ -33,7 +33,7 @@ def unpacked(name: str, server: Server) -> Server:
 
 @pytest.mark.parametrize("version", [RECORDED_COMMITS[0], *BETWEEN, RECORDED_COMMITS[-1]])
 def test_directory_of_earlier_version_keeps_data_and_accepts_writes(version: str, told: Any, tmp_path: Path) -> None:
-    with unpacked(version, Server(our_command(), tmp_path)) as server:
+    with unpacked(version, Server(command_under_test(), tmp_path)) as server:
         assert contents.answers(server.endpoint) == told
         written = contents.next_revision(server.endpoint)
         assert written == 1 + int(told[0]["header"]["revision"])
@@ -42,7 +42,9 @@ def test_directory_of_earlier_version_keeps_data_and_accepts_writes(version: str
 
 
 @pytest.mark.parametrize("version", MULTI_NODE_COMMITS)
-@pytest.mark.parametrize("command", [our_command(), WITHOUT_ENGINE], ids=["as installed", "without the Raft extension"])
+@pytest.mark.parametrize(
+    "command", [command_under_test(), WITHOUT_ENGINE], ids=["as installed", "without the Raft extension"]
+)
 def test_cluster_member_of_earlier_version_starts_with_force_new_cluster(
     version: str, command: Sequence[str], told: Any, tmp_path: Path
 ) -> None:

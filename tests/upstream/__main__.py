@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from tests.doc_pages import rewrite
-from tests.servers import OFFICIAL, our_command
+from tests.servers import UPSTREAM_ETCD, command_under_test
 from tests.upstream import lists, report, robustness
 from tests.upstream.checkout import Suite, suites
 from tests.upstream.lists import Line
@@ -30,7 +30,7 @@ def main() -> int:
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.upstream", description="Run etcd's test suites on pyetcd.")
     parser.add_argument("what", nargs="?", choices=("run", "survey", "robustness"), default="run")
-    parser.add_argument("--server", help="Server command (default: pyetcd).", default=shlex.join(our_command()))
+    parser.add_argument("--server", help="Server command (default: pyetcd).", default=shlex.join(command_under_test()))
     parser.add_argument(
         "--only", help="Run only tests whose name contains this text. The docs are not updated.", default=""
     )
@@ -48,7 +48,7 @@ def run_selected(options: argparse.Namespace) -> int:
     text = report.table(selected, lists.read(lists.LEFT_OUT), reasons, verdicts)
     print(text)
     print(report.summary(verdicts))
-    if not options.only and tuple(shlex.split(options.server)) == our_command():
+    if not options.only and tuple(shlex.split(options.server)) == command_under_test():
         rewrite(report.PAGE, "make upstream", text)
     return int(report.UNEXPLAINED in text)
 
@@ -114,7 +114,7 @@ def survey(options: argparse.Namespace) -> int:
     asked: set[tuple[str, str]] = set()
     for suite in suites():
         for test in (test for test in suite.tests() if options.only in test):
-            outcome = run_test(suite, test, list(OFFICIAL), [], limit=options.limit)
+            outcome = run_test(suite, test, list(UPSTREAM_ETCD), [], limit=options.limit)
             found += [Line(suite.name, case, verdict) for case, verdict in outcome.verdicts.items()]
             asked.add((suite.name, test))
     known = [line for line in lists.read(lists.SELECTED) if (line.suite, line.test) not in asked]

@@ -8,7 +8,7 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
-from tests.upstream_tools import FOLDER
+from tests.upstream_tools import TOOLS_DIRECTORY
 
 TOOLS = ("etcdctl", "etcdutl")
 SCRIPT = """#!/bin/sh
@@ -21,10 +21,10 @@ def lay_out(folder: Path, server: list[str]) -> Path:
     """Fill a directory with etcd's tools, the previous etcd version, and an ``etcd`` script that runs ``server``."""
     folder.mkdir(parents=True, exist_ok=True)
     for tool in TOOLS:
-        (folder / tool).symlink_to(FOLDER / tool)
-    if (FOLDER / "etcd-3.6").exists():
-        (folder / "etcd-last-release").symlink_to(FOLDER / "etcd-3.6")
+        (folder / tool).symlink_to(TOOLS_DIRECTORY / tool)
+    if (TOOLS_DIRECTORY / "etcd-3.6").exists():
+        (folder / "etcd-last-release").symlink_to(TOOLS_DIRECTORY / "etcd-3.6")
     launcher = folder / "etcd"
-    launcher.write_text(SCRIPT.format(server=shlex.join(server), official=shlex.quote(str(FOLDER / "etcd"))))
+    launcher.write_text(SCRIPT.format(server=shlex.join(server), official=shlex.quote(str(TOOLS_DIRECTORY / "etcd"))))
     launcher.chmod(0o755)
     return folder

@@ -14,7 +14,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 RECORDED = Path(__file__).parents[2] / "testdata" / "gateway" / "exchanges.json"
 _DATE = re.compile(rb"Date: [^\r]+")
@@ -192,7 +192,7 @@ def _record(states: dict[str, tuple[int, list[str]]], *flags: str) -> list[dict[
         one.close()
         two.close()
         urls = {"client": f"http://127.0.0.1:{client}", "peer": f"http://127.0.0.1:{peer}"}
-        command = [need("etcd"), "--data-dir", folder, f"--listen-client-urls={urls['client']}"]
+        command = [require_tool("etcd"), "--data-dir", folder, f"--listen-client-urls={urls['client']}"]
         command += [f"--advertise-client-urls={urls['client']}", f"--listen-peer-urls={urls['peer']}"]
         command += ["--enable-grpc-gateway=false", "--log-level=fatal", *flags]
         server = subprocess.Popen(command)

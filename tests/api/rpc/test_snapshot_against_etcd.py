@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from tests.servers import ADVERTISED_PEER, OFFICIAL, Server, etcdctl, our_command
-from tests.upstream_tools import need
+from tests.servers import ADVERTISED_PEER, UPSTREAM_ETCD, Server, command_under_test, etcdctl
+from tests.upstream_tools import require_tool
 
 
 @pytest.fixture
 def ours(tmp_path: Path) -> Iterator[Server]:
     for tool in ("etcd", "etcdctl", "etcdutl"):
-        need(tool)
-    server = Server(our_command(), tmp_path / "ours")
+        require_tool(tool)
+    server = Server(command_under_test(), tmp_path / "ours")
     server.start()
     yield server
     server.stop()
@@ -36,7 +36,9 @@ def answer(server: Server, *arguments: str) -> Any:
 
 
 def etcdutl(*arguments: str | Path) -> str:
-    done = subprocess.run([str(need("etcdutl")), *map(str, arguments)], capture_output=True, text=True, timeout=60)
+    done = subprocess.run(
+        [str(require_tool("etcdutl")), *map(str, arguments)], capture_output=True, text=True, timeout=60
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout
 
@@ -71,7 +73,7 @@ IDENTITY = (
 
 def restored(snapshot: Path, folder: Path, *flags: str) -> Server:
     """Restore the snapshot with etcdutl, and return an etcd server that runs on the result."""
-    server = Server(OFFICIAL, folder)
+    server = Server(UPSTREAM_ETCD, folder)
     etcdutl("snapshot", "restore", snapshot, f"--data-dir={server.data_dir}", *IDENTITY, *flags)
     server.start()
     return server
@@ -79,8 +81,16 @@ def restored(snapshot: Path, folder: Path, *flags: str) -> Server:
 
 def restored_by_us(snapshot: Path, folder: Path, *flags: str) -> Server:
     """Restore the snapshot with pyetcd, and return a pyetcd server that runs on the result."""
-    server = Server(our_command(), folder)
-    command = [*our_command(), "snapshot", "restore", str(snapshot), f"--data-dir={server.data_dir}", *IDENTITY, *flags]
+    server = Server(command_under_test(), folder)
+    command = [
+        *command_under_test(),
+        "snapshot",
+        "restore",
+        str(snapshot),
+        f"--data-dir={server.data_dir}",
+        *IDENTITY,
+        *flags,
+    ]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
     server.start()
@@ -89,7 +99,7 @@ def restored_by_us(snapshot: Path, folder: Path, *flags: str) -> Server:
 
 @pytest.fixture
 def official(tmp_path: Path) -> Iterator[Server]:
-    server = Server(OFFICIAL, tmp_path / "first")
+    server = Server(UPSTREAM_ETCD, tmp_path / "first")
     server.start()
     yield server
     server.stop()

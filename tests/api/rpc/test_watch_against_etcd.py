@@ -20,10 +20,10 @@ FLAGS = ("--watch-progress-notify-interval=1s",)
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[servers.Server, servers.Server]]:
     """Yield a pyetcd server and an etcd server that have empty data directories and the same identity."""
-    upstream_tools.need("etcd")
+    upstream_tools.require_tool("etcd")
     folder: Path = tmp_path_factory.mktemp("official")
-    ours = servers.Server(servers.our_command(), folder / "ours", FLAGS)
-    official = servers.Server(servers.OFFICIAL, folder / "official", FLAGS)
+    ours = servers.Server(servers.command_under_test(), folder / "ours", FLAGS)
+    official = servers.Server(servers.UPSTREAM_ETCD, folder / "official", FLAGS)
     try:
         ours.start()
         official.start()

@@ -18,8 +18,8 @@ from tests.backup.archiver import KEY, BackupProcess
 from tests.backup.storage.object_store import ObjectStore
 from tests.bench.measure import cpu_seconds
 from tests.migrate.workload import Client
-from tests.servers import OFFICIAL
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD
+from tests.upstream_tools import require_tool
 
 POLL_SECONDS = 0.05
 ROUNDS = 4
@@ -53,7 +53,7 @@ class Puts(NamedTuple):
     def _command(self, endpoint: str) -> list[str]:
         keys = ["--sequential-keys", f"--key-space-size={self.writes}", "--val-size=256"]
         pace = ["--clients=200", f"--total={self.writes}", f"--rate={self.rate}"]
-        return [str(need("benchmark")), f"--endpoints={endpoint}", "put", *keys, *pace]
+        return [str(require_tool("benchmark")), f"--endpoints={endpoint}", "put", *keys, *pace]
 
 
 def _rate(done: list[Reached]) -> str:
@@ -66,12 +66,12 @@ def peak_memory(pid: int) -> str:
 
 
 def _recordings(folder: Path) -> Iterator[tuple[str, EtcdProcess, BackupProcess]]:
-    with EtcdProcess(OFFICIAL) as source, BackupProcess(source.url, folder / "plain") as archiver:
+    with EtcdProcess(UPSTREAM_ETCD) as source, BackupProcess(source.url, folder / "plain") as archiver:
         yield "directory", source, archiver
     with (
         ObjectStore() as store,
         store.in_environment(),
-        EtcdProcess(OFFICIAL) as source,
+        EtcdProcess(UPSTREAM_ETCD) as source,
         BackupProcess(source.url, folder / "distant", place=store.new_url(), key=KEY) as archiver,
     ):
         yield "encrypted bucket", source, archiver
@@ -119,8 +119,8 @@ def source_cpu(folder: Path, puts: Puts) -> Iterator[str]:
     """
     for number in range(ROUNDS):
         with (
-            EtcdProcess(OFFICIAL) as one,
-            EtcdProcess(OFFICIAL) as other,
+            EtcdProcess(UPSTREAM_ETCD) as one,
+            EtcdProcess(UPSTREAM_ETCD) as other,
             BackupProcess(one.url, folder / str(number)),
             ThreadPoolExecutor() as together,
         ):

@@ -30,13 +30,13 @@ from tests.backup.load import Load
 from tests.backup.recorded import CLUSTER, NOON
 from tests.bench.measure import cpu_seconds
 from tests.migrate.workload import Client
-from tests.servers import OFFICIAL
+from tests.servers import UPSTREAM_ETCD
 
 MOMENTS, KEYS, PER_SECOND = 100, 1_000_000, 1000
 
 
 def hashes(folder: Path) -> Iterator[str]:
-    with EtcdProcess(OFFICIAL) as source, BackupProcess(source.url, folder / "archive") as archiver:
+    with EtcdProcess(UPSTREAM_ETCD) as source, BackupProcess(source.url, folder / "archive") as archiver:
         load = Load(source.endpoint, 1, archiver.last_revision)
         load.start()
         load.write_more(15 * MOMENTS)

@@ -21,7 +21,7 @@ from tests.migrate.cluster_contents import Bystander, write_sample_data
 from tests.migrate.proxy import Proxy
 from tests.migrate.source_clusters import three_member_cluster
 from tests.migrate.workload import Client
-from tests.servers import OFFICIAL, Server
+from tests.servers import UPSTREAM_ETCD, Server
 
 PROGRAMS = ("pyetcd", "etcd", "etcd-3.6", "etcd-3.5", "etcd-3.4")
 UNRELATED_OBJECT = "changes_0001_000000000002_000000000003_20200101T000000.000Z_20200101T000001.000Z"
@@ -82,7 +82,7 @@ class FaultEnvironment:
         self.source.patience = PATIENCE
 
     def _start_bystanders(self, store: ObjectStore) -> None:
-        self.other = self.stack.enter_context(EtcdProcess(OFFICIAL, self.folder / "other", ["--unsafe-no-fsync"]))
+        self.other = self.stack.enter_context(EtcdProcess(UPSTREAM_ETCD, self.folder / "other", ["--unsafe-no-fsync"]))
         write_sample_data(Client(self.other.endpoint), "other", keys=200)
         self._bystander = Bystander(self.other.endpoint)
         self._unrelated_prefix = Objects(f"{self.bucket or store.new_url()}-old")

@@ -23,7 +23,7 @@ from tests.backup.restored_data import restored_keys
 from tests.backup.storage.bad_gateway import DOWN, FLAKY, GOOD, BadGateway
 from tests.backup.storage.object_store import ObjectStore
 from tests.migrate.workload import Client, until
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 pytestmark = pytest.mark.all
 
@@ -55,7 +55,7 @@ def acquired(objects: Objects, writer: str) -> BucketLock:
 def test_no_revision_is_lost_after_storage_outage_kill_and_compaction(
     objects: Objects, gateway: BadGateway, tmp_path: Path
 ) -> None:
-    with EtcdProcess(str(need("etcd"))) as source:
+    with EtcdProcess(str(require_tool("etcd"))) as source:
         client, archiver = (
             Client(source.endpoint),
             BackupProcess(source.url, tmp_path / "a", place=objects.url, key=KEY),
@@ -80,7 +80,7 @@ def test_no_revision_is_lost_after_storage_outage_kill_and_compaction(
 
 def test_backup_process_exits_when_it_loses_the_lock(objects: Objects, tmp_path: Path) -> None:
     with (
-        EtcdProcess(str(need("etcd"))) as source,
+        EtcdProcess(str(require_tool("etcd"))) as source,
         BackupProcess(source.url, tmp_path / "a", place=objects.url) as archiver,
     ):
         acquired(objects, json.loads(objects.get("lock")[0])["writer"])

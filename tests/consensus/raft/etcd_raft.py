@@ -14,7 +14,7 @@ import pytest
 
 from pyetcd.consensus.raft import ConfState, Entry
 from pyetcd.consensus.raft.records import decode_entry
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 SOURCE = Path(__file__).parent / "oracle"
 
@@ -63,7 +63,7 @@ class Library:
 
 @pytest.fixture(scope="module")
 def library(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Library]:
-    need("etcd")  # if etcd was built, a Go toolchain is available to build its Raft library
+    require_tool("etcd")  # if etcd was built, a Go toolchain is available to build its Raft library
     program = tmp_path_factory.mktemp("oracle") / "oracle"
     like_the_peers = os.environ | {"CGO_ENABLED": "0"}  # matches the etcd build, so that Go can reuse its build cache
     subprocess.run(["go", "build", "-trimpath", "-o", program, "."], cwd=SOURCE, env=like_the_peers, check=True)

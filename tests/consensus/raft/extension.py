@@ -6,9 +6,9 @@ from __future__ import annotations
 from typing import Any
 
 from pyetcd.pb import raft_pb2 as raftpb
-from tests.upstream_tools import need_engine
+from tests.upstream_tools import require_raft_extension
 
-need_engine()
+require_raft_extension()
 
 from pyetcd.consensus.raft.cluster_engine import ClusterEngine
 from pyetcd.consensus.raft.raftcore import Core

@@ -14,7 +14,7 @@ from pyetcd.transport.tls.info import TLSInfo
 from tests.clusters.raw_requests import put_all
 from tests.consensus.rafthttp.follower import Follower
 from tests.servers import Server, etcdctl, free_ports
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 TIMEOUT = 60
 
@@ -31,7 +31,7 @@ class Cluster:
     def __init__(self, folder: Path, scheme: str = "http") -> None:
         self.folder = folder
         self.tls: TLSInfo | None = None
-        self.server = Server((str(need("etcd")),), folder / "official")
+        self.server = Server((str(require_tool("etcd")),), folder / "official")
         self.url = url = f"{scheme}://127.0.0.1:{self.server.peer_port}"
         self.server.flags = (
             f"--listen-peer-urls={url}",

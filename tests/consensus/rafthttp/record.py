@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from tests.servers import Server, etcdctl, free_ports
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 TESTDATA = Path(__file__).parent / "testdata"
 STREAMS = (b"GET /raft/stream/message/", b"GET /raft/stream/msgapp/")
@@ -54,7 +54,7 @@ async def _copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter, kept: 
 
 def members(folder: Path) -> tuple[list[Server], list[Recorder]]:
     """Return three members and their recording proxies. The third member joins later."""
-    servers = [Server((str(need("etcd")),), folder / name) for name in "abc"]
+    servers = [Server((str(require_tool("etcd")),), folder / name) for name in "abc"]
     recorders = [Recorder(server.peer_port) for server in servers]
     urls = [f"http://127.0.0.1:{recorder.port}" for recorder in recorders]
     for at, (name, server) in enumerate(zip("abc", servers, strict=True)):

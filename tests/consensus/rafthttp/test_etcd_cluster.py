@@ -15,12 +15,12 @@ from pyetcd.pb import raft_pb2
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.transport.tls.info import TLSInfo
 from tests.consensus.rafthttp.etcd_cluster import Cluster, following, keys, until
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    need("etcdctl")
+    require_tool("etcdctl")
     cluster = Cluster(tmp_path)
     cluster.server.start()
     yield cluster

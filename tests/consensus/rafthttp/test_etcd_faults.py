@@ -14,7 +14,7 @@ from pyetcd.consensus.rafthttp import stream_reader
 from tests.consensus.rafthttp.etcd_cluster import TIMEOUT, Cluster, keys, until
 from tests.consensus.rafthttp.follower import Follower
 from tests.servers import Server, etcdctl
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 class Three(Cluster):
@@ -22,7 +22,7 @@ class Three(Cluster):
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
-        self.others = [Server((str(need("etcd")),), folder / name) for name in ("second", "third")]
+        self.others = [Server((str(require_tool("etcd")),), folder / name) for name in ("second", "third")]
         self.servers = [self.server, *self.others]
         known = ",".join(f"m{at}={url_of(server)}" for at, server in enumerate(self.servers))
         for at, server in enumerate(self.servers):
@@ -68,7 +68,7 @@ def url_of(server: Server) -> str:
 
 @pytest.fixture
 def three(tmp_path: Path) -> Iterator[Three]:
-    need("etcdctl")
+    require_tool("etcdctl")
     three = Three(tmp_path)
     yield three
     for server in three.servers:

@@ -21,7 +21,7 @@ from pyetcd.consensus.rafthttp.headers import (
 )
 from tests.consensus.rafthttp.recorded import recorded
 from tests.servers import Server, etcdctl
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 SELF, PEER, REMOVED, STRANGER, CLUSTER = 0xA, 0xB, 0xC, 0xD, 0xE
 HUNG_UP = Refusal(0, "the connection was closed")
@@ -114,8 +114,8 @@ class Official(NamedTuple):
 
 @pytest.fixture(scope="module")
 def official(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Official]:
-    need("etcdctl")
-    server = Server((str(need("etcd")),), Path(tmp_path_factory.mktemp("official")))
+    require_tool("etcdctl")
+    server = Server((str(require_tool("etcd")),), Path(tmp_path_factory.mktemp("official")))
     server.start()
     try:
         ids = {"stranger": STRANGER}

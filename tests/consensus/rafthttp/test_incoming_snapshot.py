@@ -18,7 +18,7 @@ from pyetcd.storage.file_ops import Files
 from pyetcd.storage.received_snapshot import ReceivedSnapshot
 from pyetcd.storage.worker import SteppedWorker
 from tests.servers import Server
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 
 def snapshot_message(index: int = 7) -> bytes:
@@ -102,7 +102,7 @@ def test_malformed_snapshot_is_rejected(name: str, tmp_path: Path) -> None:
 
 
 def test_etcd_rejects_malformed_snapshots_with_the_same_messages(tmp_path: Path) -> None:
-    server = Server((str(need("etcd")),), tmp_path)
+    server = Server((str(require_tool("etcd")),), tmp_path)
     server.start()
     try:
         connection = http.client.HTTPConnection("127.0.0.1", server.peer_port, timeout=60)

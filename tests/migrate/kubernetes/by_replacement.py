@@ -8,7 +8,7 @@ from tests.clusters.cluster import Cluster
 from tests.migrate.kubernetes.environment import PROGRESS
 from tests.migrate.kubernetes.phases import Phases
 from tests.migrate.replace.harness import ReplaceCommand
-from tests.servers import OFFICIAL
+from tests.servers import UPSTREAM_ETCD
 
 
 class Replaced:
@@ -29,5 +29,5 @@ class Replaced:
         cluster, replacing, normal = self._cluster, self._replacing, "etcd transfers leadership"
         phases.go(normal, lambda: cluster.move_leader("b" if cluster.leader() == "a" else "a"))
         phases.go("pyetcd replaces all three members", lambda: replacing.run("start", *replacing.flags))
-        phases.go("rollback to etcd", lambda: replacing.run("rollback", f"--program={OFFICIAL[0]}", PROGRESS))
+        phases.go("rollback to etcd", lambda: replacing.run("rollback", f"--program={UPSTREAM_ETCD[0]}", PROGRESS))
         return normal

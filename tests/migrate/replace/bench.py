@@ -26,7 +26,7 @@ from tests.clusters.cluster import Cluster
 from tests.migrate.bench import fill
 from tests.migrate.replace.harness import Load, ReplaceCommand
 from tests.migrate.workload import Client
-from tests.servers import OFFICIAL
+from tests.servers import UPSTREAM_ETCD
 from tests.upstream_tools import ROOT
 
 WRITERS, PAUSE = 12, 0.02
@@ -82,7 +82,7 @@ def replace_and_roll_back(keys: int, folder: Path) -> list[Cost]:
         with ReplaceCommand(cluster, folder) as replacing:
             old = replacing.old
             there = measure("replace with pyetcd", old, lambda: replacing.run("start", *replacing.flags), lambda: old)
-            program = f"--program={OFFICIAL[0]}"
+            program = f"--program={UPSTREAM_ETCD[0]}"
             back = measure("roll back to etcd", old, lambda: replacing.run("rollback", program), lambda: old)
             return [*costs, there, back]
 

@@ -38,7 +38,7 @@ from tests.migrate.replace.harness import PATIENCE, Load
 from tests.migrate.unrelated_clusters import start_diverged_copy
 from tests.migrate.workload import Client, until
 from tests.namespaces import enter
-from tests.servers import OFFICIAL, Server, our_command
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test
 
 MODULE = "tests.migrate.replace.faults"
 FAULTS = 6  # in each direction
@@ -54,7 +54,7 @@ class Scenario:
         self.log: list[str] = []
         machines = zip(NAMES, make_machines(self.random.choice(SIZES)), strict=False)
         places = [MemberSandbox(folder / name, Disk(folder / name), machine) for name, machine in machines]
-        self.cluster = Cluster([OFFICIAL] * len(places), places)
+        self.cluster = Cluster([UPSTREAM_ETCD] * len(places), places)
         self.cluster.start()
         self.nodes = self.cluster.nodes
         self.old = [node.endpoint for node in self.nodes]
@@ -62,7 +62,7 @@ class Scenario:
         for n in range(2000):  # more than the Raft log retains, so a new member needs a snapshot
             self.there.put(b"/base/%d" % (n % 500), b"x" * 100)
         node = self.random.choice(self.nodes)
-        self.copy = Server(OFFICIAL, folder / "copy", [f"--name={node.name}", "--force-new-cluster"])
+        self.copy = Server(UPSTREAM_ETCD, folder / "copy", [f"--name={node.name}", "--force-new-cluster"])
         self.copy.flags += (f"--advertise-client-urls=http://{self.copy.endpoint}",)
         # the copy's revision is lower or higher than the cluster's
         self.bystander = start_diverged_copy(self.copy, node, self.random.choice((1, 6000)))
@@ -78,7 +78,7 @@ class Scenario:
         )
         script.write_text(f'#!/bin/sh\ncase "$1" in\n{places}esac\n')
         script.chmod(0o755)
-        program = our_command() if verb == "start" else OFFICIAL
+        program = command_under_test() if verb == "start" else UPSTREAM_ETCD
         new = [
             f"--new=p{n}=http://{node.machine.address}:3379,http://{node.machine.address}:3380"
             for n, node in enumerate(self.nodes)
@@ -91,7 +91,14 @@ class Scenario:
         ]
 
     def launch(self, verb: str, source: str) -> subprocess.Popen[bytes]:
-        argv = [*our_command(), "migrate", "replace", verb, f"--data-dir={self.data_dir}", f"--from=http://{source}"]
+        argv = [
+            *command_under_test(),
+            "migrate",
+            "replace",
+            verb,
+            f"--data-dir={self.data_dir}",
+            f"--from=http://{source}",
+        ]
         with (self.folder / f"{verb}.log").open("ab") as log:
             return subprocess.Popen([*argv, *self.flags(verb)], stdout=log, stderr=log)
 

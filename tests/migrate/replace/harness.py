@@ -15,7 +15,7 @@ import grpc
 
 from tests.clusters.cluster import Cluster, eventually
 from tests.migrate.workload import Client, Watcher, Writer
-from tests.servers import free_ports, our_command
+from tests.servers import command_under_test, free_ports
 
 PATIENCE = 600.0
 
@@ -73,7 +73,7 @@ class ReplaceCommand:
         return found
 
     def launch(self, verb: str, *flags: str) -> subprocess.Popen[str]:
-        command = [*our_command(), "migrate", "replace", verb, f"--data-dir={self.data_dir}", *flags]
+        command = [*command_under_test(), "migrate", "replace", verb, f"--data-dir={self.data_dir}", *flags]
         return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
     def run(self, verb: str, *flags: str, status: int = 0) -> str:

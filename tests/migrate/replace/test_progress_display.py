@@ -19,7 +19,7 @@ from tests.clusters.cluster import Cluster
 from tests.clusters.conftest import programs
 from tests.migrate.replace.fake_cluster import FakeCluster, cluster, make_address
 from tests.migrate.replace.harness import ReplaceCommand
-from tests.servers import free_ports, our_command
+from tests.servers import command_under_test, free_ports
 
 STEP = "document.getElementById('step').innerText"
 
@@ -56,14 +56,16 @@ def test_web_ui_shows_replacement_progress_until_finished(browser: Browser, tmp_
     held = f"until [ -e {shlex.quote(str(may_start))} ]; do sleep 0.1; done; exec sh -c {{command}}"
     with (
         Cluster("o", tmp_path) as members,
-        ReplaceCommand(members, tmp_path, f"--run={held}", f"--program={shlex.join(our_command())}") as replacing,
+        ReplaceCommand(
+            members, tmp_path, f"--run={held}", f"--program={shlex.join(command_under_test())}"
+        ) as replacing,
     ):
         process = replacing.launch("start", *replacing.flags, f"--ui=:{port}")
         assert process.stdout is not None
         browser.open(process.stdout.readline().split("'")[1])
         browser.wait(f"{STEP} === 'start p0'")
         assert "p0\thas not started" in browser.text()
-        browser.pictures("replacing", tmp_path)
+        browser.save_screenshots("replacing", tmp_path)
         browser.click("#do-stop")
         browser.click("#confirm")
         browser.wait("document.getElementById('connection').innerText.startsWith('the command exited')")
@@ -74,7 +76,7 @@ def test_web_ui_shows_replacement_progress_until_finished(browser: Browser, tmp_
         may_start.touch()
         browser.wait("document.getElementById('headline').innerText === 'Every member has been replaced'")
         browser.wait("picture.is_last")
-        browser.pictures("replaced", tmp_path)
+        browser.save_screenshots("replaced", tmp_path)
         assert process.wait(60) == 0
         assert browser.problems == []
 

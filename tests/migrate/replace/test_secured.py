@@ -11,7 +11,7 @@ from pyetcd.launch.certificates import Authority
 from tests.clusters.cluster import Cluster
 from tests.clusters.conftest import programs
 from tests.migrate.replace.harness import Load, ReplaceCommand
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 __all__ = ["programs"]
 
@@ -44,6 +44,6 @@ def test_replacement_and_rollback_work_with_mtls_and_auth(tmp_path: Path) -> Non
         with Load(replacing.old, credentials) as load:
             assert "finished: " in replacing.run("start", *replacing.flags, *access)
             assert set(replacing.status(*access)["members"]) == {"p0", "p1", "p2"}
-            assert "finished: " in replacing.run("rollback", f"--program={need('etcd')}", *access, *flags)
+            assert "finished: " in replacing.run("rollback", f"--program={require_tool('etcd')}", *access, *flags)
             assert set(replacing.status(*access)["members"]) == {"a", "b", "c"}
             load.settle(replacing.old)

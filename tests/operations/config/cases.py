@@ -13,7 +13,7 @@ import tempfile
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 FOLDER = Path(__file__).parents[2] / "testdata" / "server"
 RECORDED = FOLDER / "refused.json"
@@ -225,7 +225,7 @@ def _run(case: Case, seconds: float) -> tuple[int, str, str, str]:
             arguments.append(f"--config-file={path}")
         environ = {"PATH": "/usr/bin:/bin", **dict(case.environ)}
         with subprocess.Popen(
-            [need("etcd"), *arguments],
+            [require_tool("etcd"), *arguments],
             cwd=folder,
             env=environ,
             text=True,
@@ -254,7 +254,7 @@ def start_etcd(case: Case) -> dict[str, Any]:
 
 
 def _etcd_flags() -> dict[str, str]:
-    text = subprocess.run([need("etcd"), "--help"], capture_output=True, text=True, check=True).stdout
+    text = subprocess.run([require_tool("etcd"), "--help"], capture_output=True, text=True, check=True).stdout
     return {name: default or "" for name, default in re.findall(r"^  --([\w-]+)(?: '?(.*?)'?)?$", text, re.MULTILINE)}
 
 

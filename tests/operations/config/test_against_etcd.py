@@ -19,7 +19,7 @@ from pyetcd.server.datadir.layout import with_data_dir
 from pyetcd.server.startup_log import starting_fields
 from tests.operations.config import cases
 from tests.operations.config.cases import Case
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 REFUSED = json.loads(cases.RECORDED.read_text())
 STARTED = json.loads(cases.STARTED.read_text())
@@ -104,7 +104,7 @@ def test_every_etcd_flag_is_known_and_has_the_same_default() -> None:
 
 def test_recordings_match_the_installed_etcd_binary() -> None:
     """A sample of the cases is run again."""
-    need("etcd")
+    require_tool("etcd")
     for row in REFUSED[::12]:
         again = cases.run_etcd(case_of(row))
         assert again == {key: row[key] for key in again}, row["case"]

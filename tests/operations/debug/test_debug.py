@@ -11,8 +11,8 @@ from typing import Any
 
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.operations.debug.vars import variables_handler
-from tests.servers import Server, our_command
-from tests.upstream_tools import need
+from tests.servers import Server, command_under_test
+from tests.upstream_tools import require_tool
 
 
 class Raft:
@@ -45,7 +45,10 @@ def raft_status(command: Sequence[str], folder: Path) -> dict[str, Any]:
 
 def test_raft_status_matches_etcd(tmp_path: Path) -> None:
     """Log indexes are not compared, because etcd may be queried before it has written its last entry."""
-    shown = [raft_status([str(need("etcd"))], tmp_path / "official"), raft_status(our_command(), tmp_path / "ours")]
+    shown = [
+        raft_status([str(require_tool("etcd"))], tmp_path / "official"),
+        raft_status(command_under_test(), tmp_path / "ours"),
+    ]
     for found in shown:
         progress = found["progress"][found["id"]]
         assert progress.pop("next") > progress.pop("match")

@@ -24,8 +24,8 @@ from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents, read_wal
 from tests.server.history import FLAGS, Client, copy, fill, fingerprint, read_everything, trim_preallocated_space
-from tests.servers import ADVERTISED_PEER, OFFICIAL, NotReady, Server, our_command
-from tests.upstream_tools import need
+from tests.servers import ADVERTISED_PEER, UPSTREAM_ETCD, NotReady, Server, command_under_test
+from tests.upstream_tools import require_tool
 
 IDENTITY = (
     "--name=default",
@@ -44,12 +44,12 @@ def stopped() -> Iterator[list[Server]]:
 
 
 def official(release: str) -> tuple[str, ...]:
-    need("etcdctl")
-    return (str(need(release)),)
+    require_tool("etcdctl")
+    return (str(require_tool(release)),)
 
 
 def ours_on(data_dir: Path, folder: Path, *flags: str) -> Server:
-    server = Server(our_command(), folder, flags)
+    server = Server(command_under_test(), folder, flags)
     server.data_dir = data_dir
     return server
 
@@ -94,10 +94,10 @@ def back_to_official(ours: Server, folder: Path, stopped: list[Server]) -> dict[
     saved = folder / "saved.db"
     with Client(ours, "root") as call:
         call.save(saved)
-    server = Server((str(need("etcd")),), folder / "back", FLAGS)
+    server = Server((str(require_tool("etcd")),), folder / "back", FLAGS)
     stopped.append(server)
     done = subprocess.run(
-        [str(need("etcdutl")), "snapshot", "restore", str(saved), f"--data-dir={server.data_dir}", *IDENTITY],
+        [str(require_tool("etcdutl")), "snapshot", "restore", str(saved), f"--data-dir={server.data_dir}", *IDENTITY],
         capture_output=True,
         text=True,
     )
@@ -148,7 +148,7 @@ def test_import_is_rejected_while_etcd_uses_the_directory(
     data_dir: Path, tmp_path: Path, stopped: list[Server]
 ) -> None:
     running = ours_on(data_dir, tmp_path / "running")
-    running.command = OFFICIAL
+    running.command = UPSTREAM_ETCD
     stopped.append(running)
     running.start()
     assert "is in use by a running etcd server. Stop that server first" in refused(ours_on(data_dir, tmp_path / "new"))
@@ -164,7 +164,7 @@ def test_startup_fails_if_etcd_ran_again_after_the_import(
     put(new, "ours")
     new.stop()
     old = ours_on(data_dir, tmp_path / "old")
-    old.command = OFFICIAL
+    old.command = UPSTREAM_ETCD
     stopped.append(old)
     old.start()
     put(old, "theirs")
@@ -321,8 +321,8 @@ def kill_when(server: Server, appears: Path, delay: float) -> bool:
 
 
 def test_force_new_cluster_on_one_of_three_etcd_members_matches_etcd(tmp_path: Path, stopped: list[Server]) -> None:
-    need("etcd")
-    three = [Server(OFFICIAL, tmp_path / name) for name in ("m0", "m1", "m2")]
+    require_tool("etcd")
+    three = [Server(UPSTREAM_ETCD, tmp_path / name) for name in ("m0", "m1", "m2")]
     urls = [f"http://127.0.0.1:{server.peer_port}" for server in three]
     cluster = ",".join(f"m{n}={url}" for n, url in enumerate(urls))
     for n, server in enumerate(three):
@@ -364,7 +364,7 @@ def has_version(server: Server) -> bool:
 
 
 def test_force_new_cluster_removes_the_learner_and_keeps_the_data(tmp_path: Path, stopped: list[Server]) -> None:
-    server = Server(our_command(), tmp_path)
+    server = Server(command_under_test(), tmp_path)
     stopped.append(server)
     server.start()
     put(server, "kept")

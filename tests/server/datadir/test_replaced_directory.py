@@ -12,7 +12,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.servers import NotReady, Server, our_command
+from tests.servers import NotReady, Server, command_under_test
 
 
 def put(server: Server, key: bytes, count: int = 1) -> None:
@@ -39,7 +39,7 @@ def resume(server: Server) -> None:
 
 
 def successor(old: Server, folder: Path) -> Server:
-    server = Server(our_command(), folder)
+    server = Server(command_under_test(), folder)
     server.data_dir = old.data_dir
     return server
 
@@ -90,7 +90,7 @@ def link(directory: Path) -> None:
 def test_stopping_server_does_not_modify_a_replaced_data_directory(
     tmp_path: Path, change: Callable[[Path], None], told: str
 ) -> None:
-    old = Server(our_command(), tmp_path / "old")
+    old = Server(command_under_test(), tmp_path / "old")
     new = successor(old, tmp_path / "new")
     try:
         old.start()
@@ -122,7 +122,7 @@ def test_stopping_server_does_not_modify_a_replaced_data_directory(
 
 def test_no_data_is_lost_when_the_directory_is_moved_while_the_server_runs(tmp_path: Path) -> None:
     """After the move, the server writes more than one WAL segment, flushes, and shuts down cleanly."""
-    server = Server(our_command(), tmp_path / "server")
+    server = Server(command_under_test(), tmp_path / "server")
     try:
         server.start()
         put(server, b"before")
@@ -143,7 +143,7 @@ def test_no_data_is_lost_when_the_directory_is_moved_while_the_server_runs(tmp_p
 def test_stopping_server_does_not_remove_the_unix_socket_of_its_successor(tmp_path: Path) -> None:
     """A starting server takes over the socket path. A stopping server removes only its own socket."""
     path = tmp_path / "socket"
-    old, new = (Server(our_command(), tmp_path / name) for name in ("old", "new"))
+    old, new = (Server(command_under_test(), tmp_path / name) for name in ("old", "new"))
     for server in (old, new):
         server.flags = (f"--listen-client-urls=http://{server.endpoint},unix://{path}",)
     try:

@@ -11,7 +11,7 @@ import pytest
 
 from pyetcd.launch.certificates import Authority
 from pyetcd.launch.ports import free_port
-from tests.servers import OFFICIAL, NotReady, Server, etcdctl, our_command
+from tests.servers import UPSTREAM_ETCD, NotReady, Server, command_under_test, etcdctl
 
 REASON = re.compile(r"failed to join discovery cluster \((.*?)\)[\"\\]")
 
@@ -51,18 +51,20 @@ def test_unusable_discovery_certificates_fail_with_the_same_error_as_etcd(
         authority.issue(name, name)
     flags = [f"--discovery-{flag}={tmp_path / 'ca' / name}" for flag, name in names.items()]
     flags.append(f"--discovery-endpoints=https://127.0.0.1:{free_port()}")
-    assert refusal(our_command(), tmp_path / "ours", flags) == refusal(OFFICIAL, tmp_path / "official", flags)
+    assert refusal(command_under_test(), tmp_path / "ours", flags) == refusal(
+        UPSTREAM_ETCD, tmp_path / "official", flags
+    )
 
 
 def test_discovery_ignores_proxy_environment_variables(tmp_path: Path) -> None:
     """etcd's discovery client also ignores these variables."""
-    service, nobody = Server(OFFICIAL, tmp_path / "service"), f"http://127.0.0.1:{free_port()}"
+    service, nobody = Server(UPSTREAM_ETCD, tmp_path / "service"), f"http://127.0.0.1:{free_port()}"
     service.start()
     try:
         assert etcdctl(service.endpoint, "put", "/_etcd/registry/secret/_config/size", "1").returncode == 0
         flags = ["--discovery-token=secret", f"--discovery-endpoints=http://{service.endpoint}"]
         proxies = dict.fromkeys(("http_proxy", "https_proxy", "grpc_proxy"), nobody)
-        member = Unlisted(our_command(), tmp_path / "member", flags, environment={**os.environ, **proxies})
+        member = Unlisted(command_under_test(), tmp_path / "member", flags, environment={**os.environ, **proxies})
         member.start()
         member.stop()
     finally:

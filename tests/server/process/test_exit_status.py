@@ -19,8 +19,8 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.frames import PREFACE
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
-from tests.servers import OFFICIAL, Server, our_command
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test
+from tests.upstream_tools import require_tool
 
 TERM, INT = signal.SIGTERM, signal.SIGINT
 PATIENCE = 120  # seconds; long enough to distinguish a hang from a slow machine
@@ -29,7 +29,7 @@ Moment = Callable[[Server, ExitStack], None]
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[Server]:
-    server = Server(our_command(), tmp_path)
+    server = Server(command_under_test(), tmp_path)
     yield server
     server.kill()
 
@@ -140,7 +140,7 @@ def test_signal_stops_the_server_cleanly_in_any_connection_state(
 
 
 def test_sigterm_stops_the_server_cleanly_during_a_tls_handshake(tmp_path: Path) -> None:
-    server = Server(our_command(), tmp_path)
+    server = Server(command_under_test(), tmp_path)
     server.flags = (f"--listen-client-urls=http://{server.endpoint},https://{server.endpoint}", "--auto-tls")
     try:
         server.start()
@@ -155,7 +155,7 @@ def test_sigterm_stops_the_server_cleanly_during_a_tls_handshake(tmp_path: Path)
 
 def test_mirror_exits_cleanly_on_sigterm_and_on_the_stop_command(tmp_path: Path) -> None:
     """A mirror is a member with additional replication threads."""
-    need("etcd")
+    require_tool("etcd")
     source = upstream_server(tmp_path / "source")
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     try:
@@ -238,10 +238,10 @@ def test_signal_during_startup_terminates_the_process(
     ],
 )
 def test_failed_startup_has_the_same_exit_status_and_last_log_line_as_etcd(tmp_path: Path, flag: str) -> None:
-    need("etcd")
+    require_tool("etcd")
     endings = []
     with socket.create_server(("127.0.0.1", 0)) as taken:
-        for name, command in (("official", OFFICIAL), ("ours", our_command())):
+        for name, command in (("official", UPSTREAM_ETCD), ("ours", command_under_test())):
             server = Server(command, tmp_path / name)
             flags = flag.format(taken=taken.getsockname()[1], free=server.client_port)
             server.flags = tuple(flags.split())

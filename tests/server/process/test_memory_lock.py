@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.server.history import Client
-from tests.servers import Server, our_command
+from tests.servers import Server, command_under_test
 
 
 def locked_kilobytes(pid: int) -> int:
@@ -20,7 +20,7 @@ def locked_kilobytes(pid: int) -> int:
 
 @pytest.mark.skipif(not Path("/proc/self/status").exists(), reason="needs /proc")
 def test_memory_mlock_flag_locks_the_process_memory(tmp_path: Path) -> None:
-    server = Server(our_command(), tmp_path, ("--memory-mlock",))
+    server = Server(command_under_test(), tmp_path, ("--memory-mlock",))
     limit, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
     if limit != resource.RLIM_INFINITY and subprocess.run(["id", "-u"], capture_output=True).stdout != b"0\n":
         pytest.skip("this user is not permitted to lock memory")

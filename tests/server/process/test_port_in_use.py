@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.servers import free_ports, our_command
+from tests.servers import command_under_test, free_ports
 
 CASES = {
     "--listen-peer-urls": "--listen-peer-urls",
@@ -25,7 +25,12 @@ def test_port_in_use_error_names_the_flags_that_select_another_port(flag: str, t
     with socket.create_server(("127.0.0.1", 0)) as other:
         own[flag] = other.getsockname()[1]
         urls = [f"{name}=http://127.0.0.1:{port}" for name, port in own.items()]
-        command = [*our_command(), f"--data-dir={tmp_path}/d", "--advertise-client-urls=http://127.0.0.1:1", *urls]
+        command = [
+            *command_under_test(),
+            f"--data-dir={tmp_path}/d",
+            "--advertise-client-urls=http://127.0.0.1:1",
+            *urls,
+        ]
         said = subprocess.run(command, capture_output=True, text=True, timeout=120).stderr
     last = json.loads(said.splitlines()[-1])
     assert last["error"] == f"listen tcp 127.0.0.1:{own[flag]}: bind: address already in use"

@@ -10,11 +10,11 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.servers import NotReady, Server, our_command
+from tests.servers import NotReady, Server, command_under_test
 
 
 def limited(folder: Path, limit: int, *flags: str) -> Server:
-    return Server(("bash", "-c", f'ulimit -n {limit}; exec "$@"', "limited", *our_command()), folder, flags)
+    return Server(("bash", "-c", f'ulimit -n {limit}; exec "$@"', "limited", *command_under_test()), folder, flags)
 
 
 def put(channel: grpc.Channel, key: bytes, value: bytes) -> None:
@@ -43,7 +43,7 @@ def test_idle_connections_cannot_exhaust_the_file_descriptors_for_storage(tmp_pa
 
 def test_world_readable_data_directory_logs_a_warning(tmp_path: Path) -> None:
     """CVE-2020-15113: the permissions of an existing directory are reported but not changed."""
-    server = Server(our_command(), tmp_path)
+    server = Server(command_under_test(), tmp_path)
     server.data_dir.mkdir()
     server.data_dir.chmod(0o755)
     server.start()

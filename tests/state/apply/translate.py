@@ -7,17 +7,17 @@ from typing import Any
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.model import (
     KV,
-    Answer,
     Compare,
-    DeleteAnswer,
     DeleteRange,
+    DeleteReply,
     Op,
+    OpReply,
     Put,
-    PutAnswer,
+    PutReply,
     Range,
-    RangeAnswer,
+    RangeReply,
     Txn,
-    TxnAnswer,
+    TxnReply,
 )
 
 TARGETS = ("version", "create_revision", "mod_revision", "value", "lease")
@@ -64,19 +64,19 @@ def kv(message: Any) -> KV:
     return KV(m.key, m.create_revision, m.mod_revision, m.version, m.value, m.lease)
 
 
-def answer(op: Op, message: Any) -> Answer:
+def answer(op: Op, message: Any) -> OpReply:
     """Convert a response message to the model's response type."""
     revision = message.header.revision
     if isinstance(op, Range):
-        return RangeAnswer(tuple(map(kv, message.kvs)), message.count, message.more, revision)
+        return RangeReply(tuple(map(kv, message.kvs)), message.count, message.more, revision)
     if isinstance(op, Put):
-        return PutAnswer(revision, kv(message.prev_kv) if message.HasField("prev_kv") else None)
+        return PutReply(revision, kv(message.prev_kv) if message.HasField("prev_kv") else None)
     if isinstance(op, DeleteRange):
-        return DeleteAnswer(message.deleted, revision, tuple(map(kv, message.prev_kvs)))
+        return DeleteReply(message.deleted, revision, tuple(map(kv, message.prev_kvs)))
     assert isinstance(op, Txn)
     ops = op.success if message.succeeded else op.failure
     answers = [answer(o, getattr(r, r.WhichOneof("response"))) for o, r in zip(ops, message.responses, strict=True)]
-    return TxnAnswer(message.succeeded, tuple(answers), revision if message.header.ByteSize() else None)
+    return TxnReply(message.succeeded, tuple(answers), revision if message.header.ByteSize() else None)
 
 
 KINDS = {Range: "range", Put: "put", DeleteRange: "delete_range", Txn: "txn"}

@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives import serialization as ser
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from pyetcd.pb import rpc_pb2 as rpc
-from tests.servers import OFFICIAL, Server, our_command
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test
+from tests.upstream_tools import require_tool
 
 MAKE = {
     "RS256": lambda: rsa.generate_private_key(65537, 2048),
@@ -45,12 +45,12 @@ def log_in(server: Server) -> str:
 
 @pytest.fixture(params=MAKE)
 def pair(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[list[Server]]:
-    need("etcd")
+    require_tool("etcd")
     key = tmp_path / "key.pem"
     made: Any = MAKE[request.param]()
     key.write_bytes(made.private_bytes(ser.Encoding.PEM, ser.PrivateFormat.PKCS8, ser.NoEncryption()))
     flag = f"--auth-token=jwt,sign-method={request.param},priv-key={key},ttl=1h"
-    commands = {"theirs": OFFICIAL, "ours": our_command()}
+    commands = {"theirs": UPSTREAM_ETCD, "ours": command_under_test()}
     servers = [Server(command, tmp_path / name, [flag]) for name, command in commands.items()]
     started: list[Server] = []
     try:

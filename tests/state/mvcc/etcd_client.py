@@ -11,8 +11,8 @@ import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.mvcc import Query
-from tests.servers import OFFICIAL, Server
-from tests.upstream_tools import need
+from tests.servers import UPSTREAM_ETCD, Server
+from tests.upstream_tools import require_tool
 
 
 class Etcd:
@@ -64,8 +64,8 @@ def _without_header(answer: bytes) -> bytes:
 
 @pytest.fixture
 def etcd(tmp_path: Path) -> Iterator[Etcd]:
-    need("etcd")
-    server = Server(OFFICIAL, tmp_path)
+    require_tool("etcd")
+    server = Server(UPSTREAM_ETCD, tmp_path)
     server.start()
     peer = Etcd(server.endpoint)
     yield peer

@@ -7,7 +7,7 @@ import google_crc32c
 from pyetcd.pb import kv_pb2
 from pyetcd.state.mvcc import Change, Query, RangeResult, Store, rope
 from pyetcd.state.mvcc.record import body_of, decode, encode_tombstone
-from tests.model import KV, Event, Range, RangeAnswer
+from tests.model import KV, Event, Range, RangeReply
 
 
 def query(q: Range) -> Query:
@@ -21,14 +21,14 @@ def kv(framed: bytes) -> KV:
     return KV(*decode(framed))
 
 
-def answer(result: RangeResult) -> RangeAnswer:
+def answer(result: RangeResult) -> RangeReply:
     """Convert a store result to the model's type, and check the invariants of its Rope."""
     entries = result.kvs.entries()
     assert result.kvs.size == len(result.kvs.join()) and result.returned == len(entries)
     pieces = list(result.kvs.pieces())
     assert b"".join(pieces) == result.kvs.join() == b"".join(entries)
     assert all(0 < len(piece) <= rope.PIECE for piece in pieces)
-    return RangeAnswer(tuple(map(kv, entries)), result.count, result.more, result.revision)
+    return RangeReply(tuple(map(kv, entries)), result.count, result.more, result.revision)
 
 
 def event(change: Change) -> Event:

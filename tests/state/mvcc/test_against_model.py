@@ -14,7 +14,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from pyetcd.errors import Compacted, FutureRevision
 from pyetcd.state.mvcc import HashResult, MemoryBackend, RangeResult, RangeStreamCursor, Rope, Store
 from tests.examples import examples
-from tests.model import COMPACTED, DeleteRange, Model, Put, Range, RangeAnswer, Refused
+from tests.model import COMPACTED, DeleteRange, Model, Put, Range, RangeReply, Refused
 from tests.state.mvcc.helpers import SlowHash, answer, event, kv, query
 from tests.state.small_slices import STORE_SIZES, small_slices
 
@@ -102,7 +102,7 @@ class Twins(RuleBasedStateMachine):
                     continue
             done.append(op)
         expected = self.model.batch(tuple(done))
-        assert answers == [a for a in expected if isinstance(a, RangeAnswer)]
+        assert answers == [a for a in expected if isinstance(a, RangeReply)]
         changes = txn.end()
         assert txn.revision == self.model.revision
         if changes:

@@ -12,19 +12,19 @@ from pyetcd.pb import kv_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.model import (
     KV,
-    Answer,
     Compare,
-    DeleteAnswer,
     DeleteRange,
+    DeleteReply,
     Model,
     Op,
+    OpReply,
     Put,
-    PutAnswer,
+    PutReply,
     Range,
-    RangeAnswer,
+    RangeReply,
     Refused,
     Txn,
-    TxnAnswer,
+    TxnReply,
 )
 from tests.state.mvcc.etcd_client import Etcd, etcd
 
@@ -112,20 +112,20 @@ def kv_pb(kv: KV) -> Any:
     )
 
 
-def answer_pb(a: Answer) -> Any:
+def answer_pb(a: OpReply) -> Any:
     header = rpc.ResponseHeader(revision=a.revision or 0)
-    if isinstance(a, RangeAnswer):
+    if isinstance(a, RangeReply):
         ranged = rpc.RangeResponse(header=header, kvs=map(kv_pb, a.kvs), more=a.more, count=a.count)
         return rpc.ResponseOp(response_range=ranged)
-    if isinstance(a, PutAnswer):
+    if isinstance(a, PutReply):
         return rpc.ResponseOp(response_put=rpc.PutResponse(header=header, prev_kv=kv_pb(a.prev) if a.prev else None))
-    if isinstance(a, DeleteAnswer):
+    if isinstance(a, DeleteReply):
         deleted = rpc.DeleteRangeResponse(header=header, deleted=a.deleted, prev_kvs=map(kv_pb, a.prevs))
         return rpc.ResponseOp(response_delete_range=deleted)
     return rpc.ResponseOp(response_txn=txn_answer_pb(a))
 
 
-def txn_answer_pb(a: TxnAnswer) -> Any:
+def txn_answer_pb(a: TxnReply) -> Any:
     header = rpc.ResponseHeader(revision=a.revision or 0)
     return rpc.TxnResponse(header=header, succeeded=a.succeeded, responses=map(answer_pb, a.responses))
 

@@ -13,12 +13,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
-from tests.servers import OFFICIAL, Server, free_ports, our_command
-from tests.upstream_tools import FOLDER, need
+from tests.servers import UPSTREAM_ETCD, Server, command_under_test, free_ports
+from tests.upstream_tools import TOOLS_DIRECTORY, require_tool
 
 Result = TypeVar("Result")
 
-SIDES = {"official": OFFICIAL, "ours": our_command()}
+SIDES = {"official": UPSTREAM_ETCD, "ours": command_under_test()}
 CURL_STREAM_RESET = 92
 REJECTED = "rejected connection on client endpoint"
 REJECTION_TIMEOUT = "5s"  # allows several connection attempts, even if the machine pauses
@@ -76,7 +76,7 @@ class TLSServer(Server):
 
     def etcdctl(self, url: str, *arguments: str, patience: str = "60s") -> subprocess.CompletedProcess[str]:
         """Run etcdctl with the timeout ``patience``. Use REJECTION_TIMEOUT for a client that is always rejected."""
-        command = [str(FOLDER / "etcdctl"), f"--endpoints={url.format(**self.ports)}", "--dial-timeout=60s"]
+        command = [str(TOOLS_DIRECTORY / "etcdctl"), f"--endpoints={url.format(**self.ports)}", "--dial-timeout=60s"]
         command += [f"--command-timeout={patience}"]
         return subprocess.run([*command, *arguments], capture_output=True, text=True, timeout=120, env={})
 
@@ -121,7 +121,7 @@ def run_on_both(sides: Mapping[str, TLSServer], work: Callable[[TLSServer], Resu
 @contextmanager
 def both(folder: Path, *flags: str) -> Iterator[Mapping[str, TLSServer]]:
     """Start both servers, and yield them."""
-    need("etcd")
+    require_tool("etcd")
     servers = {side: TLSServer(side, folder / side, *flags) for side in SIDES}
     try:
         run_on_both(servers, lambda server: server.start())

@@ -17,7 +17,7 @@ from pyetcd.operations.config.settings import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
 from pyetcd.server.ports.listeners import ListenError, Listeners, OwnCertificateError, ServingError
 from tests.servers import free_ports
-from tests.upstream_tools import need
+from tests.upstream_tools import require_tool
 
 HTTPS = "--listen-client-urls=https://127.0.0.1:{a}"
 HTTP = "--listen-client-urls=http://127.0.0.1:{a}"
@@ -105,7 +105,7 @@ def last_words(lines: list[str]) -> tuple[str, str, str]:
 
 
 def official(flags: list[str]) -> tuple[str, str, str]:
-    done = subprocess.run([str(need("etcd")), *flags], capture_output=True, text=True, timeout=60)
+    done = subprocess.run([str(require_tool("etcd")), *flags], capture_output=True, text=True, timeout=60)
     assert done.returncode == 1
     return last_words(done.stderr.splitlines())
 
