@@ -38,6 +38,7 @@ class LeaseRevoker:
         self.propose = propose
         self.loop = loop
         self._next_poll = 0.0
+        self._in_flight: set[int] = set()  # IDs of the leases whose revocations await their results
         self._cancel: Callable[[], None] | None = None
 
     def start(self) -> None:
@@ -47,6 +48,7 @@ class LeaseRevoker:
         self._schedule_clock_update()
 
     def stop(self) -> None:
+        self._in_flight = set()
         if self._cancel is not None:
             self._cancel()
             self._cancel = None
@@ -74,12 +76,20 @@ class LeaseRevoker:
 
     def _poll(self, timestamp: float) -> None:
         for lease_id in self.lessor.expired(timestamp):
-            request = rpc.LeaseRevokeRequest(ID=lease_id)
-            self.propose("lease_revoke", request.SerializeToString(), request, _ignore)
+            # A second revocation could follow a new grant of the same ID in the log, and revoke the new lease.
+            if lease_id not in self._in_flight:
+                self._in_flight.add(lease_id)
+                request = rpc.LeaseRevokeRequest(ID=lease_id)
+                done = partial(_forget, self._in_flight, lease_id)
+                self.propose("lease_revoke", request.SerializeToString(), request, done)
         if due := self.lessor.due_checkpoints(timestamp):
             checkpoints = [rpc.LeaseCheckpoint(ID=lease_id, remaining_TTL=remaining) for lease_id, remaining in due]
             checkpoint = rpc.LeaseCheckpointRequest(checkpoints=checkpoints)
             self.propose("lease_checkpoint", checkpoint.SerializeToString(), checkpoint, _ignore)
+
+
+def _forget(in_flight: set[int], lease_id: int, result: object) -> None:
+    in_flight.discard(lease_id)
 
 
 def _ignore(result: object) -> None:

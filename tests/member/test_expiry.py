@@ -50,8 +50,12 @@ class Watched:
         self.lessor.grant(ID, TTL, self.loop.now())
         self.revoked: list[int] = []
         self.answers: list[int | None] = []
-        expiry = LeaseRevoker(self.lessor, lambda field, body, r, done: self.revoked.append(r.ID), self.loop)  # type: ignore[attr-defined]
-        expiry.start()
+        self.callbacks = []
+        LeaseRevoker(self.lessor, self.propose, self.loop).start()
+
+    def propose(self, field, body, request, done) -> None:
+        self.revoked.append(request.ID)
+        self.callbacks.append(done)
 
     def renew(self) -> None:
         self.answers.append(self.lessor.renew(ID, self.loop.now()))
@@ -88,6 +92,16 @@ def test_renewal_shortly_after_expiry_returns_ttl_zero() -> None:
     watched.loop.advance(TTL + 0.25)
     watched.renew()
     assert watched.answers == [0]
+
+
+def test_revocation_is_repeated_only_after_the_earlier_proposal_has_failed() -> None:
+    """A duplicate could follow a new grant of the same ID in the log, and revoke the new lease."""
+    watched = Watched()
+    watched.loop.advance(TTL + 6.0)
+    assert watched.revoked == [ID]
+    watched.callbacks[0](TimeoutError())
+    watched.loop.advance(4.0)
+    assert watched.revoked == [ID, ID]
 
 
 def test_uvloop_reads_ready_sockets_within_two_iterations() -> None:
