@@ -61,6 +61,7 @@ class Compactor:
     def forget(self) -> None:
         """Discard all passes, because their state has been replaced."""
         self._queue.clear()
+        self.failure = None
         self._finished = self._added
         self._notify_waiters()
 

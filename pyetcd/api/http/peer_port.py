@@ -257,7 +257,7 @@ class PeerHandlers:
             done(http_error(400, status(result)[1].removeprefix("etcdserver: ")))
             return
         fields: dict[str, Any] = {
-            "header": {"revision": current},
+            "header": {"revision": max(current, result.hash_revision)},
             "hash": result.hash,
             "compact_revision": result.compact_revision,
             "hash_revision": result.hash_revision,

@@ -149,6 +149,7 @@ class MaintenanceService:
         response = rpc.HashKVResponse(hash=result.hash, compact_revision=result.compact_revision)
         if not self.release.plain_hash:
             response.hash_revision = result.hash_revision
+        revision = max(revision, result.hash_revision)  # A snapshot may have restarted the hash at a later revision.
         call.reply(self.member.header(revision) + response.SerializeToString())
 
     def _work(self, call: Call, steps: Iterator[Any], answer: Callable[[Call, Any], None], timings: Histogram) -> None:

@@ -53,8 +53,15 @@ class AuthStore(AuthRecords):
         self.enabled = False
 
     def load(self) -> None:
-        """Reload from the backend after a restart. Earlier tokens are lost."""
+        """Load the state from the backend, at startup or after a snapshot.
+
+        The entries that a snapshot skips may have invalidated any token. All simple tokens are therefore dropped if
+        the auth revision has changed.
+        """
+        before = self.revision
         super().load()
+        if self.revision != before:
+            self.tokens.disable()
         self.enabled = self._backend.get(Bucket.AUTH, ENABLED_KEY) == b"\x01"
         if self.enabled:
             self.tokens.enable()
