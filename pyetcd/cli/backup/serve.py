@@ -45,7 +45,7 @@ def serve_restore_point(args: argparse.Namespace) -> int:
     try:
         config, log = _config(args)
     except (HelpRequested, UsageError) as error:
-        print(f"Error: {error or 'to list the server flags, run pyetcd --help'}", file=sys.stderr)
+        print(f"Error: {str(error) or 'to list the server flags, run pyetcd --help'}", file=sys.stderr)
         return BAD_USAGE
     except FatalExit as ending:
         return report_fatal_exit(ending)
