@@ -1,4 +1,4 @@
-"""Read access to an archive."""
+"""Read the snapshots and change files of a backup archive."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Archive:
 
 
 def read_idle_marker(storage: Storage) -> IdleMarker | None:
-    """Return the idle marker at the end of the archive.
+    """Return the idle marker, which records until when the source cluster had no changes after the last file.
 
     Without a readable marker, return None, so the archive ends earlier.
     """
@@ -54,7 +54,7 @@ def read_idle_marker(storage: Storage) -> IdleMarker | None:
 
 
 def with_archive(storage: Storage, use: Callable[[Archive], T]) -> T:
-    """Call ``use`` with the archive, and retry if the writer has merged files in the meantime.
+    """Call ``use`` with the archive, and retry if the backup process has merged files in the meantime.
 
     Exceptions from ``use`` propagate.
     """

@@ -27,18 +27,18 @@ Change = tuple[int, list[Event]]
 
 
 def encode(block: ArchiveBlock) -> bytes:
-    """Return a file with one block."""
+    """Return the contents of a change file that holds one block."""
     packed = zlib.compress(block.SerializeToString(), LEVEL)
     return b"".join((FILE_HEADER, FRAME.pack(len(packed), zlib.crc32(packed)), packed))
 
 
 def join(files: Iterable[bytes]) -> bytes:
-    """Merge several files into one file that has all of their blocks."""
+    """Merge several change files into one file that has all of their blocks."""
     return FILE_HEADER + b"".join(each[len(FILE_HEADER) :] for each in files)
 
 
 def decode(data: bytes, name: str) -> Iterator[ArchiveBlock]:
-    """Yield the blocks of a file. Raises CorruptArchive with the file's name."""
+    """Yield the blocks of a change file. Raises CorruptArchive with the file's name."""
     if not data.startswith(FILE_HEADER):
         raise CorruptArchive(f"cannot read {name}: it is not a change file, or a later version of pyetcd wrote it")
     offset = len(FILE_HEADER)

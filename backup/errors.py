@@ -12,7 +12,7 @@ class CorruptArchive(BackupError):
 
 
 class ArchiveMismatch(BackupError):
-    """The location holds unrelated files, the archive of another cluster, or an archive in a later format."""
+    """The location holds unrelated files, the archive of another cluster, or an archive in a newer format."""
 
 
 class ArchiveInUse(BackupError):
@@ -24,7 +24,7 @@ class EncryptionKeyError(BackupError):
 
 
 class NotRestorable(BackupError):
-    """The archive cannot restore the requested time or revision. The message names the nearest that it can restore.
+    """The archive cannot restore the requested time or revision. The message names the nearest restorable point.
 
     ``nearest`` holds the nearest restorable times, as Unix time in milliseconds.
     """

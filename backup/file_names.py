@@ -51,7 +51,7 @@ class BaseSnapshot(NamedTuple):
 
 
 class ChangeFile(NamedTuple):
-    """A change file with all revisions from ``first`` to ``last``. It is empty if ``last`` is less than ``first``.
+    """An archive file with the changes of revisions ``first`` to ``last``, or with no changes if ``last < first``.
 
     At time ``since``, the source had not reached ``first``. At time ``until``, it had not passed ``last``. If ``late``
     is true, the changes arrived long after they were written, so their revisions are known but their times are not.
@@ -85,7 +85,10 @@ def parse_name(name: str) -> BaseSnapshot | ChangeFile | None:
 
 
 def read_names(names: Iterable[str]) -> tuple[list[BaseSnapshot], list[ChangeFile], list[ChangeFile]]:
-    """Return three sorted lists: snapshots, change files, and redundant change files that a merged file contains."""
+    """Parse an archive's file names into three sorted lists: snapshots, change files, and redundant change files.
+
+    A change file is redundant if a merged file contains its changes.
+    """
     named = [parse_name(name) for name in names]
     changes = [each for each in named if isinstance(each, ChangeFile)]
     needed = _drop_merged(changes)
@@ -93,7 +96,7 @@ def read_names(names: Iterable[str]) -> tuple[list[BaseSnapshot], list[ChangeFil
 
 
 def _drop_merged(changes: list[ChangeFile]) -> list[ChangeFile]:
-    """Sort by revision and then by time, and drop each file that the preceding file contains."""
+    """Sort change files by revision and then by time, and drop each file whose changes the preceding file contains."""
     kept: list[ChangeFile] = []
     for each in sorted(changes, key=lambda c: (c.history, c.first, c.since, -c.last, -c.until)):
         if not (kept and _contains(kept[-1], each)):

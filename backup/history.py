@@ -18,7 +18,7 @@ Rows = Callable[[Path], Iterable[tuple[bool, KeyValue]]]
 
 
 class KeyChange(NamedTuple):
-    """A change to a key. ``moment`` is 0 if the change happened before the archive began."""
+    """A change to a key. ``moment`` is the time of the change, or 0 if it happened before the archive began."""
 
     history: int
     revision: int
@@ -63,7 +63,10 @@ def _read_block(history: int, path: str, block: ArchiveBlock, wanted: Callable[[
 
 
 def timestamped_changes(block: ArchiveBlock, path: str) -> Iterator[tuple[int, int, list[Event]]]:
-    """Yield each revision of a block with its arrival time and its events. Raises CorruptArchive."""
+    """Yield each revision of a block with its events and the time at which the backup received it.
+
+    Raises CorruptArchive.
+    """
     arrived = 0  # index of the arrival that contains the current revision
     for revision, events in iter_changes(block, path):
         while block.arrived_revisions[arrived] < revision:

@@ -1,4 +1,4 @@
-"""The prefix under which a key is counted."""
+"""Group keys by prefix for statistics."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ PARTS = 2
 
 
 def prefix_for_key(key: bytes) -> str:
-    """Return the prefix under which a key is counted. For Kubernetes, this is the resource type."""
+    """Return the prefix under which statistics count a key. For Kubernetes, this is the resource type."""
     text = format_key(key)
     components = text.split("/")
     has_api_group = text.startswith("/registry/") and "." in components[2]

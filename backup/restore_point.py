@@ -38,7 +38,7 @@ class Leases:
         self.ended.update(block.ended_leases)
 
     def live_leases(self, base_leases: Set[int]) -> Set[int]:
-        """Return the IDs of the leases that were live, given the IDs in the base snapshot."""
+        """Return the IDs of the leases that existed at the restore point, given the IDs in the base snapshot."""
         return self.living if self.are_all else self.living | (base_leases - self.ended)
 
 

@@ -22,14 +22,21 @@ MAX_ARRIVAL_DELAY_MILLISECONDS = 10_000
 
 
 class RevisionTimestamp(NamedTuple):
-    """The revision of the source at a point in time. For an arrival, the source may have been at a later revision."""
+    """The source cluster's revision at a point in time.
+
+    If the time is that at which a change arrived, the source may already have been at a later revision.
+    """
 
     moment: int
     revision: int
 
 
 class ResolvedRevision(NamedTuple):
-    """A revision, its history, and a time at which it was current. 0 means the newest history, or any time."""
+    """A revision to restore, with the number of its history and a time at which the revision was current.
+
+    A new history starts whenever the source is restored from an older backup. A history of 0 means the newest history,
+    and a time of 0 means any time.
+    """
 
     revision: int
     history: int = 0
@@ -37,7 +44,10 @@ class ResolvedRevision(NamedTuple):
 
 
 class TimeIndex:
-    """The marks and arrivals around a point in time. Revisions below ``lost`` are missing before these files."""
+    """Maps times to revisions, using the polled revisions (marks) and the arrival times in a few change files.
+
+    Revisions below ``lost`` are missing before these files.
+    """
 
     def __init__(self, marks: list[RevisionTimestamp], arrivals: list[RevisionTimestamp], lost: int) -> None:
         self.marks = sorted(marks)
@@ -104,7 +114,7 @@ def read_arrivals(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
 
 
 def is_late(block: ArchiveBlock) -> bool:
-    """Return whether any change arrived long after the last mark that lacks it."""
+    """Return whether the time of any change is unknown, because it arrived long after the last poll before it."""
     marks, known, newest = read_marks([block]), block.first - 1, 0
     for timestamp, revision in read_arrivals([block]):
         while newest + 1 < len(marks) and marks[newest + 1].revision <= known:

@@ -13,7 +13,7 @@ from .times import format_time, next_second
 
 
 class IdleMarker(NamedTuple):
-    """An idle marker: the source was still at ``revision`` at time ``until``. No change file covers an idle period."""
+    """Records that the source cluster was still at ``revision`` at time ``until``. No change file covers idle time."""
 
     history: int
     revision: int
@@ -29,7 +29,7 @@ class RestorePlan(NamedTuple):
 
 
 class RestorableRange(NamedTuple):
-    """A restorable range: consecutive revisions, and the period in which they were current."""
+    """A range of consecutive revisions that can be restored, and the period in which they were current."""
 
     history: int
     first: int
@@ -39,7 +39,7 @@ class RestorableRange(NamedTuple):
 
 
 class Gap(NamedTuple):
-    """A period that cannot be restored by time.
+    """A period for which the archive cannot restore a point in time.
 
     Revisions ``first`` to ``last`` are lost. If ``last`` is less than ``first``, only the times are unknown.
     """
@@ -60,7 +60,10 @@ class Gap(NamedTuple):
 
 
 class Timeline:
-    """The contents of an archive. ``idle_marker`` extends the timeline if nothing has changed since the last file."""
+    """The snapshots and change files of an archive, and the revisions and times that they can restore.
+
+    ``idle_marker`` extends the timeline if nothing has changed since the last file.
+    """
 
     def __init__(self, names: Iterable[str], idle_marker: IdleMarker | None = None) -> None:
         self.bases, self.changes, self.redundant = read_names(names)
@@ -69,7 +72,10 @@ class Timeline:
 
     @property
     def history(self) -> int:
-        """The number of the newest history, or 0 if the archive is empty."""
+        """The number of the newest revision history, or 0 if the archive is empty.
+
+        A new history starts whenever the source cluster is restored from an older backup.
+        """
         return max([each.history for each in self.bases[-1:]] + [each.history for each in self.changes[-1:]], default=0)
 
     @property
@@ -85,7 +91,9 @@ class Timeline:
     # -- restoring a revision ----------------------------------------------------------------------------------------
 
     def plan_restore(self, revision: int, history: int = 0, moment: int = 0) -> RestorePlan:
-        """Return the plan for restoring a revision, in the given history or else in the newest history that has it.
+        """Return the snapshot and the change files that restore a revision.
+
+        The revision is taken from the given history, or else from the newest history that has the revision.
 
         If ``moment`` is set, users and roles are restored as of that time. Raises NotRestorable.
         """
@@ -147,7 +155,10 @@ class Timeline:
         return found
 
     def _ranges_with_changes(self) -> Iterator[RestorableRange]:
-        """Yield each gapless run of changes that has a snapshot. A range starts at its oldest snapshot."""
+        """Yield a restorable range for each gapless sequence of change files that has a snapshot.
+
+        A range starts at its oldest snapshot.
+        """
         for run in self.runs:
             history, last = run[0].history, run[-1].last
             bases = [
@@ -170,14 +181,20 @@ class Timeline:
         return sorted([*late, *(gap for pair in pairwise(ranges) if (gap := _gap_between(*pair)))])
 
     def _mark_after(self, timestamp: int) -> int:
-        """Return the next time at which a file ends. A long backlog spans several files with the same start time."""
+        """Return the next time at which a change file ends.
+
+        A long backlog spans several files with the same start time.
+        """
         at = bisect_right(self.changes, timestamp, key=lambda each: each.until)
         return self.changes[at].until if at < len(self.changes) else self.until
 
     # -- restoring a point in time -----------------------------------------------------------------------------------
 
     def around(self, timestamp: int) -> tuple[ChangeFile, list[ChangeFile]]:
-        """Return the file that covers ``timestamp``, and all files needed to resolve it. Raises NotRestorable."""
+        """Return the change file that covers ``timestamp``, and all files needed to find the revision at that time.
+
+        Raises NotRestorable.
+        """
         at = bisect_right(self.changes, timestamp, key=lambda each: each.since) - 1
         if at < 0:
             beginning = f"begins at {format_time(next_second(self.changes[0].since))}" if self.changes else "is empty"
@@ -197,7 +214,10 @@ class Timeline:
 
 
 def _runs(changes: list[ChangeFile]) -> list[list[ChangeFile]]:
-    """Split change files at missing revisions. Files can overlap if an upload from a replaced writer arrived late."""
+    """Split change files into sequences without missing revisions.
+
+    Files can overlap if an upload from a replaced writer arrived late.
+    """
     runs: list[list[ChangeFile]] = []
     for each in changes:
         if runs and each.history == runs[-1][-1].history and each.first <= runs[-1][-1].last + 1:

@@ -124,7 +124,7 @@ def _unchanged(lines: list[str]) -> Iterator[str]:
 
 
 def cut(lines: list[str], max_lines: int) -> list[str]:
-    """Truncate to ``max_lines`` lines, and add a line that says how many were omitted."""
+    """Truncate the output to ``max_lines`` lines, and add a line that says how many lines were omitted."""
     shown = [_cut_line(line) for line in lines[:max_lines]]
     omitted = len(lines) - max_lines
     return [*shown, f"(and {omitted} more lines)"] if omitted > 0 else shown

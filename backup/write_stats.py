@@ -1,4 +1,4 @@
-"""Write statistics by key prefix for ``pyetcd top``, counted from a single watch."""
+"""Count writes by key prefix for ``pyetcd top``, using a single watch."""
 
 from __future__ import annotations
 
@@ -55,7 +55,10 @@ def total(parts: Iterable[WriteStats]) -> WriteStats:
 
 
 class WriteCounter:
-    """Counts watch events on its own thread. While there is no watch, ``problem`` gives the reason."""
+    """Counts writes by key prefix from a watch on a background thread.
+
+    While the watch is not connected, ``problem`` gives the reason.
+    """
 
     def __init__(self, source: ClusterClient) -> None:
         self.source = source

@@ -1,4 +1,4 @@
-"""A kube-apiserver that serves restored data and is isolated from the original cluster."""
+"""Run a kube-apiserver that serves restored data and is isolated from the original cluster."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ WEBHOOKS = "MutatingAdmissionWebhook,ValidatingAdmissionWebhook"
 
 
 class IsolatedAPIServer(KubeAPIServer):
-    """An API server that can reach only its etcd.
+    """A Kubernetes API server whose network access is limited to its own etcd server.
 
     The webhooks, aggregated APIs and nodes in its data may still be live.
     """

@@ -42,7 +42,7 @@ def _lines(path: str, data: Any) -> Iterator[str]:
 
 
 def _text(data: Any) -> str:
-    """Return a number or a string as text.
+    """Return the value of a numeric or string protobuf field as text.
 
     Return "" for a nested message, which usually starts with a line feed byte.
     """

@@ -1,4 +1,4 @@
-"""A buffer for data that was received from the source but is not in the archive yet."""
+"""Buffer the data that was received from the source cluster until it is written to the archive."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ At twice this size, the watch blocks and the source retains the rest.
 
 
 class ChangeBuffer:
-    """A thread-safe buffer of complete revisions, marks and leases.
+    """A thread-safe buffer of the changes, leases and marks that are not yet written to the archive.
+
+    A mark records the source cluster's revision at a point in time. Only complete revisions are buffered.
 
     ``last`` is the newest revision received. ``newest`` is empty, or is a serialized WatchResponse that ends with that
     revision. ``opening`` is the newest mark that has been written.
@@ -84,14 +86,14 @@ class ChangeBuffer:
             self._compacted = revision
 
     def leases(self, granted: dict[int, int], ended: Iterable[int], *, are_all: bool = False) -> None:
-        """Record the TTLs of granted leases by ID, and the IDs of ended leases."""
+        """Record the TTLs of granted leases by ID, and the IDs of expired or revoked leases."""
         with self.changed:
             self._leases |= granted
             self._ended = self._ended.difference(granted).union(ended)
             self._has_all_leases |= are_all
 
     def hash(self, source_hash: SourceHash) -> None:
-        """Record a hash that the source returned."""
+        """Record a HashKV result from the source cluster."""
         with self.changed:
             self._hashes.append(source_hash)
 
@@ -105,12 +107,12 @@ class ChangeBuffer:
 
     @property
     def safe_until(self) -> RevisionTimestamp:
-        """The newest mark whose revision has been received."""
+        """The newest mark (a time and the source's revision at that time) up to which all changes have arrived."""
         with self.changed:
             return max((each for each in self._marks if each.revision <= self.last), default=self.opening)
 
     def cut(self, *, always: bool = False) -> tuple[ChangeFile, ArchiveBlock] | None:
-        """Remove the buffered data, and return it as a block with its file name.
+        """Empty the buffer, and return its data as an archive block, together with the name of the file to write.
 
         Returns None if nothing has happened at the source, unless ``always`` is true.
         """

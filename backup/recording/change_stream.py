@@ -1,4 +1,4 @@
-"""The watch that receives every change in order, from any endpoint that responds."""
+"""Watch the source cluster to receive every change in order, from any endpoint that responds."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ class TimelineChanged(Exception):
 
 
 class ChangeStream:
-    """Fills ``buffer`` on its own thread until ``stop`` is called, or until ``ending`` shows that a new base is needed.
+    """Watches the source cluster on a background thread, and adds every change to ``buffer``.
+
+    The thread runs until ``stop`` is called, or until ``ending`` shows that a new base snapshot is needed.
 
     ``cluster`` is the cluster ID that every response must have. ``clock`` returns the current time.
     """
@@ -125,7 +127,9 @@ class ChangeStream:
         return [event for event in events if event.kv.mod_revision < end]
 
     def _check_not_compacted(self, endpoint: str) -> None:
-        """Raise SourceLost if compaction may have truncated the received revisions. A new watch then finds the gap.
+        """Raise SourceLost if a compaction may have removed events from the received revisions.
+
+        A new watch then finds the gap.
 
         A member serves a lagging watcher from its history. If the history was just compacted up to the watcher's next
         revision, the member reports no error and omits the events that the compaction dropped.
@@ -139,7 +143,7 @@ class ChangeStream:
             raise
 
     def _buffer_revisions(self, timestamp: int, events: Sequence[Any]) -> None:
-        """Buffer several revisions.
+        """Add the events of several revisions to the buffer.
 
         Revisions that were already received are used to check that the history is the same.
         """

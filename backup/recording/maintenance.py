@@ -17,7 +17,7 @@ INTERVAL_SECONDS = 100.0
 SLACK_DIVISOR = 10
 """Data is kept up to a tenth longer than the retention period, so that new snapshots are not needed constantly."""
 SETTLED_MILLISECONDS = 60_000
-"""An auth change of this age has certainly been detected."""
+"""The time after which a change to users or roles has certainly been detected."""
 
 
 def create_maintenance_thread(

@@ -36,9 +36,11 @@ def merge_small_files(storage: Storage) -> None:
 
 
 def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[ChangeFile]]:
-    """Yield groups of adjacent small files.
+    """Yield groups of adjacent small change files that can be merged.
 
-    Late files and the first of a run are skipped, because their names mark gaps.
+    ``run`` is a sequence of files without missing revisions.
+
+    The first file and files whose changes arrived late are skipped, because their names mark gaps.
     """
     group: list[ChangeFile] = []
     for each in run[1:]:

@@ -13,7 +13,10 @@ T = TypeVar("T")
 
 
 class PinnedClient(ClusterClient):
-    """Raises WrongCluster and switches endpoints if a response's cluster ID differs from that of the first response."""
+    """A cluster client that accepts responses from only one cluster, which is the first cluster that responded.
+
+    If a response has a different cluster ID, the client switches endpoints and raises WrongCluster.
+    """
 
     _cluster = 0
 
@@ -32,7 +35,7 @@ class PinnedClient(ClusterClient):
         return answer(body)
 
     def download(self, path: str, request: Any, endpoint: str) -> Iterator[bytes]:
-        """Check the cluster ID before and after the download, because snapshot responses do not include it."""
+        """Download a snapshot, and check the cluster ID before and after, because snapshot responses omit the ID."""
         self.status(endpoint)
         yield from super().download(path, request, endpoint)
         self.status(endpoint)

@@ -23,7 +23,7 @@ HASH_SECONDS = 15.0
 
 
 class SourcePoller:
-    """Polls ``source`` and records the results in ``buffer``.
+    """Polls the source cluster for its revision, compactions, leases and auth changes, and records them in ``buffer``.
 
     ``compacted`` is the source's last known compact revision. ``clock`` returns the current time.
     """
@@ -41,7 +41,7 @@ class SourcePoller:
         self._poll_leases()
 
     def _mark(self) -> None:
-        """Record the source's revision.
+        """Record a mark, which is the source cluster's revision at the current time.
 
         A slow response is ignored if it may include changes from long after the request.
         """
@@ -80,7 +80,10 @@ class SourcePoller:
             call.cancel()
 
     def poll_hash(self) -> None:
-        """Record the hash at the newest revision, for which the source reads all its data. Raises like ``poll``."""
+        """Record the source's HashKV at the newest revision. The source reads all its data to compute the hash.
+
+        Raises like ``poll``.
+        """
         revision = self.buffer.last
         response = self.source.call(
             HASH_KV, rpc.HashKVRequest(revision=revision), rpc.HashKVResponse.FromString, timeout=HASH_SECONDS

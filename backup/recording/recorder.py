@@ -1,4 +1,4 @@
-"""``pyetcd backup run``: watch a cluster continuously, and write its changes once a second.
+"""Implement ``pyetcd backup run``, which watches a cluster and writes its changes to an archive once a second.
 
 The archive is the only state. A killed backup process resumes after the last file, and the file names show any gap.
 """
@@ -27,7 +27,9 @@ ARCHIVE = "writing to the archive"
 
 
 class Recorder:
-    """Backs up the cluster with ID ``cluster`` to ``storage``, which the caller must have locked for writing.
+    """Continuously backs up one cluster to an archive.
+
+    ``cluster`` is the cluster's ID. The caller must have locked ``storage`` for writing.
 
     ``revisions_of`` reads a snapshot file. ``gaps`` counts the archive's gaps, including those that existed at startup.
     ``safe_until`` is the latest time that can be restored from ``storage``, as Unix time in milliseconds.
@@ -76,7 +78,7 @@ class Recorder:
     # -- sessions ----------------------------------------------------------------------------------------------------
 
     def _resume_session(self) -> Session:
-        """Return a session that resumes after the last file, or that starts a new backup."""
+        """Return a backup session that resumes after the archive's last file, or that starts a new backup."""
         archive = Archive(self.storage)
         timeline, newest = archive.timeline, archive.timeline.last
         if newest is None:

@@ -22,7 +22,7 @@ BASE_REVISIONS = 500_000
 
 
 def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBase) -> None:
-    """Build a snapshot as of just before the time ``before``, if the newest snapshot is far behind.
+    """Add a base snapshot as of just before the time ``before``, if the archive's newest snapshot is much older.
 
     ``auth`` is the source's current auth state. No snapshot is built with a different auth state, because it would hide
     a snapshot that is being downloaded. Raises BackupError or OSError.
@@ -36,7 +36,9 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
 
 
 def apply_retention(storage: Storage, oldest: int, leeway: int, make_base: MakeBase) -> None:
-    """Delete the files that only times before ``oldest`` need, once they span more than ``leeway`` milliseconds.
+    """Delete the files that are needed only to restore times before ``oldest``.
+
+    Nothing is deleted until those files span more than ``leeway`` milliseconds.
 
     Raises BackupError or OSError. In that case no data is lost, and the next attempt resumes the cleanup.
     """
@@ -49,7 +51,10 @@ def apply_retention(storage: Storage, oldest: int, leeway: int, make_base: MakeB
 
 
 def _newest_before(timeline: Timeline, oldest: int) -> BaseSnapshot | None:
-    """Return the snapshot with which the archive could begin, just before the file that covers ``oldest``."""
+    """Describe a base snapshot that could become the start of the archive while keeping ``oldest`` restorable.
+
+    That snapshot lies just before the change file that covers ``oldest``.
+    """
     for changes, following in reversed([pair for run in timeline.runs for pair in pairwise(run)]):
         if following.since <= oldest and changes.last > 0:
             try:
@@ -73,7 +78,10 @@ def _build_base(archive: Archive, base: BaseSnapshot, make_base: MakeBase) -> Ba
 
 
 def _remove_before(archive: Archive, base: BaseSnapshot) -> None:
-    """Delete the files that ``base`` replaces. Snapshots go first, oldest first, so that readers never see a gap."""
+    """Delete the files that the snapshot ``base`` makes redundant.
+
+    Snapshots are deleted first, starting with the oldest, so that readers never see a gap.
+    """
     timeline, position = archive.timeline, (base.history, base.revision)
     bases = [each for each in timeline.bases if (each.history, each.revision) <= position and each.moment < base.moment]
     files = [*timeline.redundant, *timeline.changes]

@@ -6,7 +6,9 @@ from collections import deque
 
 
 class RetentionCutoff:
-    """The retention cutoff, before which all data is older than ``retention`` milliseconds.
+    """Computes the time before which archived data is older than the retention period and may be deleted.
+
+    ``retention`` is the retention period in milliseconds.
 
     If the system clock jumped a year ahead, the entire archive would look expired. A jump therefore takes effect only
     after it has lasted for ``retention``. Until then, the cutoff follows the monotonic clock.

@@ -1,4 +1,4 @@
-"""The backup of one gapless range of revisions, which consists of a watch, polling and a base snapshot."""
+"""A backup session, which records one gapless range of revisions with a watch, polling and a base snapshot."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Revisions(Protocol):
 
 
 class _Download(Progress):
-    """A progress tracker that aborts the download once it is no longer needed."""
+    """A progress tracker that aborts a snapshot download once the snapshot is no longer needed."""
 
     is_canceled = False
 
@@ -50,7 +50,9 @@ class _Download(Progress):
 
 
 class Session:
-    """Records into ``buffer`` until ``stop`` is called, or until ``ending`` shows that a new session is needed.
+    """Records one gapless range of the source cluster's revisions into ``buffer``.
+
+    The session runs until ``stop`` is called, or until ``ending`` shows that a new session is needed.
 
     ``auth`` is the auth state in the last base snapshot, or None if this session has no base yet. ``source_auth`` is
     the auth state that the source last reported. ``revisions_of`` reads a snapshot file.

@@ -14,7 +14,7 @@ from .buffer import ChangeBuffer
 
 
 class Writer:
-    """Writes buffers to a storage that is locked for writing.
+    """Writes buffered changes to the archive's storage, which must be locked for writing.
 
     ``bytes`` counts the bytes written since startup. ``safe_until`` is the latest time that has been written.
     ``on_late`` is called for changes that arrived long after they happened.
@@ -28,7 +28,9 @@ class Writer:
         self._pending: tuple[ChangeFile, bytes] | None = None  # a file that has not been written successfully yet
 
     def write(self, buffer: ChangeBuffer, *, ends: bool = False) -> None:
-        """Write all buffered data. If ``ends`` is true, also write until when the source stayed at the last revision.
+        """Write all buffered data to the archive.
+
+        If ``ends`` is true, also record until when the source stayed at the last revision.
 
         Raises OSError, in which case the next call writes this data first.
         """
@@ -49,7 +51,10 @@ class Writer:
                 self.on_late(changes)
 
     def _write_idle_marker(self, idle_marker: IdleMarker) -> None:
-        """Write the idle marker, because no change file covers a period without changes."""
+        """Write the idle marker, which records until when the source had no changes.
+
+        No change file covers that time.
+        """
         if idle_marker.until > self.safe_until:
             self.storage.note(LATEST, json.dumps(idle_marker._asdict()).encode() + b"\n")
             self.safe_until = idle_marker.until

@@ -20,7 +20,10 @@ CHUNK_BYTES = 1 << 20
 
 
 class Cipher:
-    """Binds each file to its name and to the ``archive`` ID, so that no file can be substituted for another."""
+    """Encrypts and decrypts the files of one archive.
+
+    Each file is bound to its name and to the ``archive`` ID, so that no file can be substituted for another.
+    """
 
     def __init__(self, key: bytes, archive: str) -> None:
         self._key = key

@@ -19,7 +19,7 @@ FILE_SYSTEM_ENTRIES = frozenset(("lost+found",))
 
 
 class DirectoryStorage:
-    """A Storage in a local directory. Every method can raise OSError with the file's path."""
+    """Archive storage in a local directory. Every method can raise OSError with the file's path."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

@@ -18,7 +18,10 @@ from .temp_snapshots import temporary_copy
 
 
 class EncryptedStorage(StorageWrapper):
-    """Encrypts all data before it reaches ``inner``. New snapshots are built in the ``local`` directory."""
+    """Archive storage that encrypts all data before passing it to the underlying storage, ``inner``.
+
+    New snapshots are built in the ``local`` directory.
+    """
 
     def __init__(self, inner: Storage, cipher: Cipher, local: DirectoryStorage) -> None:
         super().__init__(inner)

@@ -41,7 +41,11 @@ def read_metadata(storage: Storage) -> ArchiveMetadata | None:
 
 
 def find_unrelated_file(names: Collection[str], record: str) -> str:
-    """Return the name of a file that pyetcd would not create before the ``record`` file, or "" if there is none."""
+    """Return the name of a file that does not belong to pyetcd, or "" if there is none.
+
+    ``record`` is the name of the metadata file. Until that file exists, pyetcd creates only the lock and the incomplete
+    metadata file. Once it exists, no file counts as unrelated.
+    """
     return "" if record in names else min(set(names) - {LOCK, f"{INCOMING}-{record}"}, default="")
 
 
@@ -115,7 +119,7 @@ def _create_archive(storage: Storage, cluster: int, key: bytes) -> ArchiveMetada
 
 
 def check_archive_matches(storage: Storage, cluster: int | None, key: bytes) -> ArchiveMetadata | None:
-    """Return the metadata after checking it against the key and, if it is known, the cluster.
+    """Return the archive's metadata after checking it against the encryption key and, if known, the cluster ID.
 
     Raises the same errors as ``lock_archive``.
     """

@@ -13,7 +13,9 @@ from .storage import Storage, StorageWrapper
 
 
 class Spool(StorageWrapper):
-    """Queues files in ``local`` until they are uploaded. Changes and snapshots are each limited to ``limit`` bytes.
+    """A queue of archive files that wait in the ``local`` directory until they are uploaded.
+
+    Change files and snapshots are each limited to ``limit`` bytes.
 
     ``safe_until`` is the latest time passed to ``reached`` for which all files have been uploaded.
     """
@@ -79,7 +81,10 @@ class Spool(StorageWrapper):
         self.has_new_data.set()
 
     def send_changes(self) -> None:
-        """Upload the change files in order, so that the archive never has a gap. Then upload the idle marker."""
+        """Upload the change files in order, so that the archive never has a gap.
+
+        Then upload the idle marker, which records until when the source had no further changes.
+        """
         with self._lock:
             timestamp, names = self._reached, list(self._changes)
             notes = dict(self._notes.items() - self._sent_notes.items())

@@ -25,7 +25,10 @@ def default_spool(archive: str) -> Path:
 
 
 class SpoolDirectory(DirectoryStorage):
-    """A spool directory. Once it is locked, ``writer`` is an ID shared by all processes that use it in turn."""
+    """The local directory in which a backup process keeps files until they are uploaded or encrypted.
+
+    Once the directory is locked, ``writer`` is an ID that is shared by all processes that use the directory in turn.
+    """
 
     writer = ""
     _archive = ""

@@ -50,7 +50,7 @@ class Storage(Protocol):
 
 
 class StorageWrapper:
-    """A Storage that delegates everything to ``inner``. Subclasses override individual methods."""
+    """A base class that delegates all storage operations to ``inner``. Subclasses override individual methods."""
 
     def __init__(self, inner: Storage) -> None:
         self.inner = inner

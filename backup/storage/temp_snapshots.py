@@ -24,7 +24,7 @@ def temporary_copy(name: str, chunks: Iterable[bytes]) -> Iterator[Path]:
 
 
 class OpenFileCache(StorageWrapper):
-    """Keeps each opened file until ``close``, so that it is downloaded and decrypted only once."""
+    """Keeps the local copy of each opened archive file until ``close``, so that it is downloaded and decrypted once."""
 
     def __init__(self, inner: Storage) -> None:
         super().__init__(inner)

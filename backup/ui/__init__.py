@@ -1,1 +1,1 @@
-"""The web UI for browsing an archive. It shows a timeline, the keys at any time, and the history of each key."""
+"""The web UI for browsing an archive: a timeline, the keys at any point in time, and the history of each key."""

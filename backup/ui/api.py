@@ -31,7 +31,9 @@ Params = Mapping[str, str]
 
 @dataclass(frozen=True)
 class ArchiveAPI:
-    """The API's handlers. Each raises BackupError if it cannot serve a request, and ValueError for bad parameters.
+    """The request handlers of the web UI's JSON API.
+
+    Each handler raises BackupError if it cannot serve a request, and ValueError for invalid parameters.
 
     ``name`` is the archive as it is written in commands. ``key_at`` reads a key from a snapshot file.
     """
@@ -61,7 +63,7 @@ class ArchiveAPI:
         }
 
     def _counts(self, since: int, until: int) -> list[int]:
-        """Return the number of revisions in each of BARS equal intervals."""
+        """Return the number of revisions for each bar of the histogram, which has BARS equal intervals."""
         if not self.index.last.number:
             return []
         edges = [self.index.step_at(since + (until - since) * part // BARS).number for part in range(BARS + 1)]
@@ -70,7 +72,10 @@ class ArchiveAPI:
     # -- keys at a point in time -------------------------------------------------------------------------------------
 
     def _select_position(self, params: Params) -> tuple[Step, dict[str, Any]]:
-        """Return the step that ``step``, ``at`` or the user-typed ``time`` selects, and its JSON description."""
+        """Return the indexed revision that the request selects, and its JSON description.
+
+        The request has a ``step`` number, a timestamp ``at``, or a ``time`` as the user typed it.
+        """
         if params.get("step"):
             step = self.index.step(int(params["step"]))
             return step, self._describe_position(step, step.moment, None)
@@ -91,7 +96,10 @@ class ArchiveAPI:
         }
 
     def keys(self, params: Params) -> dict[str, Any]:
-        """Return a page of the keys at a point in time, or of the keys that changed between it and step ``since``."""
+        """Return a page of the keys at a point in time, or of the keys that changed since an earlier point.
+
+        ``since`` is the step number of the earlier point.
+        """
         step, position = self._select_position(params)
         key_query = _parse_key_query(params, step.number)
         if not key_query.text:
@@ -105,7 +113,10 @@ class ArchiveAPI:
         }
 
     def nearest(self, params: Params) -> dict[str, Any]:
-        """Return the step of the next or ``earlier`` change to a ``key``, or to any key with a ``prefix``."""
+        """Find the next change to a ``key``, or to any key with a ``prefix``, and return its position in the index.
+
+        With ``earlier``, find the previous change.
+        """
         prefix, key = _bytes(params.get("prefix", "")), _bytes(params.get("key", ""))
         begin, end = (key, key + b"\0") if key else (prefix, prefix_range_end(prefix))
         comparison, order = ("< :step", "DESC") if params.get("earlier") else ("> :step", "ASC")
@@ -116,7 +127,7 @@ class ArchiveAPI:
     # -- history of one key ------------------------------------------------------------------------------------------
 
     def versions(self, params: Params) -> dict[str, Any]:
-        """Return the changes of a key up to a step, newest first."""
+        """Return the changes to a key up to a position in the index, newest first."""
         key = _bytes(params["key"])
         found = versions(self.index, key, int(params["step"]), PAGE + 1)
         return {
@@ -126,7 +137,7 @@ class ArchiveAPI:
         }
 
     def value(self, params: Params) -> dict[str, Any]:
-        """Return the value that a step wrote to a key, and a diff against the previous value.
+        """Return the value that one change wrote to a key, and a diff against the previous value.
 
         For a deleted key, return its last value.
         """

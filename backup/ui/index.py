@@ -49,7 +49,7 @@ WHERE size >= 0 AND step = (SELECT max(step) FROM changes WHERE key = last.key)
 
 
 class Step(NamedTuple):
-    """One revision in one history.
+    """One revision in the index. Steps are numbered consecutively, even if a restore has reused revision numbers.
 
     ``moment`` is its arrival, as Unix time in milliseconds. If ``is_dated`` is false, the arrival is unknown, and
     ``moment`` is the next known time, or 0 for a revision from before the archive began.
@@ -63,7 +63,7 @@ class Step(NamedTuple):
 
 
 class Change(NamedTuple):
-    """A key after a change. ``value`` is None for a deletion."""
+    """The state of a key after a change. ``value`` is None for a deletion."""
 
     key: bytes
     revision: int
@@ -71,7 +71,10 @@ class Change(NamedTuple):
 
 
 class Index:
-    """The steps and their changes. One thread writes, and any thread may query."""
+    """An SQLite index of all archived revisions (steps) and the keys that each revision changed.
+
+    One thread writes, and any thread may query.
+    """
 
     def __init__(self) -> None:
         self._lock = Lock()
@@ -88,7 +91,7 @@ class Index:
     # -- writing -----------------------------------------------------------------------------------------------------
 
     def add(self, revisions: Iterable[tuple[Step, Sequence[Change]]]) -> None:
-        """Append revisions after the last step, and assign their step numbers."""
+        """Append revisions to the index, and give each revision the next step number."""
         steps, changes = [], []
         number = self.last.number
         for step, changed in revisions:
@@ -101,7 +104,7 @@ class Index:
             self.last = steps[-1]
 
     def add_state(self, step: Step, changes: Iterable[Change], slice_length: int = 10_000) -> None:
-        """Append a step after which exactly these keys exist. Any other known key is recorded as deleted.
+        """Append a revision at which exactly these keys exist. Any other known key is recorded as deleted.
 
         If a key appears more than once, its last change applies.
         """
@@ -159,14 +162,17 @@ class Index:
         return bool(self._deadline) and time.monotonic() > self._deadline
 
     def step_at(self, timestamp: int) -> Step:
-        """Return the last step at or before ``timestamp``, or the first step if there is none."""
+        """Return the last indexed revision at or before ``timestamp``, or the first revision if there is none."""
         found = self.query(
             "SELECT * FROM steps WHERE moment <= :at ORDER BY moment DESC, step DESC LIMIT 1", {"at": timestamp}
         )
         return Step(*found[0]) if found else self.step(1)
 
     def step(self, number: int) -> Step:
-        """Return the step with this number, or the nearest step. Raises BackupError if the index is empty."""
+        """Return the indexed revision with this step number, or the nearest revision.
+
+        Raises BackupError if the index is empty.
+        """
         nearest = max(1, min(number, self.last.number))
         found = self.query("SELECT * FROM steps WHERE step = :step", {"step": nearest})
         if not found:

@@ -77,7 +77,7 @@ class Indexer:
         return self.index.last.revision if self.index.last.history == history else 0
 
     def _index_base(self, base: BaseSnapshot) -> None:
-        """Add the oldest state in a snapshot that is not indexed yet, and then each later revision."""
+        """Index a base snapshot: first the oldest state that is not indexed yet, and then each later revision."""
         known, timestamp = self._last_indexed_revision(base.history), base.moment if self.index.last.number else 0
         goes_back = bool(timestamp) and not known  # the older revisions belong to the previous history
         oldest = base.revision if goes_back else max(base.oldest, known)
@@ -95,7 +95,7 @@ class Indexer:
 
 
 def files_after(timeline: Timeline, last: Step) -> Iterator[BaseSnapshot | ChangeFile]:
-    """Yield the files that follow a step: change files, and a snapshot wherever changes are missing."""
+    """Yield the change files after an indexed revision, and a snapshot wherever changes are missing."""
     history, revision = last.history, last.revision
     for run in timeline.runs:
         first, end = run[0], run[-1].last

@@ -24,7 +24,7 @@ WHERE key = (SELECT id FROM keys WHERE key = :key) AND step <= :step ORDER BY st
 
 
 class Version(NamedTuple):
-    """A version of a key, from ``step`` on.
+    """One version of a key, which is current from the indexed revision ``step`` onward.
 
     ``revision`` wrote the value, and can be older than the step after a gap.
     """
@@ -39,7 +39,7 @@ class Version(NamedTuple):
 
 
 def versions(index: Index, key: bytes, step: int, limit: int = PAGE) -> list[Version]:
-    """Return the changes of a key up to a step, newest first."""
+    """Return the changes to a key up to a position (step) in the index, newest first."""
     found = index.query(VERSIONS, {"key": key, "step": step, "limit": limit})
     return [Version(revision, size, Step(*rest)) for revision, size, *rest in found]
 

@@ -1,4 +1,4 @@
-"""List the keys at a step in pages, grouped into folders at each slash."""
+"""List the keys that existed at an archived revision, in pages and grouped into folders at each slash."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ EARLIER = "SELECT size FROM changes WHERE key = :key AND step <= :since ORDER BY
 
 @dataclass(frozen=True)
 class KeyQuery:
-    """A query for keys.
+    """The parameters of a key listing.
 
     Attributes:
         step: List the keys as of this step.
@@ -92,7 +92,10 @@ def _entries(index: Index, key_query: KeyQuery, begin: bytes) -> Iterator[Entry]
 
 
 def _query(index: Index, key_query: KeyQuery, begin: bytes, end: bytes, what: str, limit: int) -> list[Any]:
-    """Return the columns ``what`` of the matching keys from ``begin`` to ``end``. An empty ``end`` is unbounded."""
+    """Return the SQL columns ``what`` for the matching keys from ``begin`` to ``end``.
+
+    An empty ``end`` means that the range is unbounded.
+    """
     params = {"begin": begin, "end": end, "text": key_query.text, "limit": limit, "step": key_query.step}
     with_gone = key_query.with_gone or key_query.since > 0
     query = FOUND.format(what=what, until=UNTIL if end else "")

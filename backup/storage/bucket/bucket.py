@@ -14,7 +14,10 @@ from .objects import Objects
 
 
 class Bucket:
-    """A Storage in a bucket. Every change requires the bucket lock. Lock the ``local`` directory before writing."""
+    """Archive storage in an object storage bucket.
+
+    Every change requires the bucket lock. Lock the ``local`` directory before writing.
+    """
 
     def __init__(self, url: str, local: SpoolDirectory, notify: Callable[[str], object]) -> None:
         self._objects = Objects(url)
@@ -46,7 +49,7 @@ class Bucket:
             self.lock.release()
 
     def remove_leftovers(self) -> None:
-        """Do nothing, because objects are written atomically."""
+        """Do nothing. Objects are written atomically, so a bucket has no incomplete files to delete."""
 
     def incoming(self, name: str) -> Path:
         return self._local.incoming(name)

@@ -1,4 +1,4 @@
-"""The single-writer lock of a bucket, which is an object that its holder renews with conditional writes.
+"""The lock that allows only one writer per archive in a bucket. The holder renews it with conditional writes.
 
 Another machine takes over the lock after observing that it is no longer renewed, so clocks are never compared.
 """
@@ -29,7 +29,7 @@ ATTEMPTS = 3
 
 
 class Holder(NamedTuple):
-    """The contents of the lock.
+    """The contents of the lock object, which identify the process that holds the lock.
 
     ``writer`` survives a restart and ``run`` does not. If ``seconds`` is 0, the lock is free.
     """
@@ -42,7 +42,10 @@ class Holder(NamedTuple):
 
 
 class BucketLock:
-    """The lock of one run of ``writer``. ``notify`` receives a message when ``acquire`` has to wait."""
+    """The lock that makes one backup process the only writer of an archive in a bucket.
+
+    The lock belongs to one run of ``writer``. ``notify`` receives a message when ``acquire`` has to wait.
+    """
 
     def __init__(self, objects: Objects, writer: str, notify: Callable[[str], object]) -> None:
         self._objects = objects
@@ -62,9 +65,9 @@ class BucketLock:
         raise ArchiveInUse(f"cannot lock the archive {self._objects.url}: another backup process is acquiring the lock")
 
     def hold(self) -> None:
-        """Renew the lock if it is due, before a write.
+        """Renew the lock if a renewal is due. Call this method before each write.
 
-        Raises ArchiveInUse if it is lost, or OSError if that is unknown.
+        Raises ArchiveInUse if the lock is lost, or OSError if its state is unknown.
         """
         with self._renewing:
             if not self._own.seconds:

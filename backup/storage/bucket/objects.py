@@ -31,7 +31,7 @@ CAUSE_ADVICE = {
 
 
 class Objects:
-    """The objects under a URL.
+    """A client for the objects under one bucket URL.
 
     The endpoint and credentials come from the environment. Every method can raise OSError.
     """
@@ -69,7 +69,9 @@ class Objects:
             self._store.put(name, content, chunk_size=CHUNK_BYTES, max_concurrency=CONCURRENT_CHUNKS)
 
     def swap(self, name: str, data: bytes, version: UpdateVersion | None) -> bool:
-        """Write an object if it has ``version``, or if it is missing for None. Return whether the write was confirmed.
+        """Write an object only if its current version is ``version``, and return whether the write was confirmed.
+
+        If ``version`` is None, the object must not exist.
 
         If a response is lost, the retry is rejected, so the write can have succeeded even if the result is False.
         """
@@ -99,7 +101,10 @@ class Objects:
 
 
 def _one_line(problem: Exception) -> str:
-    """Return the error with its root cause. Remove durations, and URL queries because they can contain a signature."""
+    """Format an error and its root cause on one line.
+
+    Durations are removed. URL queries are also removed, because they can contain a signature.
+    """
     text, _, details = str(problem).partition("Debug source:")
     text = re.sub(r" in [\d.]+\w?s\b.*? - ", ": ", _QUERY.sub(r"\1", " ".join(text.split())))
     text = re.sub(r"<\?xml.*?<Code>(.*?)</Code>.*", r"\1", text)

@@ -1,4 +1,4 @@
-"""Upload the spool to the bucket, and keep the bucket lock renewed."""
+"""Upload the files from the spool (the local upload queue) to the bucket, and keep renewing the bucket lock."""
 
 from __future__ import annotations
 
@@ -40,7 +40,10 @@ class Uploader:
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Upload during the ``with`` block. Raises ArchiveInUse on exit if the lock was lost."""
+        """Upload files in the background during the ``with`` block.
+
+        Raises ArchiveInUse on exit if the lock was lost.
+        """
         for each in self._work:
             each.start()
         try:
