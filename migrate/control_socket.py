@@ -31,7 +31,10 @@ CLOSED = {"ok": False, "error": "the migration is shutting down, so the command 
 
 
 class ControlSocket:
-    """Serves the commands in ``handlers`` until ``close``. Only the owner of the data directory can connect."""
+    """A Unix socket through which commands control a running migration.
+
+    The socket serves the commands in ``handlers`` until ``close``. Only the owner of the data directory can connect.
+    """
 
     def __init__(self, data_dir: Path, handlers: dict[str, CommandHandler], troubles: ErrorTracker) -> None:
         directory = data_dir / STATE_DIR
@@ -63,7 +66,7 @@ class ControlSocket:
 
 
 class _InFlightCounter:
-    """Counts the requests in flight. Entering it returns whether the socket still accepts requests."""
+    """Counts the requests in flight. As a context manager, it returns whether the socket still accepts requests."""
 
     def __init__(self) -> None:
         self._count = 0
@@ -100,7 +103,7 @@ class _Server(socketserver.ThreadingUnixStreamServer):
 
 
 class _ShortPath:
-    """Provides a path to a directory that is short enough for a Unix socket address, however long its real path is."""
+    """Provides a short alias for a directory, so that a socket in it fits the length limit of a Unix socket address."""
 
     def __init__(self, folder: Path) -> None:
         self._directory = folder

@@ -33,7 +33,7 @@ VERIFIED = "verify.json"
 
 
 class Journal:
-    """The named values in a migration's state file. Every ``note`` is durable when it returns.
+    """A migration's state file, which stores named values. Each write with ``note`` is durable when it returns.
 
     This object is never ahead of its file. If a write fails with OSError, ``state`` is what the next start would read.
     Raises MigrateError if the file does not contain a valid state.
@@ -61,7 +61,7 @@ class Journal:
             self.note(state=state.value, **values)
 
     def decide(self, state: State, **values: Any) -> None:
-        """Enter the state that commits a cutover or rollback. It is committed once the file is replaced.
+        """Save the state that commits a cutover or rollback. The commit takes effect once the state file is replaced.
 
         The next start reads that file, so a disk error just after the replacement is ignored. The next ``note``
         finishes the remaining steps.
@@ -73,7 +73,7 @@ class Journal:
                 raise
 
     def note(self, **values: Any) -> None:
-        """Save values, and delete those that are None.
+        """Save named values in the state file, and delete the names whose value is None.
 
         Raises OSError, and a repeated call finishes the remaining steps.
         """

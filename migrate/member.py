@@ -1,4 +1,4 @@
-"""The interfaces through which a migration controls the mirroring member.
+"""The interfaces through which a migration controls the pyetcd member that mirrors the source cluster.
 
 The server's implementation (pyetcd/server/mirror/control.py) does not import this module. mypy checks it against these
 protocols where the command connects the two. An export runs without a member and implements only the two smaller
@@ -18,7 +18,7 @@ from .follow.forward import Forward
 
 
 class Replica(Protocol):
-    """The target of replication, which is a member or the target cluster of an export."""
+    """The destination of replication, which is a pyetcd member or the target cluster of an export."""
 
     @property
     def revision(self) -> int:
@@ -39,7 +39,7 @@ class Replica(Protocol):
 
 
 class ReplicationSource(Protocol):
-    """The source of truth to which another cluster is synchronized."""
+    """The member or cluster whose data is replicated to another cluster."""
 
     @property
     def revision(self) -> int:
@@ -53,7 +53,7 @@ class ReplicationSource(Protocol):
 
 
 class FencedMember(Replica, ReplicationSource, Protocol):
-    """A running member whose client writes can be fenced. All methods are synchronous and thread-safe.
+    """A running pyetcd member whose client writes the migration can block. All methods are synchronous and thread-safe.
 
     The methods raise the member's EtcdError, or TimeoutError if the member does not respond.
     """
@@ -68,7 +68,9 @@ class FencedMember(Replica, ReplicationSource, Protocol):
         """Return users and roles."""
 
     def changes(self, after: int, limit: int) -> list[tuple[int, list[tuple[bool, bytes]]]]:
-        """Return up to ``limit`` revisions after ``after``: (revision, [(deleted, KeyValue)]) in order.
+        """Return the changes of up to ``limit`` revisions after revision ``after``, in order.
+
+        Each item has the form (revision, [(deleted, KeyValue)]).
 
         Raises Compacted.
         """
@@ -80,10 +82,10 @@ class FencedMember(Replica, ReplicationSource, Protocol):
         """Limit the rate of client writes until ``open`` or ``close`` is called."""
 
     def forward_to(self, outbound: Forward) -> None:
-        """Set the destination for writes in the ``forward`` state."""
+        """Set the destination to which client writes are sent in the ``forward`` mode."""
 
     def forwarded(self) -> int:
-        """Return the number of forwarded requests in flight, and abort those that wait for other clients."""
+        """Return the number of forwarded requests in flight, and abort the requests that wait for other clients."""
 
     def open(self, remaining: dict[int, float]) -> int:
         """Start accepting writes, with the given remaining lease TTLs. Return the revision before the first write."""
@@ -129,4 +131,4 @@ class Builder(Protocol):
         """
 
     def read_auth(self, snapshot: Path) -> mirror.MirroredAuth:
-        """Return users and roles of a snapshot."""
+        """Return the users and roles in a snapshot."""

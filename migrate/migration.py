@@ -56,7 +56,7 @@ WHILE_FOLLOWING = frozenset((State.FOLLOWING,))
 
 
 class Migration:
-    """One migration.
+    """Coordinates the migration of one cluster to pyetcd, from the initial copy to completion.
 
     ``restart_needed`` means that the process must restart after the member stops, unless ``shutdown_requested`` is set.
     ``abort_copy`` stops the process while the member is not serving yet. ``replication`` and ``verification`` are None
@@ -96,7 +96,7 @@ class Migration:
         if self.journal.state in PRIMARY_STATES:
             effect = "replace its keys with the keys of this member"
         else:
-            effect = "replace the mirror with a copy of it"
+            effect = "replace the mirror with a copy of that cluster"
         return f"Check --from, or pass --overwrite to accept that cluster and {effect}"
 
     # -- lifecycle ---------------------------------------------------------------------------------------------------
@@ -108,7 +108,7 @@ class Migration:
         self.preparation.run()
 
     def _remove_leftover_fence(self) -> None:
-        """Unfence a source that the previous process left fenced, before a copy that may take hours.
+        """Unblock writes to a source that the previous process left fenced, before a copy that may take hours.
 
         If this fails, a periodic task retries it once the member serves.
         """

@@ -1,4 +1,7 @@
-"""Plan a migration. Inspect both sides without changing them, and report what is preserved and what blocks it."""
+"""Plan a migration by inspecting the source and this machine.
+
+The plan reports what is preserved and what blocks the migration.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +55,7 @@ FENCES = {
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """The result of one check. ``level`` is ok, warning or blocker."""
+    """The result of one check before a migration. ``level`` is ok, warning or blocker."""
 
     what: str
     level: str
@@ -60,7 +63,7 @@ class Finding:
 
 
 class PlanResult:
-    """The findings of a plan, and whether they allow the migration."""
+    """The results of the checks before a migration, and whether they allow the migration."""
 
     __slots__ = ()
     findings: Sequence[Finding]
@@ -70,7 +73,7 @@ class PlanResult:
         return all(each.level != BLOCKER for each in self.findings)
 
     def verdict(self) -> dict[str, Any]:
-        """Return the leading fields of ``as_dict``."""
+        """Return the JSON fields that say whether the migration is possible and list the findings."""
         result = [{"what": each.what, "level": each.level, "text": each.text} for each in self.findings]
         return {"possible": self.possible, "findings": result}
 

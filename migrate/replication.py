@@ -19,7 +19,9 @@ from .states import State
 
 
 class Replication:
-    """The components that a cutover or rollback reverses.
+    """Controls the direction of replication between this member and the other cluster.
+
+    A cutover or a rollback reverses the direction.
 
     ``fence`` is the fence at the source. If ``forwards`` is true, the mirror forwards client writes to the source.
     ``reverse`` replicates to the old cluster after the cutover, and is None before it.
@@ -60,7 +62,7 @@ class Replication:
         self.reverse.start()
 
     def keep(self, **values: Any) -> None:
-        """Save values that nothing depends on. If the write fails, retry it in the background."""
+        """Save noncritical values in the state file. If the write fails, retry it in the background."""
         until_done(JOURNAL, partial(self.journal.note, **values), self.troubles)
 
     def shares_history(self, cluster: ClusterClient) -> bool | None:

@@ -1,4 +1,4 @@
-"""Compare all keys of both sides in pages at one pinned revision, while clients keep writing."""
+"""Compare all keys of the source cluster and its mirror, page by page at one revision, while clients keep writing."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ MAX_SAMPLES = 10  # number of samples kept for each kind of difference
 
 @dataclass
 class Diff:
-    """The progress and results of a comparison. ``next_key`` is the hex-encoded key at which it resumes.
+    """The progress and results of a key-by-key comparison between the source cluster and its mirror.
+
+    ``next_key`` is the hex-encoded key at which the comparison resumes.
 
     ``revisions`` lists the pinned revisions. A new revision is pinned whenever the previous one is compacted.
     """

@@ -1,4 +1,7 @@
-"""Compare the HashKV of both sides at one revision. Equal hashes indicate byte-identical histories."""
+"""Compare the HashKV of the source cluster and its mirror at one revision.
+
+Equal hashes indicate identical histories.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,7 @@ SAMPLE_KEYS = 100  # number of keys that are compared individually
 
 
 def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *, compact: bool) -> bool | None:
-    """Return whether a cluster matches the member at ``revision``, or None if that cannot be determined.
+    """Return whether a cluster has the same history as this member at ``revision``, or None if that is unknown.
 
     The first keys are compared, and then the hashes if possible. If ``compact`` is true and the keys match, the member
     is compacted to the cluster's compact revision so that the hashes are comparable.
@@ -40,7 +43,10 @@ def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *,
 
 
 def _same_page(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
-    """Compare the first keys. Return None if either side has compacted the revision, or if there are no keys."""
+    """Compare the first page of keys in the cluster and in this member.
+
+    Returns None if either has compacted the revision, or if there are no keys.
+    """
     diff, request = Diff(), rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=SAMPLE_KEYS, revision=revision)
     try:
         compare_pages(diff, without_header(cluster.call(RANGE, request, bytes)), member.range(request))
@@ -94,7 +100,7 @@ def equal_hashes(one: ClusterClient, other: ClusterClient, revision: int) -> boo
 
 
 def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, compact: bool = True) -> dict[str, Any]:
-    """Compare the hashes of both sides at a revision.
+    """Compare the hashes of the source cluster and its mirror at a revision.
 
     In the result, ``equal`` is True or False, or None with a ``reason`` if the hashes are not comparable. Hashes are
     comparable only at the same compact revision. After a concurrent compaction, the comparison is retried, and the
@@ -131,7 +137,7 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
 
 
 def _compare_once(source: ClusterClient, replica: Replica, revision: int) -> dict[str, Any]:
-    """Hash both sides concurrently, because hashing takes time in proportion to the size of the history."""
+    """Hash the source and the mirror concurrently, because hashing time is proportional to the size of the history."""
     request = rpc.HashKVRequest(revision=revision)
     with ThreadPoolExecutor(1) as pool:
         mirror_hash = pool.submit(replica.hash_kv, revision)

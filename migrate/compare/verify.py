@@ -32,7 +32,10 @@ RESULT_FILE_COMPONENT = "the notes of the verification"
 
 
 class Verification:
-    """Runs one verification at a time. An interrupted verification resumes where it stopped."""
+    """Verifies that the mirror matches the source cluster.
+
+    One verification runs at a time. An interrupted verification resumes where it stopped.
+    """
 
     def __init__(self, journal: Journal, leases: Leases, users: Users, troubles: ErrorTracker) -> None:
         self.path = journal.folder / VERIFIED
@@ -79,7 +82,9 @@ class Verification:
         self._stop = True
 
     def run(self, restart: bool = False) -> dict[str, Any]:
-        """Verify and return the result. Raises MigrateError if one is already running, or after ``stop``.
+        """Run a verification and return the result.
+
+        Raises MigrateError if a verification is already running, or after ``stop``.
 
         A brief disk or source outage does not end the verification. It resumes at the same key.
         """

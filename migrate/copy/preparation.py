@@ -1,4 +1,4 @@
-"""Before the member starts, build its data directory from the cluster that the state file identifies."""
+"""Build the mirror's data directory before the member starts, from the source cluster that the state file names."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ class Preparation:
             self._switch_source()
 
     def _switch_source(self) -> None:
-        """Switch to a different source.
+        """Switch the migration to a different source cluster.
 
         Any fence on the previous source stays in the state file, for manual removal.
         """

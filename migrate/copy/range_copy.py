@@ -28,7 +28,7 @@ CREATE TABLE IF NOT EXISTS place (name TEXT PRIMARY KEY, value BLOB);
 
 
 class Pages:
-    """The file of the keys that have been read. Reopening it resumes the copy."""
+    """An SQLite file with the keys that were copied from the source so far. Reopening the file resumes the copy."""
 
     def __init__(self, path: Path) -> None:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -37,7 +37,7 @@ class Pages:
 
     @property
     def revision(self) -> int:
-        """The pinned revision, 0 before the first page."""
+        """The revision at which all pages are read, or 0 before the first page."""
         return int(self._read_position("revision") or 0)
 
     def read(self, source: ClusterClient, progress: Progress) -> None:
@@ -59,7 +59,10 @@ class Pages:
             page = next_size(page, size)
 
     def rows(self) -> Iterator[tuple[int, int, bytes]]:
-        """Yield (main, sub, KeyValue) in order. The sub revisions are generated, because the real ones are unknown."""
+        """Yield each copied key as (main revision, sub revision, KeyValue), in order.
+
+        The sub revisions are generated, because the real sub revisions are unknown.
+        """
         main = sub = 0
         for mod, body in self._db.execute("SELECT mod, body FROM kv ORDER BY mod, number"):
             sub = sub + 1 if mod == main else 0
@@ -76,7 +79,7 @@ class Pages:
         self._db.close()
 
     def _next_key(self) -> bytes | None:
-        """Return the key at which the next page begins; None when there is none."""
+        """Return the key at which the next page begins, or None after the last page."""
         found = self._read_position("next")
         return b"\0" if found is None else found or None
 

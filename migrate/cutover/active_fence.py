@@ -1,4 +1,4 @@
-"""Release the fence and the claim that the state file records, once they are no longer needed."""
+"""Remove a cutover's fence (write block) and claim (migration lock) from the source once they are no longer needed."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ from .primary_lease import PrimaryLease
 
 
 class ActiveFence:
-    """The fence and the claim of the last cutover, which an earlier process may have created.
+    """The fence (write block) and the claim (migration lock) that the last cutover placed on the source cluster.
+
+    An earlier process may have created them.
 
     ``shutdown`` is set when this process is shutting down.
     """
@@ -57,14 +59,14 @@ class ActiveFence:
         return {"closed": {"since": time.time(), "endpoints": list(self._options.endpoints), "access": access}}
 
     def try_lower(self) -> None:
-        """Try to unfence the source. If this fails, a periodic task of the migration retries it."""
+        """Try to unblock writes to the source. If this fails, a periodic task of the migration retries it."""
         try:
             self.lower_unless_needed()
         except Exception as error:
             self.troubles.stands_still(FENCE, error)
 
     def lower_unless_needed(self) -> None:
-        """Lower the fence unless the current state requires it."""
+        """Unblock writes to the source, unless the current state of the migration requires the fence."""
         state, fence = self.journal.state, self._recorded_fence()
         if state not in PRIMARY_STATES:
             self.lower()
@@ -73,7 +75,7 @@ class ActiveFence:
             self.journal.note(fence=None)
 
     def lower(self) -> None:
-        """Lower the fence and release the claim, regardless of the state.
+        """Unblock writes to the source and release the migration lock (the claim), regardless of the migration's state.
 
         The claim is released last, so that no other migration can start a cutover before the fence is down.
         """

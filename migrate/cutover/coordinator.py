@@ -37,7 +37,7 @@ MAX_LAG = 1000  # revisions
 
 
 class CutoverCoordinator:
-    """The cutover, rollback and completion of a migration.
+    """Checks and runs the cutover, the rollback and the completion of a migration.
 
     ``replication`` and ``verification`` are None until the member serves.
     """
@@ -94,7 +94,10 @@ class CutoverCoordinator:
             return Cutover(self.replication, options, fence).run()
 
     def _make_fence(self, options: CutoverOptions) -> Fence:
-        """Return the fence that ``options`` selects. Raises MigrateError if that fence is not available."""
+        """Return the fence (the method of blocking writes to the source) that ``options`` selects.
+
+        Raises MigrateError if that fence is not available.
+        """
         replication = self.replication
         forwarder = replication.member if replication is not None and replication.forwards else None
         wanted = options.fence, options.command, options.undo
@@ -128,7 +131,9 @@ class CutoverCoordinator:
         if self.replication is not None:
             if self.replication.reverse is not None:
                 self.replication.reverse.stop()
-            self.replication.member.delete(self._fence.claim.key)  # the old cluster keeps its own copy of the claim
+            self.replication.member.delete(
+                self._fence.claim.key
+            )  # the old cluster keeps its own copy of the migration lock
         self._fence.presence.end(RESPONSE_TIMEOUT_SECONDS)
         if unfence:
             self._fence.lower()

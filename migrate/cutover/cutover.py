@@ -1,4 +1,4 @@
-"""The cutover: fence the source, wait for the mirror to catch up, compare the two, and let the mirror accept writes.
+"""The cutover: block writes to the source, let the mirror catch up, compare the two, and let the mirror accept writes.
 
 Until the state file says ``reversing``, the cutover is undone by an error, by a timeout, or by the next start after a
 crash. That state is written before this member accepts its first write.
@@ -35,7 +35,7 @@ RENEW_BELOW_SECONDS = 30.0
 
 
 class Cutover:
-    """One cutover attempt that uses ``fence``."""
+    """One attempt to make the mirror the primary. ``fence`` blocks writes to the source during the attempt."""
 
     def __init__(self, replication: Replication, options: CutoverOptions, fence: Fence) -> None:
         self.replication = replication
@@ -87,14 +87,17 @@ class Cutover:
         self.replication.lock.shorten_timeout(self.source)
 
     def _lower_previous_fence(self) -> None:
-        """Lower the fence of the previous attempt, because the state file can record how to undo only one fence."""
+        """Remove the previous attempt's write block (fence), because the state file can record how to undo only one."""
         self.replication.fence.try_lower()
         if self.journal.get("fence") is not None or self.journal.get("claim") is not None:
             why = self.replication.troubles.why(FENCE)
             raise MigrateError(f"cannot cut over until the fence of the previous cutover is removed: {why}")
 
     def _hash_early(self) -> dict[str, Any]:
-        """Compare the hashes before fencing, to measure how long that takes. Raises MigrateError if they differ."""
+        """Compare the hashes before writes are blocked, to measure how long that takes.
+
+        Raises MigrateError if they differ.
+        """
         began = time.monotonic()
         hashes = compare_hashes(self.source, self.member, self.member.revision)
         if hashes["equal"] is False:
@@ -159,7 +162,7 @@ class Cutover:
         return remaining
 
     def _hash(self, last: int) -> dict[str, Any]:
-        """Compare the hashes during the pause if that is fast, and otherwise use the early comparison.
+        """Compare the hashes while writes are paused if that is fast, and otherwise rely on the earlier comparison.
 
         The early comparison is sufficient because every later transaction had the next revision and produced the same
         result as at the source (follow/session.py).
@@ -175,7 +178,10 @@ class Cutover:
         return {**hashes, "taken": "inside the pause"}
 
     def _confirm(self, report: dict[str, Any]) -> dict[str, Any]:
-        """Compare the hashes at the cutover revision if the pause skipped that. Both sides still have the revision."""
+        """Compare the hashes at the cutover revision, if that was skipped during the write pause.
+
+        Both clusters still have the revision.
+        """
         if report["hash"]["taken"] == "before the fence":
             try:
                 after = compare_hashes(self.source, self.member, report["revision"])

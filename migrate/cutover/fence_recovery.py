@@ -1,4 +1,4 @@
-"""Unfence a source that a killed process left fenced. The next command on the data directory does this.
+"""Unblock writes to a source that a killed migration left fenced. The next command on the data directory does this.
 
 The state file has all the necessary information. The caller must hold the lock on the data directory, because a running
 migration manages its own fence.
@@ -34,7 +34,7 @@ def format_time(seconds: float) -> str:
 
 
 def unfence_source(journal: Journal, log: Log) -> str:
-    """Unfence the source. Return "" on success, or the reason for the failure."""
+    """Unblock writes to the source. Return "" on success, or the reason for the failure."""
     closed = journal.get("closed") or {}
     source = ClusterClient(closed.get("endpoints") or journal.get("source"), Access(**closed.get("access", {})))
     source.patience = UNFENCE_TIMEOUT_SECONDS

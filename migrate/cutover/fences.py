@@ -1,4 +1,4 @@
-"""Fences, which block writes to the source and can be undone.
+"""Fences, which are reversible ways to block writes to the source cluster during a cutover.
 
 Everything that is needed to undo a fence is saved in the state file first, so that the fence can be undone after the
 process is killed.
@@ -66,7 +66,10 @@ def make_fence(
     member: FencedMember | None = None,
     shutdown: Event | None = None,
 ) -> Fence:
-    """Return a fence of this kind. Raises MigrateError if a required option is missing."""
+    """Return the fence of this kind, which blocks writes to the source.
+
+    Raises MigrateError if a required option is missing.
+    """
     if kind in ALARMS:
         return AlarmFence(source, journal, kind)
     if kind == "auth":
@@ -83,7 +86,10 @@ def make_fence(
 
 
 class AlarmFence:
-    """Raises an alarm at the source. NOSPACE still allows deletes and lease expiry, and CORRUPT blocks every write."""
+    """Blocks writes to the source by raising an alarm.
+
+    NOSPACE still allows deletes and lease expiry. CORRUPT blocks every write.
+    """
 
     lasts = False  # the alarm would also block reverse replication
 
@@ -113,7 +119,10 @@ class AlarmFence:
 
 
 class AuthFence:
-    """Allows only root to write. If authentication is disabled, this enables it with a secret root password."""
+    """Blocks writes to the source for all users except root.
+
+    If authentication is disabled, this fence enables it with a secret root password.
+    """
 
     lasts = True
 
@@ -122,7 +131,10 @@ class AuthFence:
         self.journal = journal
 
     def prepare(self) -> None:
-        """Create the ``root`` user if authentication is disabled. The user has no effect until it is enabled."""
+        """Create the ``root`` user if authentication is disabled.
+
+        The user has no effect until authentication is enabled.
+        """
         status = auth_status(self.source)
         if status is None:
             raise MigrateError(
@@ -223,7 +235,7 @@ class AuthFence:
                 self._request("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=ROOT))
 
     def _disable_auth(self) -> None:
-        """Undo the steps that were completed, regardless of where fencing was interrupted."""
+        """Undo the completed steps of enabling authentication, regardless of where they were interrupted."""
         status = auth_status(self.source)
         if status is not None and status[0]:
             self._request("AuthDisable", rpc.AuthDisableRequest())
@@ -237,7 +249,7 @@ class AuthFence:
 
 
 class CommandFence:
-    """Runs a user-supplied command that, for example, changes a firewall or scales down a deployment."""
+    """Blocks writes to the source with a user-supplied command, which might change a firewall or stop a deployment."""
 
     lasts = True
 
@@ -261,7 +273,10 @@ class CommandFence:
             self._run(self.undo, UNDO_SECONDS, SHUTDOWN_UNDO_SECONDS)
 
     def _run(self, command: str, seconds: float, grace: float) -> None:
-        """Run a command unless the endpoint is a different cluster. An unreachable source may be behind this fence."""
+        """Run a user-supplied command, unless the source's endpoint now belongs to a different cluster.
+
+        The command also runs if the source is unreachable, because this fence may be the cause.
+        """
         with suppress(SourceLost):
             self.source.identity.check_still_same()
         environment = {**os.environ, "PYETCD_SOURCE": ",".join(self.source.endpoints)}
@@ -269,7 +284,10 @@ class CommandFence:
 
 
 class HoldFence:
-    """Holds writes in this member. All clients must send their writes through this member."""
+    """Blocks writes to the source by pausing the writes that this member forwards.
+
+    All clients must send their writes through this member.
+    """
 
     lasts = True
 

@@ -1,4 +1,4 @@
-"""Check from its status whether a cluster can accept writes. A full, corrupt or leaderless cluster cannot."""
+"""Check a cluster's status to see whether it can accept writes. A full, corrupt or leaderless cluster cannot."""
 
 from __future__ import annotations
 
@@ -22,7 +22,9 @@ TRANSIENT_PREFIXES = ("has no leader", "does not respond", "did not report")
 
 
 class Health:
-    """The problems that prevented writes at the last poll, at the other cluster (``there``) and this member (``here``).
+    """The problems that prevented either cluster from accepting writes at the last poll.
+
+    ``there`` has the problems of the other cluster, and ``here`` has the problems of this member.
 
     ``claimed`` names another migration that has claimed the source, or is empty.
     """
@@ -36,7 +38,7 @@ class Health:
         self._claim = claim
 
     def poll(self) -> None:
-        """Poll both sides once, without waiting for an unreachable cluster."""
+        """Poll the other cluster and this member once, without waiting for an unreachable cluster."""
         self.here = find_problems(self.member.status())
         found = self._claim.find_other_holder(self.member)
         self.claimed = lock_held_message(found) if found else ""

@@ -1,4 +1,4 @@
-"""The claim: a key in the source that acts as a migration lock, so that only one migration can cut over.
+"""The migration lock (the claim), which is a key in the source cluster that lets only one migration cut over.
 
 The claim is an ordinary key that is written before the fence, so it is replicated like any other key. The hashes and
 revisions stay equal, and reverse replication finds the two clusters identical. The key's name contains the cluster ID,
@@ -29,7 +29,10 @@ IN_DOUBT_SECONDS = 8.0  # after this time, etcd has abandoned a request that got
 
 
 class Claim:
-    """This migration's claim on ``source``. The state file records the claim for as long as it may exist there."""
+    """This migration's lock key in the source cluster, which keeps other migrations from cutting over.
+
+    The state file records the claim for as long as it may exist in ``source``.
+    """
 
     def __init__(self, source: ClusterClient, journal: Journal, name: str, serves: Sequence[str]) -> None:
         self.source = source
@@ -44,7 +47,7 @@ class Claim:
         return PREFIX + str(known.get("id", "")).encode()
 
     def generate(self) -> dict[str, Any]:
-        """Generate a new claim for each attempt.
+        """Generate a new, unique value for the migration lock. Each cutover attempt uses its own value.
 
         A copied data directory has the same state file, and it must not use the same claim.
         """
@@ -52,7 +55,10 @@ class Claim:
         return {"id": self._own_ids[-1], **self._holder, "since": round(time.time(), 3)}
 
     def take(self) -> None:
-        """Write the claim from the state file to the source. Raises MigrateError, naming any other holder."""
+        """Acquire the migration lock by writing the value from the state file to the source.
+
+        Raises MigrateError, naming any other holder.
+        """
         self.source.identity.check_still_same()
         value = self._value()
         request = rpc.TxnRequest(compare=[self._unchanged(0)])
@@ -73,13 +79,16 @@ class Claim:
             )
 
     def check(self, member: FencedMember) -> None:
-        """Check that the mirror of the fenced source still has this migration's claim. Raises MigrateError."""
+        """Check in the mirror that this migration still holds the migration lock, now that the source is fenced.
+
+        Raises MigrateError.
+        """
         found = self._mirrored(member)
         if found is None or found.value != self._value():
             raise MigrateError("the migration lock was deleted or replaced on the source during the cutover")
 
     def find_other_holder(self, member: FencedMember) -> kvpb.KeyValue | None:
-        """Return another migration's claim if the mirror has one."""
+        """Return the migration lock if the mirror shows that another migration holds it."""
         found = self._mirrored(member)
         return None if found is None or any(each.encode() in found.value for each in self._own_ids) else found
 
@@ -87,7 +96,7 @@ class Claim:
         return next(iter(rpc.RangeResponse.FromString(member.range(rpc.RangeRequest(key=self.key))).kvs), None)
 
     def is_held_at(self, cluster: ClusterClient) -> bool | None:
-        """Return True if ``cluster`` has this migration's claim, which proves that it is the source.
+        """Return True if ``cluster`` has this migration's lock key, which proves that the cluster is the source.
 
         Otherwise return None, because a missing claim proves nothing.
         """
@@ -95,7 +104,10 @@ class Claim:
         return True if found is not None and found.value == self._value() else None
 
     def release(self) -> None:
-        """Delete this migration's claim, but no other. Raises Unanswered while the claim may still be applied."""
+        """Delete the migration lock if this migration holds it.
+
+        Raises Unanswered while the claim may still be applied.
+        """
         if self.journal.get("claim") is None:
             return
         found = self._read_from(self.source)
@@ -118,7 +130,7 @@ class Claim:
 
 
 def lock_held_message(claim: kvpb.KeyValue) -> str:
-    """Return an error message that names the holder of a claim and explains how to remove the claim."""
+    """Return an error message that names the holder of the migration lock and explains how to remove the lock."""
     return (
         f"the migration lock on the source is held by {_holder(claim.value)}. Only one migration of a cluster can cut "
         f"over. If that migration was abandoned, remove its lock with: etcdctl del {claim.key.decode()}"

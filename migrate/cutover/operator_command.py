@@ -1,4 +1,4 @@
-"""Run a user-supplied shell command with a timeout, and never let it outlive this process's shutdown."""
+"""Run a user-supplied shell command with a timeout. The command is killed before this process exits."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ VERIFY = "run 'pyetcd migrate verify'"
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """One precondition.
+    """One precondition of a cutover or rollback, and whether it is met.
 
     ``text`` has the relevant values, and a remedy if the condition is not met. ``passing`` means that a failure may be
     transient.

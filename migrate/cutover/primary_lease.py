@@ -1,4 +1,4 @@
-"""Detect another process that accepts writes for this migration, such as one that runs on a copy of the directory.
+"""Detect a second primary for this migration, such as a process that runs on a copy of the data directory.
 
 A copied data directory has the same state file, so both members would accept writes. The process that accepts writes
 therefore keeps a lease alive in the old cluster, which does not use any revisions. A start on the same directory as the
@@ -32,7 +32,10 @@ BOOT = Path("/proc/sys/kernel/random/boot_id")
 
 
 class PrimaryLease:
-    """The lease of the process that accepts writes. Its ID is derived from the claim."""
+    """A lease in the old cluster that shows that this migration's primary process is alive.
+
+    The primary is the process that accepts writes. The lease ID is derived from the migration lock (the claim).
+    """
 
     def __init__(self, source: ClusterClient, journal: Journal) -> None:
         self.source = source
@@ -42,7 +45,7 @@ class PrimaryLease:
 
     @property
     def lease(self) -> int:
-        """The lease's ID in the old cluster, or 0 if there is no claim."""
+        """The lease's ID in the old cluster, or 0 if this migration has no migration lock."""
         return primary_lease_id(self.journal.get("claim"))
 
     def begin(self) -> None:
@@ -93,7 +96,7 @@ class PrimaryLease:
         return self.source.only(self.source.endpoint, TIMEOUT_SECONDS)
 
     def _home(self) -> list[str | int]:
-        """Return values that distinguish this directory from any other that can be in use concurrently."""
+        """Return the boot ID, device and inode, which distinguish this directory from any copy that is in use."""
         self.journal.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         found = os.stat(self.journal.folder)
         return [BOOT.read_text().strip() if BOOT.exists() else "", found.st_dev, found.st_ino]

@@ -1,4 +1,4 @@
-"""The rollback: let the old cluster catch up, fence this member, replicate the rest, compare, and switch back."""
+"""The rollback: let the old cluster catch up, block writes to this member, replicate the rest, compare, and switch."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ MIN_WRITE_RATE = 10.0  # minimum throttled rate, in writes per second
 
 
 class Rollback:
-    """One rollback attempt while ``reverse`` is running. ``max_lag`` is in revisions, and ``max_pause`` in seconds."""
+    """One attempt to make the old cluster the primary again.
+
+    The reverse replication ``reverse`` must be running. ``max_lag`` is in revisions, and ``max_pause`` is in seconds.
+    """
 
     def __init__(self, replication: Replication, reverse: ReverseReplicator, max_lag: int, max_pause: float) -> None:
         self.replication = replication
@@ -64,7 +67,7 @@ class Rollback:
         self.replication.start_reverse()
 
     def _throttle_until_close(self) -> None:
-        """Throttle writes until the old cluster's lag is small, because the lag determines the length of the pause.
+        """Throttle writes until the old cluster's lag is small, because the lag determines how long writes are paused.
 
         Writes are limited to half of the measured replication rate. The wait ends after SLOW_SECONDS regardless of the
         lag.
@@ -91,7 +94,10 @@ class Rollback:
         time.sleep(POLL_SECONDS)
 
     def _hash_early(self) -> dict[str, Any]:
-        """Compare the hashes before the pause, to measure how long that takes. Skip this if the revisions differ."""
+        """Compare the hashes before writes are paused, to measure how long that takes.
+
+        The comparison is skipped if the revision numbers differ.
+        """
         if not self.reverse.lockstep:
             return {}
         began = time.monotonic()

@@ -17,7 +17,10 @@ OnRevision = Callable[[int, str], object]
 
 
 class Forward:
-    """Forwards each request exactly once, because only the client knows whether a retry is safe."""
+    """Forwards client requests from the mirror to the source cluster.
+
+    Each request is forwarded exactly once, because only the client knows whether a retry is safe.
+    """
 
     def __init__(self, source: ClusterClient) -> None:
         self.source = source

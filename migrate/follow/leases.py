@@ -22,7 +22,7 @@ class Leases:
         self._lock = Lock()
 
     def unknown(self, ids: Iterable[int]) -> list[mirror.MirroredLease]:
-        """Fetch the leases in ``ids`` that the mirror lacks, and mark them as known.
+        """Fetch the leases in ``ids`` that the mirror lacks from the source, and mark them as known.
 
         A lease that has ended at the source is omitted, because the deletion of its keys will follow.
         """
@@ -40,7 +40,7 @@ class Leases:
             self.known = self.member.leases()
 
     def refresh(self) -> dict[int, float]:
-        """Replicate granted and ended leases and the remaining TTLs. Return the remaining TTLs by ID."""
+        """Replicate lease grants, lease deletions and remaining TTLs. Return the remaining TTLs by lease ID."""
         described = {each.ID: each for each in describe_leases(self.source, lease_ids(self.source))}
         self.source.identity.check_still_same()  # check that the responses came from the source
         with self._lock:

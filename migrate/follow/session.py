@@ -1,4 +1,4 @@
-"""One watch on all keys of the source, whose transactions are applied to the mirror in order.
+"""Watch all keys of the source cluster, and apply its transactions to the mirror in order.
 
 The watch starts at the mirror's revision and not after it. If the source has compacted that revision, the next
 transaction could be incomplete, and this way the source reports the compaction. Events that the mirror already has are
@@ -32,7 +32,7 @@ MAX_PENDING = 512  # maximum number of transactions that are received but not ap
 
 
 class FollowSession:
-    """One watch on one endpoint, which lasts until it is stopped or fails.
+    """Replicates the source's transactions through one watch on one endpoint, until the watch is stopped or fails.
 
     ``leases`` supplies the leases that the replica needs before their keys. It is None if the replica handles leases
     itself.
@@ -134,7 +134,10 @@ class FollowSession:
     # -- applying to the mirror -------------------------------------------------------------------------------------
 
     def _apply_batch(self) -> bool:
-        """Apply one batch, or check for a silent source. Return whether the mirror has everything received so far."""
+        """Apply one batch of transactions, or check that an idle source still responds.
+
+        Returns whether the mirror has everything that was received so far.
+        """
         try:
             first = self._inbox.get(timeout=0.1)
         except queue.Empty:

@@ -23,7 +23,7 @@ class Users:
         self._reread = reread
 
     def refresh(self) -> bool:
-        """Replicate users and roles if they have changed, and return whether they had."""
+        """Replicate users and roles if they have changed, and return whether they had changed."""
         if self.are_current():
             return False
         fresh = self._reread()
@@ -76,7 +76,7 @@ def _permissions_of(source: ClusterClient, name: str) -> list[tuple[int, str, st
 
 
 def permissions(perms: Any) -> list[tuple[int, str, str]]:
-    """Return (type, key, end) of each permission, keys in hex, sorted."""
+    """Return the sorted (type, key, range end) of each permission, with hex-encoded keys."""
     return sorted((int(p.permType), p.key.hex(), p.range_end.hex()) for p in perms)
 
 

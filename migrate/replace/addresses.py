@@ -15,7 +15,7 @@ CommandLineLookup = Callable[[MemberView], Sequence[str]]
 def with_addresses(
     exchanges: Iterable[MemberPair], view: ClusterView, command_of: CommandLineLookup
 ) -> list[MemberPair]:
-    """Return the replacements with each old member's listen URLs filled in, where they are known.
+    """Return the member pairs with each old member's listen URLs filled in, where they are known.
 
     If the old member has left, its successor has inherited the URLs and reports them.
     """

@@ -1,4 +1,4 @@
-"""A point-in-time view of the cluster, and the pairs of members that replace each other. No I/O."""
+"""A point-in-time view of the cluster, and the pairs of old and new members. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class ClusterView:
 
 
 def is_quorum(answers: Iterable[bool]) -> bool:
-    """Return whether more than half of these are true."""
+    """Return whether more than half of the values are true."""
     votes = list(answers)
     return 2 * sum(votes) > len(votes)
 
@@ -91,7 +91,7 @@ class MemberAddress:
 
 @dataclass(frozen=True, slots=True)
 class MemberPair:
-    """The replacement of one member with another.
+    """An old member and the new member that replaces it.
 
     Attributes:
         leaver: The ID of the member that leaves, or 0 if it has already left.

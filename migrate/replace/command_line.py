@@ -15,7 +15,7 @@ from .member_pairs import peer_host
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """The program that the new members run.
+    """The server program that the new members run, and its flags.
 
     Attributes:
         words: The executable and its own arguments.
@@ -54,7 +54,7 @@ def command_line(program: Program, exchange: MemberPair, view: ClusterView, fold
 
 
 def _pyetcd_flags(exchange: MemberPair, view: ClusterView) -> Iterator[str]:
-    """Yield pyetcd's own flags: the version to emulate until completion, and the URLs of the replaced member."""
+    """Yield the pyetcd-specific flags: the etcd version to emulate until completion, and the replaced member's URLs."""
     if not exchange.completes and (release := oldest_release(view.members)) in OLDER_RELEASES:
         yield f"--compat-release={release}"
     old = exchange.old
@@ -85,13 +85,16 @@ def _has_address(url: str) -> bool:
 
 
 def _initial_cluster(place: MemberAddress, view: ClusterView) -> str:
-    """List all current members and the new member, which checks their number against the cluster's."""
+    """Return the --initial-cluster value with all current members and the new member.
+
+    The new member checks the number of entries against the size of the cluster.
+    """
     others = [(each.name, each.peer_urls) for each in view.members if not set(each.peer_urls) & set(place.peer_urls)]
     return ",".join(f"{name}={url}" for name, urls in [*others, (place.name, place.peer_urls)] for url in urls)
 
 
 def oldest_release(members: Sequence[MemberView]) -> str:
-    """Return ``3.6`` if the oldest member is 3.6.14, or "" if no member has reported its version."""
+    """Return the oldest version of any member as ``MAJOR.MINOR``, or "" if no member has reported its version."""
     versions = [numbers for each in members if (numbers := parse_version(each.version))]
     return ".".join(map(str, min(versions)[:2])) if versions else ""
 

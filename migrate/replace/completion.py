@@ -1,4 +1,7 @@
-"""Finalize a replacement, so that members report their real version and older versions cannot join. No I/O."""
+"""Finalize a rolling replacement, so that members stop emulating an older etcd version.
+
+The members then report their real version, and older versions cannot join. This module does no I/O.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from .cluster_view import ClusterView, MemberPair
 
 
 def mark_for_completion(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the replacements that added the pyetcd members, marked for the final restart.
+    """Return the member pairs, marked so that each pyetcd member restarts and reports its real version.
 
     Raises MigrateError if etcd members remain or if a member does not respond.
     """

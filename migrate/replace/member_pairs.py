@@ -1,4 +1,4 @@
-"""Pair each leaving member with a joining member, and reverse the pairs for a rollback. No I/O."""
+"""Pair each leaving member with a joining member, and reverse the pairs for a rollback. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def _unresponsive_advice(view: ClusterView) -> str:
 
 
 def correct_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the replacements, updated for manual membership changes.
+    """Return the member pairs, updated for membership changes that the user made manually.
 
     An old member that was added again has a new ID, and a new member that was removed must join again.
     """
@@ -113,7 +113,7 @@ def _is_learner(view: ClusterView, place: MemberAddress) -> bool:
 
 
 def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the rollback from any stage, in which the members that left rejoin and the members that joined leave.
+    """Return the member pairs for a rollback from any stage. Members that left rejoin, and members that joined leave.
 
     An old member that has not left stays. Every replacement is kept, even one that had not started, so that the
     direction can be reversed again. Raises MigrateError.
@@ -137,7 +137,7 @@ def pair_as_dict(exchange: MemberPair) -> dict[str, Any]:
 
 
 def pair_from_dict(record: dict[str, Any]) -> MemberPair:
-    """Parse a replacement. Raises KeyError, TypeError or ValueError for a malformed record."""
+    """Parse a member pair from the state file. Raises KeyError, TypeError or ValueError for a malformed record."""
     values = {name: bool(record[name]) for name in ("stays", "compared", "completes")}
     return MemberPair(
         int(record["leaver"]), _address_from_dict(record["old"]), _address_from_dict(record["joins"]), **values

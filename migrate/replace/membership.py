@@ -27,7 +27,7 @@ HASH_SECONDS = 600.0
 
 
 class Membership:
-    """The members of one cluster.
+    """Queries and changes the membership of one cluster.
 
     If ``cluster_id`` is 0, the first cluster that responds is adopted. No other cluster is queried or changed after
     that.
@@ -49,7 +49,10 @@ class Membership:
     # -- queries ------------------------------------------------------------------------------------------------------
 
     def poll(self) -> ClusterView:
-        """Return the member list from a linearizable read, with each status. Raises SourceLost or WrongCluster."""
+        """Return the member list from a linearizable read, with the status of each member.
+
+        Raises SourceLost or WrongCluster.
+        """
         response = self._list()
         self._check_cluster_id(response.header.cluster_id)
         self._update_endpoints(response.members)
@@ -133,7 +136,10 @@ class Membership:
         self._change(view, MOVE_LEADER, rpc.MoveLeaderRequest(targetID=id))
 
     def _change(self, view: ClusterView, path: str, request: object) -> None:
-        """Send a change to the leader. Learners reject changes, and only the leader can transfer leadership."""
+        """Send a membership change to the leader.
+
+        Learners reject changes, and only the leader can transfer leadership.
+        """
         leader = view.by_id(view.leader)
         if leader is None:
             raise SourceLost("the cluster has no leader")
@@ -153,7 +159,9 @@ class Membership:
     # -- hash comparison ----------------------------------------------------------------------------------------------
 
     def compare(self, view: ClusterView) -> bool:
-        """Return True if all members' hashes match at the current revision, or False if not yet comparable.
+        """Compare all members' hashes at the current revision.
+
+        Return True if they match, or False if not yet comparable.
 
         Raises Diverged if the hashes differ.
         """

@@ -1,4 +1,4 @@
-"""Plan a replacement without changing anything: its steps, its duration and disk usage, and its blockers."""
+"""Plan a rolling member replacement without changing anything: its steps, duration, disk usage and blockers."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ CLIENTS = (
 
 @dataclass(frozen=True, slots=True)
 class ReplacePlan(PlanResult):
-    """The plan of a replacement. ``findings`` has the same form as for ``migrate plan``, and ``steps`` is in order."""
+    """The plan of a rolling member replacement.
+
+    ``findings`` has the same form as for ``migrate plan``. ``steps`` lists the steps in order.
+    """
 
     findings: Sequence[Finding]
     steps: Sequence[str]
@@ -69,7 +72,7 @@ def remaining_steps(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[
     remaining = list(exchanges)
     while exchange := next_pair(view, remaining):
         first = next_step(view, exchange)
-        assert first is not None, "next_exchange returned a finished replacement"
+        assert first is not None, "next_pair returned a finished replacement"
         remaining.remove(exchange)
         ahead = [each for each in STEPS[STEPS.index(first) :] if not _is_idle(each, view, exchange)]
         host_suffix = f" ({peer_host(exchange.joins)})"

@@ -1,4 +1,4 @@
-"""Preflight checks of the cluster and the machines before a replacement. Each blocker says how to fix it."""
+"""Check the cluster and the machines before a rolling member replacement. Each blocker says how to fix it."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def run_preflight_checks(
 
 
 def _members(membership: Membership, view: ClusterView, exchanges: Sequence[MemberPair]) -> Iterator[Finding]:
-    """Check the members, except those that this replacement has partly added."""
+    """Check the members, except for new members that this replacement is still adding."""
     known = {new.id for each in exchanges if (new := each.new_member(view)) and not each.stays}
     known |= {each.leaver for each in exchanges if each.stays}
     unresponsive = any(not each.answers for each in view.members)

@@ -1,4 +1,4 @@
-"""Execute a replacement by repeatedly polling the cluster and performing the next step."""
+"""Replace the members of a cluster by repeatedly polling the cluster and performing the next step."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ MAX_OUTPUT_LINES = 100  # number of recent output lines to keep
 
 
 class Replacement:
-    """Runs until all old members have left or ``stop`` is called. One thread runs it, and any thread may query it."""
+    """Replaces the members of a cluster one at a time, until all old members have left or ``stop`` is called.
+
+    One thread runs the replacement, and any thread may query it.
+    """
 
     def __init__(
         self,
@@ -90,7 +93,7 @@ class Replacement:
             self.record.write()
             return
         step = next_step(view, exchange)
-        assert step is not None, "next_exchange returned a finished replacement"
+        assert step is not None, "next_pair returned a finished replacement"
         self._announce(step.describe(exchange))
         if obstacle := step.obstacle(view, exchange):
             self._wait_for(obstacle)

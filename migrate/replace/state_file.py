@@ -1,4 +1,4 @@
-"""The state file of a replacement, which holds the few facts that cannot be read from the cluster.
+"""The state file of a rolling member replacement, which holds the few facts that cannot be read from the cluster.
 
 DATA_DIR contains:
 
@@ -29,7 +29,7 @@ TO_PYETCD, TO_UPSTREAM = "pyetcd", "official"
 
 @dataclass(slots=True)
 class ReplaceRecord:
-    """The state file of a replacement, which is replaced atomically.
+    """The state file of a rolling member replacement. The file is written atomically.
 
     Attributes:
         towards: The kind of member that joins: ``pyetcd``, or ``official`` for a rollback.
@@ -87,7 +87,7 @@ class ReplaceRecord:
         return self.endpoints
 
     def begin(self, towards: str, exchanges: Sequence[MemberPair], settings: dict[str, Any]) -> None:
-        """Begin a replacement in this direction."""
+        """Record the start of a replacement toward pyetcd or, for a rollback, toward etcd."""
         self.towards, self.exchanges, self.is_over = towards, list(exchanges), False
         self.settings[towards] = settings
         self.write()
@@ -119,7 +119,7 @@ def read_replacement(data_dir: Path) -> ReplaceRecord:
 
 
 def resolve_pairs(record: ReplaceRecord, towards: str, view: ClusterView, new: Sequence[str]) -> list[MemberPair]:
-    """Return the recorded replacements if they match the request, and otherwise new replacements.
+    """Return the member pairs from the state file if they match the --new options, and otherwise create new pairs.
 
     ``new`` has the values of the --new options, if there are any. Raises MigrateError.
     """

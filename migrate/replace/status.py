@@ -1,4 +1,4 @@
-"""Summarize a replacement for all status views. No I/O."""
+"""Summarize the progress of a rolling member replacement for all status views. This module does no I/O."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ MAX_PROMOTION_LAG = 500
 
 
 class Action(Enum):
-    """An action on the cluster or on the new member's machine."""
+    """The action that a replacement step performs on the cluster or on the new member's machine."""
 
     ADD = "add"
     START = "start"
@@ -31,7 +31,7 @@ class Action(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ReplaceStep:
-    """One step of a replacement.
+    """One step in replacing a member, such as adding or promoting the new member.
 
     Attributes:
         is_done: Returns whether the cluster shows that the step was done, by this process or anyone else.
@@ -45,7 +45,7 @@ class ReplaceStep:
     text: str
 
     def describe(self, exchange: MemberPair) -> str:
-        """Return ``text`` with the names of the two members."""
+        """Return the description of this step, with the names of the old and the new member filled in."""
         return self.text.format(new=exchange.joins.name, old=exchange.old.name)
 
 
@@ -175,7 +175,7 @@ def next_step(view: ClusterView, exchange: MemberPair) -> ReplaceStep | None:
 
 
 def next_pair(view: ClusterView, exchanges: Iterable[MemberPair]) -> MemberPair | None:
-    """Return the one replacement to work on next, or None if all are finished.
+    """Return the member pair to work on next, or None if all members have been replaced.
 
     A replacement in progress comes first, followed by members that are down. The leader is last, so that leadership is
     transferred only once.

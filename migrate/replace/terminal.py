@@ -1,4 +1,4 @@
-"""The terminal status view of a replacement."""
+"""Show the status of a rolling member replacement on a terminal."""
 
 from __future__ import annotations
 

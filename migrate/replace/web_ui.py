@@ -1,4 +1,4 @@
-"""The view data and the actions for the web UI of a replacement."""
+"""The view data and the actions for the web UI of a rolling member replacement."""
 
 from __future__ import annotations
 

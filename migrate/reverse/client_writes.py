@@ -45,7 +45,7 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
 
 
 def identity_guards(cluster: ClusterClient) -> list[rpc.Compare]:
-    """Return the identity guard for a transaction, if there is one."""
+    """Return the comparison, if any, that makes a transaction fail when it reaches the wrong cluster."""
     condition = cluster.identity.condition()
     return [condition] if condition is not None else []
 

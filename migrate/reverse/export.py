@@ -66,7 +66,7 @@ class SourceMember:
 
 
 class Export:
-    """Keeps a target in sync with a source.
+    """Continuously replicates a source cluster to a target cluster through the target's client API.
 
     ``position`` is the source revision up to which the target has all changes. It is also saved in the state file.
     """
@@ -109,7 +109,7 @@ class Export:
         self._save_position()
 
     def _follow(self) -> None:
-        """Run one watch on one endpoint, starting at the target's position."""
+        """Run one watch on one source endpoint, starting at the last revision that the target has received."""
         if self._repair is not None:
             self._repair()
             self._repair = None
@@ -123,7 +123,7 @@ class Export:
             self._save_position()
 
     def _handle_failure(self, problem: Exception) -> float:
-        """Schedule a new search for the target's position, because a response may have been lost.
+        """Schedule a new check of which revisions the target has, because a response may have been lost.
 
         Returns the seconds to wait until no earlier write can still be applied.
         """
@@ -194,7 +194,10 @@ class Export:
     # -- starting position -------------------------------------------------------------------------------------------
 
     def _find_position(self) -> None:
-        """Find the target's position. In lockstep, this is the target's revision if its hash matches."""
+        """Find the source revision up to which the target has all changes.
+
+        In lockstep (equal revision numbers on both clusters), this is the target's revision if its hash matches.
+        """
         target_revision = self.target.revision()
         if self.lockstep and target_revision == self.position:
             return
@@ -242,7 +245,11 @@ class Export:
         return self.position
 
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
-        """Write the source's transactions, one for one in lockstep and otherwise in merged batches."""
+        """Write the source's transactions to the target.
+
+        They are written one for one while both clusters have the same revision numbers, and otherwise in merged
+        batches.
+        """
         decoded = [mirror.MirrorRequest.FromString(body) for body in requests]
         changes: list[tuple[int, Changes]] = [
             (r.revision, [(event.type == DELETE, event.kv.SerializeToString()) for event in r.events]) for r in decoded
@@ -265,7 +272,7 @@ class Export:
     # -- internals ---------------------------------------------------------------------------------------------------
 
     def _write_in_lockstep(self, changes: list[tuple[int, Changes]]) -> list[tuple[int, Changes]]:
-        """Write transactions until the revisions diverge, and return the changes that remain."""
+        """Write transactions one for one until the revision numbers diverge, and return the changes that remain."""
         for done, (revision, got) in enumerate(self._writer.write_all(changes), start=1):
             self.position = revision
             if got != revision:
@@ -283,7 +290,10 @@ class Export:
             follow_compaction(self.source, self)
 
     def _save_position(self) -> None:
-        """Save the position. A failed write blocks nothing, because the position can be recovered from the target."""
+        """Save the last replicated revision.
+
+        A failed write is harmless, because the target also shows that revision.
+        """
         self._saved_at = time.monotonic()
         values = {"position": self.position, "lockstep": self.lockstep}
         values |= {**self.source.identity.record(), **self.target.identity.record()}

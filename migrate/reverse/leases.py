@@ -1,4 +1,4 @@
-"""Replicate this member's leases to the old cluster with the same IDs, and renew them while they exist here."""
+"""Replicate this member's leases to the old cluster with the same IDs, and renew them while they exist locally."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ LOST_TTL = 60  # the TTL for a lease that ended here before its put was replicat
 
 
 class ReverseLeases:
-    """Replicates leases to the other cluster on its own thread. Another thread may call ``have``.
+    """Replicates leases to the other cluster on its own thread. Another thread may call ``ensure_granted``.
 
     ``has`` returns whether the old cluster has all changes up to one of this member's revisions. ``spared`` is a lease
     in the old cluster that is not a replica and must be left alone.
@@ -41,7 +41,7 @@ class ReverseLeases:
         self.original = original
         self.has = has
         self.spared = spared
-        self.known: set[int] | None = None  # ids in the old cluster
+        self.known: set[int] | None = None  # lease IDs in the old cluster
         self._renewed: dict[int, float] = {}
         self._ttl: dict[int, int] = {}  # granted TTLs, including those of leases that have ended here
         self._lock = threading.Lock()
@@ -66,7 +66,10 @@ class ReverseLeases:
                     self._grant(lease, local.get(lease, LOST_TTL))
 
     def ensure_all_granted(self) -> None:
-        """Grant all of this member's leases in the old cluster, including those without keys. Raises like ``have``."""
+        """Grant all of this member's leases in the old cluster, including leases without keys.
+
+        Raises the same errors as ``ensure_granted``.
+        """
         self.forget()
         self.ensure_granted(self.original.leases())
 
@@ -109,7 +112,7 @@ class ReverseLeases:
         self.known.add(lease)
 
     def _revoke_empty(self, leases: list[int]) -> None:
-        """Revoke leases that have ended here, once the replicated changes have deleted all their keys."""
+        """Revoke the leases that no longer exist on this member, once replication has deleted all their keys."""
         empty = [each.ID for each in describe_leases(self.source, leases, keys=True) if not each.keys]
         with self._lock:
             self.known = None
@@ -121,7 +124,10 @@ class ReverseLeases:
                     raise
 
     def _renew(self, here: dict[int, int], there: set[int]) -> None:
-        """Renew all leases, even those that have ended here, so that only the replicated changes delete their keys."""
+        """Renew all leases in the old cluster, so that only replication deletes their keys.
+
+        This includes the leases that no longer exist on this member.
+        """
         self._ttl = {lease: here.get(lease, self._ttl.get(lease, 1)) for lease in there}
         now = time.monotonic()
         due = [
@@ -134,7 +140,7 @@ class ReverseLeases:
 
 
 def primary_lease_id(claim: dict[str, Any] | None) -> int:
-    """Return the ID of the lease that shows that a claim's holder is alive, or 0 if there is no claim."""
+    """Return the ID of the lease that shows that the migration lock's holder is alive, or 0 if there is no lock."""
     return int(claim["id"], 16) >> 1 if claim else 0
 
 

@@ -30,7 +30,7 @@ Guards = list[rpc.Compare]
 
 
 class Step(NamedTuple):
-    """The operations of one of this member's transactions.
+    """The operations of one of this member's transactions, to be replicated to the other cluster.
 
     ``atomic`` means that they fit in one transaction of the other cluster, and that no key changes twice.
     """
@@ -42,7 +42,10 @@ class Step(NamedTuple):
 
 
 class LockstepWriter:
-    """Writes transactions to one cluster. ``together`` is the current limit on transactions in flight."""
+    """Writes transactions to the other cluster one for one, so that both clusters keep the same revision numbers.
+
+    ``together`` is the current limit on transactions in flight.
+    """
 
     def __init__(self, cluster: ClusterClient, leases: ReverseLeases) -> None:
         self.cluster = cluster
@@ -50,7 +53,7 @@ class LockstepWriter:
         self.together = 1
 
     def write_all(self, changes: Iterable[tuple[int, Changes]]) -> Iterator[tuple[int, int]]:
-        """Write all changes, and yield each transaction's revision here and in the other cluster, in order.
+        """Write all changes, and yield each transaction's revision on this member and in the other cluster, in order.
 
         The two revisions are equal as long as no other client writes to the cluster and no transaction has to be split.
         Raises grpc.RpcError, SourceLost, or Unanswered as ``write`` does. The transactions that were written before the
@@ -86,7 +89,10 @@ def make_step(revision: int, changes: Changes) -> Step:
 
 
 def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[Step, Guards]]:
-    """Return the steps that can be in flight together, each with its guards. ``left`` guards the first step."""
+    """Return the transactions that can be in flight together, each with the comparisons that guard its order.
+
+    ``left`` guards the first transaction.
+    """
     window: list[tuple[Step, Guards]] = []
     trail = PendingChanges(left)
     guards: Guards | None = left
@@ -101,7 +107,10 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
 
 
 class PendingChanges:
-    """Tracks the changes that the steps of a window make. ``left`` holds before the first step."""
+    """Tracks the keys that pipelined transactions change, to build the comparisons that keep them in order.
+
+    ``left`` has the comparisons that hold before the first transaction.
+    """
 
     def __init__(self, left: Guards) -> None:
         self._has_identity_guard = bool(left)
@@ -109,7 +118,7 @@ class PendingChanges:
         self._touched: set[bytes] = set()
 
     def after(self, step: Step) -> Guards | None:
-        """Return guards that hold only after this step, and only in this cluster, or None if there are no such guards.
+        """Return comparisons that hold only after this transaction and only in this cluster, or None if there are none.
 
         A deleted key is usable only if no earlier step in the window touched it. Otherwise the key could be absent
         because it has not been created yet.

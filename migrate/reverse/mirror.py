@@ -43,7 +43,7 @@ FOREIGN = "the old cluster has an unexpected revision"
 
 
 class ReverseReplicator:
-    """Keeps the old cluster in sync with this member.
+    """Replicates this member's writes to the old cluster after the cutover, so that a rollback is possible.
 
     ``position`` is this member's revision up to which the old cluster has all changes.
     """
@@ -72,7 +72,10 @@ class ReverseReplicator:
         self.leases.start()
 
     def stop(self) -> None:
-        """Stop after the current transaction and save the position. Raises MigrateError if the thread does not stop."""
+        """Stop after the current transaction, and save the last replicated revision.
+
+        Raises MigrateError if the thread does not stop.
+        """
         self._work.stop()
         self.leases.stop()
         if not self._work.has_ended(30):
@@ -98,7 +101,7 @@ class ReverseReplicator:
         self._has_begun = True
 
     def _handle_failure(self, problem: Exception) -> float:
-        """Schedule a new search for the old cluster's position, because a response may have been lost.
+        """Schedule a new check of which revisions the old cluster has, because a response may have been lost.
 
         Returns the seconds to wait until no earlier write can still be applied.
         """
@@ -110,7 +113,10 @@ class ReverseReplicator:
         return IN_DOUBT_SECONDS if may_arrive else RETRY_INTERVAL_SECONDS
 
     def _find_position(self) -> None:
-        """Find the old cluster's position. In lockstep, this is its revision if its hash matches."""
+        """Find this member's revision up to which the old cluster has all changes.
+
+        In lockstep (equal revision numbers on both clusters), this is the old cluster's revision if its hash matches.
+        """
         if self.unmended:
             self._reconcile("the previous reconciliation was interrupted")
         if not self.lockstep:
@@ -175,7 +181,7 @@ class ReverseReplicator:
             self._write_merged(changes)
 
     def _falls_behind(self) -> bool:
-        """Return whether the lag is large and will not clear soon.
+        """Return whether the old cluster's lag is large and will not clear soon.
 
         The lag is compared after every TREND_SECONDS of replication, so that an earlier outage does not affect the
         trend.
@@ -227,7 +233,10 @@ class ReverseReplicator:
         self._save_position()
 
     def _save_foreign_key(self, kv: Any, _: bool) -> bool:
-        """Save a copy of another client's key before it is replaced, because that write was acknowledged."""
+        """Save a copy of a key that another client wrote to the old cluster, before replication overwrites the key.
+
+        The copy is kept because that client's write was acknowledged.
+        """
         if self.source.identity.is_foreign(kv):
             fields = {"revision": kv.mod_revision, "lease": kv.lease}
             fields |= {"key": b64encode(kv.key).decode(), "value": b64encode(kv.value).decode()}
@@ -235,7 +244,10 @@ class ReverseReplicator:
         return False
 
     def _save_position(self) -> None:
-        """Save the position if it changed. A failed write blocks nothing, because the old cluster also shows it."""
+        """Save the last replicated revision if it changed.
+
+        A failed write is harmless, because the old cluster also shows that revision.
+        """
         self._saved_at = time.monotonic()
         values = {"reverse_at": self.position, "lockstep": self.lockstep, "foreign_writes": self.foreign_writes}
         values |= {"unmended": self.unmended, **self.source.identity.record()}
@@ -243,7 +255,11 @@ class ReverseReplicator:
             self.troubles.attempt(JOURNAL, lambda: self.journal.note(**values))
 
     def status(self) -> dict[str, Any]:
-        """Return the position and the lag. While replication is stalled, lockstep is unknown and reported as false."""
+        """Return the last replicated revision and the lag.
+
+        While replication is stalled, ``lockstep`` (whether the revision numbers match) is unknown and reported as
+        false.
+        """
         problem = self.last_error
         lockstep = self.lockstep and not problem
         result = {"position": self.position, "lag_revisions": self.lag, "lockstep": lockstep}

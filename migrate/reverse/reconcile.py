@@ -1,4 +1,4 @@
-"""Reconcile the old cluster by comparing all keys, when incremental replication cannot continue."""
+"""Make the old cluster match this member by comparing all keys, when incremental replication cannot continue."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ CommandHandler = Callable[[dict[str, Any]], dict[str, Any]]
 
 
 class ActionSpec(NamedTuple):
-    """An action: its control command, the arguments that the browser may set, and the arguments that are fixed."""
+    """An action of the web UI: its control command, the arguments that the browser may set, and the fixed arguments."""
 
     verb: str
     may: Mapping[str, type] = {}
@@ -59,7 +59,7 @@ class Actions:
         threading.Thread(target=self._run, args=(name, request), name=f"ui {name}", daemon=True).start()
 
     def last(self) -> dict[str, Any]:
-        """Return the last action's name, running flag, began and ended Unix times, and report or error, if any."""
+        """Return the last action's name, running flag, start and end (as Unix times), and report or error, if any."""
         with self._lock:
             return dict(self._last)
 

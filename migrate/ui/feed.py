@@ -17,7 +17,7 @@ MAX_POINTS = 600  # five minutes of points
 
 
 class Feed:
-    """Publishes each update to every open page.
+    """Publishes status updates to every browser tab that has the web UI open.
 
     ``poll`` returns the complete view data, whose ``point`` is a Unix time followed by the values to plot. A slow page
     skips updates instead of queueing them.

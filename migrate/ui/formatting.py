@@ -17,7 +17,7 @@ def size(count: float) -> str:
 
 
 def duration(seconds: float) -> str:
-    """Format a time in its two largest units."""
+    """Format a duration in its two largest units."""
     whole = round(seconds)
     if whole < 60:
         return f"{whole} s"
@@ -27,7 +27,7 @@ def duration(seconds: float) -> str:
 
 
 def sparkline(values: Sequence[float]) -> str:
-    """Return a block for each value, the highest block for the largest."""
+    """Return a sparkline with one block character per value. The largest value gets the tallest block."""
     top = max(values, default=0) or 1
     return "".join(BLOCKS[round(each / top * (len(BLOCKS) - 1))] for each in values)
 

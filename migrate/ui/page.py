@@ -1,4 +1,4 @@
-"""The HTML documents for the web UIs of a running migration and a running replacement."""
+"""Build the HTML pages of the web UIs for a migration and for a rolling member replacement."""
 
 from __future__ import annotations
 

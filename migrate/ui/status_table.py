@@ -19,7 +19,7 @@ COLORS = {"following": "green", "reversing": "green", "done": "green", "failed":
 
 
 class MigrationRows:
-    """Renders the status, and keeps the recent lag values for a sparkline."""
+    """Renders a migration's status as table rows, and keeps the recent lag values for a sparkline."""
 
     def __init__(self) -> None:
         self._lags: deque[int] = deque(maxlen=LAGS)

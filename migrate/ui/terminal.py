@@ -1,4 +1,4 @@
-"""``status --watch``: redraw the status on a terminal, or print one line per change to any other output."""
+"""Implement ``status --watch``, which redraws the status on a terminal and otherwise prints one line per change."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ StatusSource = Callable[[], dict[str, Any]]
 
 
 class Rows(Protocol):
-    """Renders a status.
+    """The interface for rendering a status in ``status --watch``.
 
     - ``drawn`` returns the complete view for a terminal.
     - ``essence`` returns the values whose change is worth a new line. It excludes values that change constantly.

@@ -64,7 +64,7 @@ def conditions(migration: Migration) -> list[dict[str, Any]]:
 
 
 def fences(migration: Migration) -> dict[str, str]:
-    """Return the available fences and their descriptions."""
+    """Return the available methods of blocking writes to the source (fences), with their descriptions."""
     possible = [each for each in FENCES if each != "none" or migration.options.forward_writes]
     return {each: FENCE_TEXTS[each] for each in possible}
 
