@@ -96,8 +96,8 @@ def _add_run(group: CommandParser) -> None:
     where.add_argument(
         "--server",
         metavar="COMMAND",
-        help="Start a new server with COMMAND for each case. It gets etcd's flags, unless it has the placeholders "
-        "{port}, {peer} and {data}.",
+        help="Start a new server with COMMAND for each case. etcd's flags are appended to COMMAND, unless COMMAND "
+        "contains the placeholders {port}, {peer} and {data}.",
     )
     add = parser.add_argument
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
@@ -148,7 +148,8 @@ def _add_duel(group: CommandParser) -> None:
         type=int,
         default=1,
         metavar="N",
-        help="Number of members on each side (default: %(default)s). For more than 1, both sides must be commands.",
+        help="Number of members in each of the two clusters (default: %(default)s). For more than 1, --reference and "
+        "--endpoint must be server commands, not URLs.",
     )
     add(
         "--cases",
@@ -191,7 +192,9 @@ def _add_stress(group: CommandParser) -> None:
         metavar="URL[,URL...]",
         help="Test a running server or cluster, with the URL of each member. It must have no keys, leases or alarms.",
     )
-    where.add_argument("--server", metavar="COMMAND", help="Start the server with COMMAND, which gets etcd's flags.")
+    where.add_argument(
+        "--server", metavar="COMMAND", help="Start the server with COMMAND. etcd's flags are appended to COMMAND."
+    )
     add = parser.add_argument
     add(
         "--seconds", type=float, default=10.0, metavar="N", help="Run the clients for N seconds (default: %(default)g)."
@@ -229,8 +232,8 @@ def _add_hunt(group: CommandParser) -> None:
         metavar="COMMAND",
         required=True,
         action="append",
-        help="Start members with COMMAND. It gets etcd's flags, unless it has the placeholders {port} and {data}. "
-        "Repeat the option for a mixed cluster.",
+        help="Start members with COMMAND. etcd's flags are appended to COMMAND, unless COMMAND contains the "
+        "placeholders {port} and {data}. Repeat the option for a mixed cluster.",
     )
     add("--members", type=int, metavar="N", help="Run N members: 1, or 3 to 7 (default: one for each --server).")
     add("--seconds", type=float, default=300.0, metavar="N", help="Start no new round after N seconds (default: 300).")
@@ -248,7 +251,7 @@ def _add_hunt(group: CommandParser) -> None:
         dest="known",
         metavar="FILE",
         default="",
-        help="Accept the violations in FILE, one 'GUARANTEE [FAULT]' per line.",
+        help="Do not fail on the violations that FILE lists. Each line has the form 'GUARANTEE [FAULT]'.",
     )
     add(
         "--repro-attempts",
@@ -283,7 +286,12 @@ def _add_hunt(group: CommandParser) -> None:
 def _add_hunt_traffic(parser: argparse.ArgumentParser) -> None:
     _add_client_options(parser)
     add, loads = parser.add_argument, ("sometimes", "always", "never")
-    add("--load", choices=loads, default=loads[0], help="Add unchecked background writes (default: sometimes).")
+    add(
+        "--load",
+        choices=loads,
+        default=loads[0],
+        help="When to add background writes, whose results are not checked (default: sometimes).",
+    )
     add("--kubernetes", action="store_true", help="Send only the key-value requests of a Kubernetes API server.")
     add(
         "--strict-leases",

@@ -44,7 +44,7 @@ __all__ = ["BadCertificate", "CaseError", "duel", "hunt", "record", "run", "stre
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Replay the cases and report. Exit status 0 means no differences, 1 differences, and 2 that nothing was tested."""
+    """Replay the test cases and report the results. Return 0 for no differences, 1 for differences, 2 if none ran."""
     cases = _cases(arguments)
     check_reports_writable(arguments)
     target, version = _target(arguments)
@@ -76,7 +76,10 @@ def _run_all(arguments: argparse.Namespace, cases: list[Case], target: Target, c
 
 
 def record(arguments: argparse.Namespace) -> int:
-    """Record cases. Return 1 if a case is not reproducible, in which case its file is not written."""
+    """Record etcd's responses in the case files.
+
+    Return 1 if a case is not reproducible, and leave its file unchanged.
+    """
     cases = _cases(arguments)
     if arguments.missing:
         cases = [case for case in cases if not case.recorded]

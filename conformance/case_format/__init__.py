@@ -1,1 +1,1 @@
-"""The case file format: parsing, writing, and comparing recorded and observed outcomes."""
+"""The file format of test cases: parsing, writing, and comparing recorded and actual responses."""

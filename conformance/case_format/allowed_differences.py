@@ -15,7 +15,7 @@ SOURCE = Path(__file__).parent.with_name("declared.toml")
 
 @dataclass(frozen=True, slots=True)
 class AllowedDifference:
-    """One declared difference. ``path`` is the full name of a field."""
+    """A difference from etcd that declared.toml permits. ``path`` is the full name of the affected field."""
 
     path: str
     how: str
@@ -33,7 +33,7 @@ class AllowedDifference:
         return all(actual or not required for required, actual in conditions)
 
     def permits(self, old: int, new: int, live: bool) -> bool:
-        """Return whether a difference is within ``up to N less``.
+        """Return whether a numeric difference is within the tolerance that is declared as ``up to N less``.
 
         Two live servers may differ by N in either direction.
         """
@@ -43,7 +43,10 @@ class AllowedDifference:
 
 @dataclass(frozen=True, slots=True)
 class ComparisonContext:
-    """The conditions of a comparison: shifted counters, captured values, two live servers, or several members."""
+    """The conditions that determine which differences a comparison permits.
+
+    The conditions are shifted counters, captured values, two running servers, and a multi-node cluster.
+    """
 
     rebased: bool = False
     captured: bool = False
@@ -60,7 +63,10 @@ def entries() -> tuple[AllowedDifference, ...]:
 def apply_allowed_differences(
     recorded: Message, actual: Message, context: ComparisonContext
 ) -> list[AllowedDifference]:
-    """Copy the declared fields that differ from ``recorded`` to ``actual``, and return the entries that were used."""
+    """Hide the permitted differences by copying those fields from ``recorded`` to ``actual``.
+
+    Returns the entries of declared.toml that were used.
+    """
     known = {entry.path: entry for entry in entries() if entry.applies(context)}
     used: list[AllowedDifference] = []
     _copy_allowed_fields(recorded, actual, known, used, context.live)

@@ -1,4 +1,4 @@
-"""The data model of a case: a sequence of steps, each with etcd's recorded response."""
+"""The data model of a test case, which is a sequence of steps, each with etcd's recorded response."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 class StepKind(enum.Enum):
-    """The kinds of steps."""
+    """What a step of a test case does, such as sending a request, reading from a stream or killing a member."""
 
     CALL = "call"  # a complete call, which blocks until it ends
     FILL = "fill"  # repeat a call for a range of numbers; only the last response is recorded
@@ -63,7 +63,7 @@ class Status:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The messages of a step in order, and the status if the call ended during the step."""
+    """The result of a test step: the response messages in order, and the status if the call ended during the step."""
 
     answers: tuple[ResponseMessage, ...] = ()
     status: Status | None = None
@@ -71,7 +71,7 @@ class Outcome:
 
 @dataclass(slots=True)
 class Step:
-    """One step of a case.
+    """One step of a test case, such as a request with its recorded response.
 
     ``source`` has the step's lines as written (the call, its continuation lines and its captures). ``before`` has the
     blank lines and comments above the step.
@@ -103,7 +103,7 @@ class Step:
 
 @dataclass(slots=True)
 class Case:
-    """A parsed file."""
+    """A test case that was parsed from a file: a sequence of steps with etcd's recorded responses."""
 
     path: Path
     name: str  # relative path without suffix: kv/range_limit
@@ -123,7 +123,7 @@ class Case:
 
     @property
     def kubernetes(self) -> str:
-        """How a difference affects Kubernetes. This is set only for cases with the requests of its API server."""
+        """The effect on Kubernetes if this case fails. Only cases with the requests of its API server set this."""
         return self.headers.get("kubernetes", "")
 
     @property
@@ -136,7 +136,7 @@ class Case:
 
     @property
     def needs(self) -> set[str]:
-        """The requirements on the server.
+        """What this case requires of the server under test.
 
         ``fresh`` means a newly started server. ``managed`` means a server that this tool can restart or start with
         flags.

@@ -1,4 +1,4 @@
-"""Find case files and select among them."""
+"""Find test case files, and select them by name or group."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Compare a recorded outcome with an observed outcome, ignoring the declared differences."""
+"""Compare the recorded responses of a test step with the actual responses, ignoring the permitted differences."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from .number_mapping import NumberMapping
 
 @dataclass(slots=True)
 class Difference:
-    """One difference between two outcomes. ``where`` is a field path, ``status``, ``messages`` or ``bytes``."""
+    """One difference between the expected and the actual response.
+
+    ``where`` is a field path, ``status``, ``messages`` or ``bytes``.
+    """
 
     where: str
     recorded: str
@@ -41,7 +44,7 @@ def compare(
     any_order: bool,
     live: bool = False,
 ) -> Comparison:
-    """Compare two outcomes.
+    """Compare the expected and the actual result of a test step, which consist of response messages and a status.
 
     ``kind`` is the message class, or None for HTTP bodies. ``live`` means that both outcomes come from running servers.
     """

@@ -1,4 +1,4 @@
-"""Translate between the IDs and counters of a server and those in the recordings.
+"""Translate between the IDs and counters of the server under test and those in etcd's recorded responses.
 
 A recording has the identity and the counters of a new etcd member. Another server has its own IDs, and a store that has
 been used starts at a higher revision, term and log index. ``COUNTER_FIELDS`` lists the fields that hold each counter.
@@ -76,7 +76,7 @@ HEX_DIGITS_MIN = 8
 
 @dataclass
 class Variable:
-    """A value that is allowed to vary, as recorded and as this server returned it."""
+    """A value that may differ between runs, such as a lease ID, both as recorded and as this server returned it."""
 
     recorded: int | str
     actual: int | str
@@ -84,7 +84,10 @@ class Variable:
 
 @dataclass
 class NumberMapping:
-    """The offsets between the recordings and one server. They are all zero for a new managed member."""
+    """Maps the IDs and counters in etcd's recorded responses to those of the server under test.
+
+    All offsets are zero for a new member that the test suite has started.
+    """
 
     cluster_id: int = CLUSTER_ID
     member_id: int = MEMBER_ID
@@ -113,7 +116,7 @@ class NumberMapping:
         )
 
     def constants(self) -> dict[str, int | str]:
-        """Return this server's values for ``$name`` in requests."""
+        """Return this server's values for the ``$name`` variables in requests."""
         known: dict[str, int | str] = {"cluster": self.cluster_id, "member": self.member_id}
         known |= {f"m{number}": id for number, id in enumerate(self.members, 1)}
         return known | {name: variable.actual for name, variable in self.variables.items()}

@@ -25,7 +25,7 @@ class CaseError(ValueError):
 
 
 def load(path: Path, root: Path) -> Case:
-    """Read one file.  Raises CaseError."""
+    """Read and parse one test case file. Raises CaseError."""
     try:
         name = path.resolve().relative_to(root.resolve()).with_suffix("").as_posix()
     except ValueError:
@@ -48,7 +48,10 @@ def parse_case(text: str, path: Path, name: str) -> Case:
 
 
 class _Reader:
-    """Collects lines into steps. Outcome lines (``>``, ``=``, ``!``) belong to the step above them."""
+    """Groups the lines of a case file into steps.
+
+    Response lines (``>``, ``=``, ``!``) belong to the step above them.
+    """
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -108,7 +111,7 @@ class _Reader:
 
 
 def parse_step(line: str) -> Step:
-    """Parse one call line without continuation.
+    """Parse a test step that is written on a single line.
 
     >>> parse_step('w expect 2 any order').count
     2

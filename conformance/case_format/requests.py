@@ -1,4 +1,7 @@
-"""Determine the RPC and the request of a step, whether it is written as text, bytes or JSON, and by name or by path."""
+"""Determine which RPC and request a test step sends.
+
+The request may be written as text, bytes or JSON, and the RPC may be given by name or by path.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +53,10 @@ class _DummyVariables(dict[str, int | str]):
 
 
 def decode_request(step: Step) -> tuple[Rpc | None, Message | None]:
-    """Return the RPC, or None if it is irrelevant, and the request, or None if it cannot be parsed."""
+    """Return the RPC and the request of a test step.
+
+    The RPC is None if it is irrelevant, and the request is None if it cannot be parsed.
+    """
     if step.verb is StepKind.HTTP:
         return _over_http(step)
     if not step.method:  # the step continues an open call

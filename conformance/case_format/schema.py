@@ -11,7 +11,7 @@ from pyetcd.pb import election_pb2, health_pb2, lock_pb2, rpc_pb2
 
 @dataclass(frozen=True, slots=True)
 class Rpc:
-    """One method.  ``name`` is the short form used in cases, such as ``KV.Range``."""
+    """One gRPC method of etcd. ``name`` is the short form that test cases use, such as ``KV.Range``."""
 
     name: str
     path: str

@@ -34,7 +34,10 @@ class TextError(ValueError):
 
 
 def expand(text: str, variables: Mapping[str, int | str]) -> str:
-    """Replace ``$name`` outside strings, ``${name}`` and ``${name:x}`` (hexadecimal) inside, and repeated strings.
+    """Expand the variables and the repeated strings in the text of a message.
+
+    A variable is written as ``$name`` outside strings, and as ``${name}`` or ``${name:x}`` (hexadecimal) inside
+    strings.
 
     >>> expand('key: "ab"*2 lease: $l', {"l": 7})
     'key: "abab" lease: 7'
@@ -71,7 +74,7 @@ def parse(text: str, kind: type[Message], variables: Mapping[str, int | str] = C
 
 
 def pieces(message: Message) -> list[str]:
-    """Return one piece of text per top-level field value.
+    """Format a message as a list of strings, with one string per top-level field value.
 
     A value that is wider than a line is split into its fields.
     """
@@ -110,7 +113,7 @@ def format_message(message: Message) -> str:
     """Format a message as text, wrapped between field values. The recorded member's IDs appear as variables.
 
     >>> from pyetcd.pb import rpc_pb2
-    >>> show(rpc_pb2.PutRequest(key=b"a", lease=3))
+    >>> format_message(rpc_pb2.PutRequest(key=b"a", lease=3))
     'key: "a" lease: 3'
     """
     try:

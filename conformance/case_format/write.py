@@ -1,4 +1,4 @@
-"""Format a case as text, with its steps as written and the newly observed outcomes."""
+"""Format a test case file, with its steps as written and the newly recorded responses."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def _source(step: Step) -> list[str]:
 
 
 def render_outcome(outcome: Outcome, method: str) -> list[str]:
-    """Return the lines for an outcome.
+    """Return the lines of a case file that record the responses and the status of a step.
 
     An empty outcome gets a line, because a step without one counts as unrecorded.
     """

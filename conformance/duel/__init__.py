@@ -1,1 +1,1 @@
-"""Differential testing: send the same random requests to two servers, and shrink the first difference to a script."""
+"""Differential testing: send the same random requests to two servers, and minimize the first difference to a script."""

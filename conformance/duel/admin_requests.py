@@ -98,7 +98,7 @@ def auth(g: RequestGenerator) -> Lines:
 
 
 def _enable(g: RequestGenerator) -> Lines:
-    """Enable authentication with root and one ordinary user, and capture a token for each."""
+    """Enable authentication with root and one ordinary user, and save a token for each user."""
     g.world.tokens = ["ROOT", "USER"]
     g.world.salted = True
     return [
@@ -117,7 +117,10 @@ def _enable(g: RequestGenerator) -> Lines:
 
 
 def members(g: RequestGenerator) -> Lines:
-    """Kill a member, restart it, or transfer leadership. Skipped with authentication, because tokens would be lost."""
+    """Generate a step that kills a member, restarts a member, or transfers leadership.
+
+    No such step is generated while authentication is enabled, because tokens would be lost.
+    """
     world = g.world
     if world.auth:
         return []

@@ -1,4 +1,4 @@
-"""Implement the ``duel`` command."""
+"""Implement ``pyetcd conformance duel``, which compares two servers with random requests (differential testing)."""
 
 from __future__ import annotations
 
@@ -136,7 +136,10 @@ def run_random_script(
 def _run_move(
     lockstep: SideBySideRunner, script: Blocks, at: int, grammar: ScriptGenerator | None
 ) -> Divergence | None:
-    """Run one move, and return its difference or None. Raises UnexpectedElection."""
+    """Run one move (a few related steps) on both servers, and return the difference or None.
+
+    Raises UnexpectedElection.
+    """
     for step in parse_lines(script[at]):
         outcome, divergence = lockstep.step(step, at)
         if divergence is not None and lockstep.had_unexpected_election():
@@ -151,7 +154,7 @@ def _run_move(
 def minimize_script(
     script: Blocks, servers: ServerPair, attempts: int, divergence: Divergence
 ) -> tuple[Blocks, Divergence]:
-    """Shrink a script, and return it with the last difference that was observed."""
+    """Minimize a script that shows a difference, and return it with the last difference that was observed."""
     last = divergence
 
     def differs(blocks: Blocks) -> int | None:
@@ -175,7 +178,7 @@ def replay(blocks: Blocks, servers: ServerPair) -> Divergence | None:
 
 
 def format_script(seed: int, blocks: Blocks, divergence: Divergence) -> str:
-    """Format a script as a case, with both outcomes of its last step as comments."""
+    """Format a script as a test case, with both servers' responses to the last step as comments."""
     lines = [f"# Found by differential testing with seed {seed}", "rule: duel", ""]
     lines += [line for block in blocks for line in block]
     lines += ["", f"# {divergence.where()}", "# reference:"]

@@ -1,4 +1,4 @@
-"""The state and helpers for generating random requests: field values, the known store state, and the caller."""
+"""The shared state for generating random requests: field values, the known contents of the store, and the user."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class RequestGenerator:
         return who if self.world.members == 1 else f"@{who[1:2] or 'a'}{self.random.choice(self.world.running())} "
 
     def call(self, method: str, request: str = "") -> str:
-        """Return the line for a request, usually with a token if authentication is enabled."""
+        """Return the script line that sends a request, usually with a token if authentication is enabled."""
         client = self.client()
         options = ""
         if self.world.tokens and self.v.chance(0.9):
@@ -54,6 +54,6 @@ class RequestGenerator:
         return f"{client}{method}{options} {request}".rstrip()
 
     def as_root(self, method: str, request: str) -> str:
-        """Return the line for a request that must succeed even if authentication is enabled."""
+        """Return the script line for a request that must succeed even if authentication is enabled."""
         token = f"[token=${self.world.tokens[0]}] " if self.world.tokens else ""
         return f"{method} {token}{request}"

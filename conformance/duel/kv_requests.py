@@ -61,7 +61,10 @@ def lease(g: RequestGenerator) -> Lines:
 
 
 def _chosen_lease(g: RequestGenerator) -> Lines:
-    """Grant and revoke a lease with a server-chosen ID in one move. A key with that ID would make the hashes differ."""
+    """Generate steps that grant a lease with a server-chosen ID and revoke it immediately.
+
+    A key with that lease ID would make the hashes of the two servers differ.
+    """
     g.world.chosen += 1
     name = f"L{g.world.chosen}"
     use = g.random.choice(["LeaseTimeToLive", "LeaseRevoke"])
@@ -74,7 +77,10 @@ def _chosen_lease(g: RequestGenerator) -> Lines:
 
 
 def watch(g: RequestGenerator) -> Lines:
-    """Create or cancel a watcher, with the stream settled before and after, so that both servers are in step."""
+    """Generate steps that create or cancel a watcher.
+
+    All pending responses are read before and afterward, so that both servers stay in sync.
+    """
     name = g.random.choice(sorted(g.world.watchers))
     ids = g.world.watchers[name]
     draw = g.random.random()
@@ -98,7 +104,10 @@ def _create(g: RequestGenerator, name: str, start: int, watch_id: int) -> Lines:
 
 
 def _unsynced(g: RequestGenerator, name: str) -> Lines:
-    """Create and cancel a watcher on a future or compacted revision in one move, because it suppresses progress."""
+    """Generate steps that create a watcher on a future or compacted revision and cancel it immediately.
+
+    Such a watcher suppresses progress responses.
+    """
     start = g.random.choice([g.world.revision + 2, g.world.revision + 50, max(1, g.world.compacted - 1), -1])
     lines = _create(g, name, start, 500)
     for _ in range(g.random.randrange(3)):
@@ -107,7 +116,7 @@ def _unsynced(g: RequestGenerator, name: str) -> Lines:
 
 
 def lock(g: RequestGenerator) -> Lines:
-    """Lock or unlock. Each lease uses its own lock name, so no request has to wait."""
+    """Generate a Lock or Unlock request. Each lease uses its own lock name, so no request has to wait."""
     number = g.random.choice(LEASES)
     if g.v.chance(0.6):
         return [g.call("Lock.Lock", f'name: "lock{number}" lease: {number}')]

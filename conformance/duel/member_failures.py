@@ -39,7 +39,10 @@ def distribute_steps(steps: list[Step], members: int, random: Random) -> list[St
 
 
 def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
-    """Yield the runs of two or more steps in which this member has no open stream, excluding the first step."""
+    """Yield each sequence of two or more steps during which this member has no open stream.
+
+    The first step of the case is excluded.
+    """
     streams: set[str] = set()
     busy: list[bool] = []
     for step in steps:

@@ -1,4 +1,4 @@
-"""Generate the next move of a differential test, as lines of a case. A move is one or a few related steps."""
+"""Generate the next move of a differential test. A move is one or a few related steps in the case file format."""
 
 from __future__ import annotations
 
@@ -39,7 +39,9 @@ Permits = Callable[[list[Step]], bool]
 
 
 class ScriptGenerator(RequestGenerator):
-    """Generates moves from the selected groups. ``learn`` updates it with the reference server's responses.
+    """Generates a random test script from the selected request groups, one move (a few related steps) at a time.
+
+    ``learn`` updates the generator with the reference server's responses.
 
     ``permits`` returns whether the steps of a move may be sent. If it is None, all moves are permitted.
     """
@@ -51,11 +53,17 @@ class ScriptGenerator(RequestGenerator):
         self._weights = [GROUPS[name][0] for name in self._groups]
 
     def opening(self) -> Lines:
-        """Open the watch streams for the run. Each gets an idle watcher, so that it responds to progress requests."""
+        """Return the script lines that open the watch streams.
+
+        Each stream gets an idle watcher, so that the stream responds to progress requests.
+        """
         return [line for name in STREAMS if self.streams for line in self.open(name)]
 
     def next(self) -> Lines:
-        """Return the lines of the next move. Raises CannotTest if the selected groups have no permitted move."""
+        """Return the script lines of the next move, which is one or a few related steps.
+
+        Raises CannotTest if the selected groups have no permitted move.
+        """
         if self._permits is None:
             return self._draw()
         for _ in range(MAX_ATTEMPTS):
@@ -77,7 +85,7 @@ class ScriptGenerator(RequestGenerator):
         return lines
 
     def learn(self, step: Step, method: str, outcome: Outcome) -> None:
-        """Track the reference server's revision, for use in later moves."""
+        """Track the reference server's revision, for use in later requests."""
         if not outcome.answers or outcome.answers[-1].body is None or step.verb in (StepKind.HTTP, StepKind.SNAPSHOT):
             return
         response = rpc_for(method).response.FromString(outcome.answers[-1].body)

@@ -58,7 +58,7 @@ def run_recorded_cases(names: list[str], seed: int, servers: ServerPair, console
 
 @contextmanager
 def _with_shared_clusters(servers: ServerPair) -> Iterator[ServerPair]:
-    """Yield a server pair that reuses one cluster per side for all cases that can share it."""
+    """Yield a server pair that reuses the same two clusters for all cases that can share a cluster."""
     kept = [
         SharedClusterTarget(target)
         for target in (servers.reference, servers.endpoint)

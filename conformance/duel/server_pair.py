@@ -1,4 +1,4 @@
-"""Start two servers or clusters for each run, and repeat runs that are inconclusive."""
+"""Start the two servers or clusters of a differential test, and repeat runs that are inconclusive."""
 
 from __future__ import annotations
 
@@ -31,7 +31,10 @@ class UnexpectedElection(Exception):
 
 @dataclass
 class ServerPair:
-    """Two targets that provide new or emptied servers. ``left_out`` counts the moves that were not permitted."""
+    """The reference server and the server under test, which are started or emptied for each run.
+
+    ``left_out`` counts the moves that were not permitted.
+    """
 
     reference: Target
     endpoint: Target
@@ -40,19 +43,19 @@ class ServerPair:
 
     @property
     def external_surveys(self) -> list[Survey]:
-        """The surveys of the sides that are external servers."""
+        """The preflight results (surveys) of the servers in this pair that were already running."""
         sides = (self.reference, self.endpoint)
         return [each.borrowed.survey for each in sides if isinstance(each, RemoteTarget) and each.borrowed is not None]
 
     def permits(self, steps: list[Step]) -> bool:
-        """Return whether these steps may be sent to both sides. If not, count the reason."""
+        """Return whether these steps may be sent to both servers. If not, count the reason for skipping them."""
         reasons = (skip_reason(survey, step) for survey in self.external_surveys for step in steps)
         reason = next(filter(None, reasons), "")
         self.left_out.update([reason] if reason else [])
         return not reason
 
     def select_steps(self, case: Case) -> StepSelection:
-        """Return the part of a case that may be sent to both sides."""
+        """Return the steps of a case that may be sent to both servers."""
         found = StepSelection(case.steps)
         for target in (self.reference, self.endpoint):
             found = found if found.skipped else select_steps(replace(case, steps=found.steps), target)
@@ -60,7 +63,7 @@ class ServerPair:
 
     @contextmanager
     def open_session(self, case: Case) -> Iterator[SideBySideRunner]:
-        """Run both sides, configured for this case, for the duration of the ``with`` block."""
+        """Run both servers, configured for this case, for the duration of the ``with`` block."""
         with ThreadPoolExecutor(2) as pool:
             starting = [pool.submit(target.session, case) for target in (self.reference, self.endpoint)]
             try:

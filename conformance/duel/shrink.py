@@ -9,7 +9,7 @@ Blocks = list[list[str]]
 
 
 def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> Blocks:
-    """Remove moves as long as the script still shows a difference.
+    """Minimize a script by removing moves (groups of related steps) as long as the two servers still differ.
 
     ``differs`` returns the index of the differing move, or None. Halves are removed first, then quarters, and so on
     down to single moves. Shrinking stops after ``attempts`` replays.
@@ -34,7 +34,7 @@ def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: in
 
 
 def _tail(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> tuple[Blocks, int]:
-    """Try only the last moves and the lines that open streams. These are often enough, and they run quickly."""
+    """Try a script with only the last steps and the lines that open streams, which is fast and often sufficient."""
     opening = [block for block in blocks if block[0].startswith("open ")]
     size = 16
     while size < len(blocks) // 2 and attempts > 0:

@@ -1,4 +1,4 @@
-"""Run one script on two servers, and compare the outcomes of every step."""
+"""Run one script on two servers, and compare their responses at every step."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ REPEATS = 10
 
 @dataclass(slots=True)
 class Divergence:
-    """The first step at which two servers differ."""
+    """The first step of a script at which the responses of two servers differ."""
 
     at: int  # index of the line block in the script
     step: Step
@@ -27,13 +27,13 @@ class Divergence:
     comparison: Comparison
 
     def where(self) -> str:
-        """Return the first differences, with the values of both sides."""
+        """Return the first differences, with the values from both servers."""
         found = self.comparison.differences[:4]
         return "; ".join(f"{item.where}: expected {item.recorded[:200]}, got {item.actual[:200]}" for item in found)
 
 
 class SideBySideRunner:
-    """Runs steps on both servers. ``reference`` defines the correct behavior."""
+    """Runs each test step on two servers and compares the responses. ``reference`` defines the correct behavior."""
 
     def __init__(self, reference: Session, endpoint: Session) -> None:
         self._reference = StepRunner(reference, recording=True, lenient=True)
@@ -41,7 +41,7 @@ class SideBySideRunner:
         self._pool = ThreadPoolExecutor(1)
 
     def step(self, step: Step, at: int) -> tuple[Outcome | None, Divergence | None]:
-        """Run one step on both servers, and return the reference's outcome and the difference, if any.
+        """Run one step on both servers, and return the reference server's result and the difference, if any.
 
         The numbers in the outcome are mapped to those of the recordings.
         """
@@ -78,7 +78,10 @@ class SideBySideRunner:
             slower.actual = Outcome(slower.actual.answers + more.actual.answers, more.actual.status)
 
     def _mapping_to_reference(self) -> NumberMapping:
-        """Map the endpoint's numbers to the recordings', and its captured values to the reference's."""
+        """Return the mapping that makes the responses of the server under test comparable with the reference server's.
+
+        IDs and counters are mapped to those of the recordings, and captured values to those of the reference server.
+        """
         numbers = self._endpoint.numbers
         for name, variable in numbers.variables.items():
             known = self._reference.numbers.variables.get(name)
@@ -87,7 +90,7 @@ class SideBySideRunner:
         return numbers
 
     def had_unexpected_election(self) -> bool:
-        """Return whether either side held an election that no step requested."""
+        """Return whether either cluster held an election that no step requested."""
         return self._reference.session.had_unexpected_election() or self._endpoint.session.had_unexpected_election()
 
     def method(self, step: Step) -> str:

@@ -15,7 +15,7 @@ ROLES = ["r1", "r2", "nobody"]
 
 @dataclass
 class StoreModel:
-    """What the script knows about the two stores, so that requests can deliberately hit or miss."""
+    """What the request generator knows about both servers' state, so that requests can deliberately hit or miss."""
 
     revision: int = 1
     compacted: int = 0

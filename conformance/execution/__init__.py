@@ -1,1 +1,1 @@
-"""Running cases against a target, and recording their outcomes."""
+"""Run test cases against a server, and record the responses."""

@@ -1,4 +1,4 @@
-"""Record etcd's outcomes in case files. A case is written only if a second run gives the same outcomes."""
+"""Record etcd's responses in case files. A case is written only if a second run gives the same responses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Run cases against a target."""
+"""Run test cases against the server under test."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ STALL_SECONDS = 0.5
 
 @dataclass(slots=True)
 class CaseResult:
-    """The results of the steps of one case.
+    """The results of all steps of one test case.
 
     - ``broken`` is the error message if the case could not run to its end.
     - ``skipped`` is the reason if the case was not run at all.
@@ -98,7 +98,7 @@ def _play(case: Case, target: Target, recording: bool) -> CaseResult:
 
 
 def select_steps(case: Case, target: Target) -> StepSelection:
-    """Return the part of the case that can run on ``target``."""
+    """Return the steps of a test case that can run on the server ``target``."""
     if "managed" in case.needs and not target.managed:
         return StepSelection([], skipped="the case requires a server that is started with --server")
     if isinstance(target, ManagedTarget) and has_placeholders(target.command) and (case.flags or case.members > 1):

@@ -1,4 +1,4 @@
-"""Run the steps of a case on one server, and keep track of its clients, open calls and captured values."""
+"""Run the steps of a test case on one server, and track its clients, open calls and captured variables."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _CLIENT_OPTIONS = {"timeout", "gzip"}
 
 @dataclass(slots=True)
 class StepResult:
-    """The outcome of one step. ``comparison`` is None during recording."""
+    """The result of one test step. ``comparison`` is None during recording."""
 
     step: Step
     method: str
@@ -38,10 +38,10 @@ class StepResult:
 
 
 class StepRunner:
-    """The clients and open calls of one case."""
+    """Runs the steps of one test case, and holds the clients and open calls of that case."""
 
     def __init__(self, session: Session, recording: bool, lenient: bool = False) -> None:
-        """With ``lenient``, which is for random scripts, a missing captured value is replaced with a placeholder."""
+        """Create a runner. With ``lenient``, which is for random scripts, an undefined variable gets a placeholder."""
         self.session = session
         self.recording = recording
         self.lenient = lenient
@@ -68,7 +68,7 @@ class StepRunner:
         }
 
     def step(self, step: Step) -> StepResult | None:
-        """Run one step. Return a result if the step has an outcome to compare."""
+        """Run one step, and return its result if the step has responses to compare."""
         self.session.before(step, self._callers.get(step.name, step.client))
         outcome = self._handlers[step.verb](step)
         if step.verb not in RECORDED_KINDS:

@@ -1,4 +1,4 @@
-"""Background load: continuous writes to keys that no client reads, as a batch or from a separate process.
+"""Generate background load by writing to keys that no client reads, in one batch or from a separate process.
 
 usage: python -m pyetcd.conformance.hunt.background_load HOST:PORT puts|transactions
 """
@@ -28,7 +28,7 @@ ALL_KEYS_EXIST = rpc_pb2.Compare(key=b"full-load/", range_end=b"full-load0", tar
 
 
 class BackgroundLoad:
-    """The process that generates the load. It exits on ``close`` or after LOAD_SECONDS."""
+    """A process that writes continuously to load the cluster. It exits on ``close`` or after LOAD_SECONDS."""
 
     def __init__(self, address: str, *, transactions: bool) -> None:
         self._command = [*python_module(__name__), address, "transactions" if transactions else "puts"]

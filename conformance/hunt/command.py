@@ -1,4 +1,4 @@
-"""Implement ``pyetcd conformance hunt``."""
+"""Implement ``pyetcd conformance hunt``, the fault-injection test."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from .verdict import HuntResult
 
 
 def hunt(arguments: argparse.Namespace) -> int:
-    """Return 0 if all guarantees held and 1 otherwise.  Raises CannotTest."""
+    """Run the fault-injection test. Return 0 if all guarantees held and 1 otherwise. Raises CannotTest."""
     plan = _plan(arguments)
     enter("pyetcd.conformance.cli", arguments.words, network=plan.members > 1)
     known, verdict = KnownViolations(arguments.known), HuntResult(arguments.title or ", ".join(plan.servers))
@@ -38,7 +38,7 @@ def hunt(arguments: argparse.Namespace) -> int:
 
 
 def _plan(given: argparse.Namespace) -> Plan:
-    """Validate the arguments and return the plan. Raises CannotTest."""
+    """Validate the arguments, and return the settings of the fault-injection test. Raises CannotTest."""
     members, faults = given.members or len(given.server), tuple(dict.fromkeys(given.only))
     if unknown := set(faults) - set(FAULTS):
         raise CannotTest(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")
@@ -60,7 +60,9 @@ def _check_servers(commands: list[str], members: int) -> None:
     for command in commands:
         _check_command(command)
         if has_placeholders(command) and members > 1 and not ("{host}" in command and "{cluster}" in command):
-            raise CannotTest(f"--server `{command}`: add {{host}} and {{cluster}} to run a multi-node cluster")
+            raise CannotTest(
+                f"--server `{command}`: add {{host}} and {{cluster}} as placeholders to run a multi-node cluster"
+            )
 
 
 def _check_command(command: str) -> None:
@@ -82,7 +84,7 @@ def _restrict_to_supported(plan: Plan, executor: RoundExecutor, verdict: HuntRes
 
 
 def _hunt(hunter: HuntRunner, plan: Plan, verdict: HuntResult, arguments: argparse.Namespace) -> None:
-    """Run the hunt and report its completed rounds, even after Ctrl-C or an error."""
+    """Run the fault-injection test and report its completed rounds, even after Ctrl-C or an error."""
     try:
         hunter.hunt(plan, arguments.seconds)
     except KeyboardInterrupt:

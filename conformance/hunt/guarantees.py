@@ -1,4 +1,4 @@
-"""The guarantees that a hunt checks."""
+"""The consistency, durability, watch and lease guarantees that the fault-injection test checks."""
 
 from __future__ import annotations
 

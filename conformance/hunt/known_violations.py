@@ -1,4 +1,4 @@
-"""Parse the ``--known-violations`` file of accepted violations."""
+"""Parse the ``--known-violations`` file, which lists the violations that do not fail the test."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from .guarantees import MEANINGS
 
 
 class KnownViolations:
-    """Each line names a guarantee, and optionally the fault after which it may be violated.
+    """The violations that do not fail the test, as listed in the ``--known-violations`` file.
+
+    Each line names a guarantee, and optionally the fault after which the guarantee may be violated.
 
     Raises CannotTest for an unknown name, and OSError.
     """

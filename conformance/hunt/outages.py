@@ -13,7 +13,10 @@ from ..stress.history import Operation
 
 @dataclass
 class InjectedFault:
-    """An injected fault. ``led`` means that it hit the leader, and ``alone`` that all members were healthy before."""
+    """A record of one injected fault.
+
+    ``led`` means that the fault hit the leader. ``alone`` means that all members were healthy before the fault.
+    """
 
     fault: str
     led: bool

@@ -1,4 +1,4 @@
-"""The settings of a hunt, the sequence of its rounds, and the equivalent command line."""
+"""The settings of a fault-injection test, the sequence of its rounds, and the equivalent command line."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MIXED = 3  # the number of faults in a mixed round
 
 @dataclass(frozen=True)
 class Plan:
-    """A hunt or one of its rounds.
+    """The settings of a fault-injection test, or of one of its rounds.
 
     Attributes:
         servers: The commands, which are assigned to the members in turn.
@@ -46,7 +46,7 @@ class Plan:
         return FAULTS[self.faults[0]].times if len(self.faults) == 1 else len(self.faults)
 
     def command(self) -> str:
-        """Return the command line, without the flags that have their default."""
+        """Return the command line for these settings, omitting the flags that have their default value."""
         arguments = [
             "pyetcd",
             "conformance",
@@ -60,7 +60,10 @@ class Plan:
         return shlex.join([*arguments, *(argument for each in self.faults for argument in ("--only", each))])
 
     def rounds(self) -> Iterator[Plan]:
-        """Yield rounds indefinitely: each fault alone, then in groups, then again with the background load toggled."""
+        """Yield the settings of each test round, indefinitely.
+
+        Each fault runs alone, then in groups, and then again with the background load toggled.
+        """
         random = Random(self.seed)
         for turn in count(self.seed):
             order = random.sample(self.faults, len(self.faults))

@@ -1,4 +1,4 @@
-"""Write the result of a hunt as JSON, as JUnit XML and as a self-contained HTML page."""
+"""Write the result of a fault-injection test as JSON, as JUnit XML and as a self-contained HTML page."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from .verdict import HuntResult, Violation
 
 
 def as_json(verdict: HuntResult) -> str:
-    """Return the list of violations."""
+    """Return the list of violations as JSON."""
     return json.dumps(_violations(verdict), indent=1) + "\n"
 
 
 def as_json_summary(verdict: HuntResult) -> str:
-    """Return an object with the violations and with what the hunt covered."""
+    """Return a JSON object with the violations and with the faults that the test covered."""
     summary = {
         "summary": verdict.summary(),
         "seconds": verdict.seconds,
@@ -39,7 +39,7 @@ def _violations(verdict: HuntResult) -> list[dict[str, object]]:
 
 
 def as_junit(verdict: HuntResult) -> str:
-    """Return a test case for each guarantee."""
+    """Return JUnit XML with one test case for each guarantee."""
     suite = Element("testsuite", name=clean(f"hunt on {verdict.name}"), time=str(verdict.seconds))
     for guarantee in MEANINGS:
         _add_outcome(SubElement(suite, "testcase", classname="hunt", name=guarantee), guarantee, verdict)

@@ -32,7 +32,7 @@ AFTER_RECOVERY = 0.7  # the fraction of faults that wait until the cluster has r
 
 
 class Round:
-    """A round and its outcome.
+    """One round of the fault-injection test, which injects faults during a workload and then checks the guarantees.
 
     Attributes:
         blows: The injected faults, in order.
@@ -108,7 +108,7 @@ class Round:
         return node, InjectedFault(fault, node is leader, was_healthy, time.monotonic())
 
     def _check_store(self, workload: Workload) -> Run:
-        """Raise Violated if the store is wrong.  Watch and lease violations would then only be consequences."""
+        """Raise Violated if the store broke a guarantee, which would also cause watch and lease violations."""
         workload.stop_clients()
         self._cluster.settle()
         if self.plan.members > 1:

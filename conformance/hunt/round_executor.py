@@ -1,4 +1,4 @@
-"""Run rounds on one cluster, and replace the cluster after a round that left it unhealthy."""
+"""Run the fault-injection rounds on one cluster, and replace the cluster after a round that left it unhealthy."""
 
 from __future__ import annotations
 

@@ -20,7 +20,10 @@ from .verdict import HuntResult, Violation
 
 
 class HuntRunner:
-    """``again`` is the number of attempts to reproduce a violation.  ``keep`` is the directory for logs and data."""
+    """Runs the rounds of a fault-injection test, and minimizes and reproduces each violation.
+
+    ``again`` is the number of attempts to reproduce a violation. ``keep`` is the directory for logs and data.
+    """
 
     def __init__(
         self, executor: RoundExecutor, verdict: HuntResult, known: KnownViolations, again: int, keep: str = ""

@@ -1,4 +1,4 @@
-"""Minimize a round that violated a guarantee."""
+"""Find the fewest faults and the smallest workload that still reproduce a violation."""
 
 from __future__ import annotations
 
@@ -12,7 +12,9 @@ from .sandbox.provisioning import Requirement
 
 
 def minimize_plan(plan: Plan, reproduces: Callable[[Plan], bool]) -> Plan:
-    """Try fewer faults, no fault, no background load, one member, and fewer clients and keys.
+    """Return simpler test settings that still reproduce a violation.
+
+    The attempts use fewer faults, no fault, no background load, one member, and fewer clients and keys.
 
     Each reduction is kept if ``reproduces`` still reports the violation.
     """

@@ -1,4 +1,4 @@
-"""The result of a hunt: its violations, and which faults it did and did not inject."""
+"""The result of a fault-injection test: its violations, and which faults it did and did not inject."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class Violation:
 
 @dataclass
 class HuntResult:
-    """The result of a hunt.
+    """The result of a fault-injection test.
 
     Attributes:
         planned: The faults that were selected and that the machine and the servers support.
@@ -70,7 +70,7 @@ class HuntResult:
 
     @property
     def not_tried(self) -> list[str]:
-        """The planned faults that the hunt had no time to inject."""
+        """The planned faults that were not injected before the time limit."""
         return [fault for fault in self.planned if not self.faults[fault]]
 
     def state(self, guarantee: str) -> str:

@@ -1,4 +1,4 @@
-"""The clients and watchers of one round.  The store's history is read in parts, each before it is compacted."""
+"""Run the clients and watchers of one test round, and read each part of the revision history before it is compacted."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ RETRY_SECONDS = 0.05  # the delay after a failed request
 
 
 class Workload:
-    """The workload of one round.
+    """The clients and watchers that use the cluster during one round of the fault-injection test.
 
     Attributes:
         hand: The key-value client through which faults send their own requests.
@@ -110,14 +110,17 @@ class Workload:
             yield
 
     def read_history(self) -> int:
-        """Read the history up to now, and return its newest revision.  Raises NotReady, Violated."""
+        """Read the store's revision history up to now, and return the newest revision. Raises NotReady, Violated."""
         return self.read_to(self._write_mark())
 
     def _write_mark(self) -> int:
         return self._cluster.retry(lambda: self._cluster.nodes[0].put(self.load.mark), "no write was acknowledged")
 
     def read_to(self, last: int) -> int:
-        """Read the history up to a revision that has one change, and return it.  Raises NotReady, Violated."""
+        """Read the store's revision history up to revision ``last``, and return ``last``.
+
+        That revision must have exactly one change. Raises NotReady, Violated.
+        """
         log, reached = read_changes(self._members(), self.load, self._read_to + 1, last)
         if reached < last:
             self._cluster.settle()
@@ -135,7 +138,7 @@ class Workload:
             thread.join()
 
     def calls(self) -> Run:
-        """Return the clients' history and the store's log, after the clients have stopped.
+        """Return the clients' operations and the store's revision history. The clients must have stopped.
 
         Raises NotReady, Violated.
         """

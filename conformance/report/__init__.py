@@ -1,4 +1,4 @@
-"""Reports of a run: JSON, JUnit XML and one HTML page."""
+"""Report the results of a conformance test as JSON, JUnit XML or an HTML page."""
 
 from .data import Report
 from .html import write_html

@@ -21,7 +21,7 @@ class Report:
     command: str = ""  # the command that repeats the run
 
     def effects(self) -> list[tuple[str, str, str]]:
-        """Return the name, the effect on Kubernetes and the command to repeat it, for each case that differs."""
+        """For each failed case, return its name, its effect on Kubernetes and the command that repeats it."""
         cases = [result.case for result in self.results if self.kubernetes and not result.same]
         return [(case.name, case.kubernetes, f"{self.command} --only {case.name}") for case in cases]
 
@@ -42,7 +42,7 @@ class Report:
         return all(result.same for result in self.results if not result.skipped)
 
     def declared(self) -> Counter[str]:
-        """Count the declared differences that were needed, by field path."""
+        """Count how often each permitted difference from declared.toml occurred, by field path."""
         return Counter(path for step in self.compared_steps if step.comparison for path in step.comparison.declared)
 
     def summary(self) -> str:

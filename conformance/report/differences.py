@@ -1,4 +1,4 @@
-"""Render the differences of a run as HTML, grouped by field, with the bytes of both sides for each step."""
+"""Render the differences of a run as HTML, grouped by field, with the expected and actual bytes of each step."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def differences(report: Report) -> str:
 
 
 def by_field(report: Report) -> dict[str, list[tuple[CaseResult, StepResult]]]:
-    """Group the steps that were different by the names of the fields that differ."""
+    """Group the failed steps by the names of the fields that differ."""
     groups = defaultdict(list)
     for result in report.results:
         for step in result.compared_steps:
@@ -83,7 +83,7 @@ def _difference(result: CaseResult, step_result: StepResult) -> str:
 
 
 def _sides(recorded: Outcome, actual: Outcome, method: str) -> str:
-    """Render both outcomes, response by response, with the differing bytes highlighted."""
+    """Render the expected and the actual responses side by side, with the differing bytes highlighted."""
     left, right = ["<h4>Expected (etcd 3.7.1)</h4>"], ["<h4>Actual (this server)</h4>"]
     for at in range(max(len(recorded.answers), len(actual.answers))):
         old = recorded.answers[at] if at < len(recorded.answers) else None
@@ -115,7 +115,7 @@ def _status(outcome: Outcome) -> str:
 def highlight_hex_differences(left: bytes, right: bytes) -> tuple[str, str]:
     """Render both values in hexadecimal, with the differing bytes inside <mark>.
 
-    >>> marked(b"abc", b"axc")
+    >>> highlight_hex_differences(b"abc", b"axc")
     ('61 <mark>62 </mark>63', '61 <mark>78 </mark>63')
     """
     left, right = left[:SHOWN_BYTES_MAX], right[:SHOWN_BYTES_MAX]

@@ -1,4 +1,4 @@
-"""Write the reports that --json, --junit and --html ask for."""
+"""Write the report files that the --json, --junit and --html options request."""
 
 from __future__ import annotations
 

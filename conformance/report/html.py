@@ -1,4 +1,4 @@
-"""Render a run as a self-contained HTML page with the RPCs by topic, the differences by field, and the cases."""
+"""Render a run as a self-contained HTML page with the results by RPC and topic, by field, and by test case."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Count the steps by RPC and by topic. Each topic is a page of docs/protocol."""
+"""Count the test steps by RPC and by topic. Each topic is a page in docs/protocol."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ class Cell:
 
 
 def matrix(report: Report) -> tuple[dict[str, Cell], dict[str, str], dict[tuple[str, str], Cell]]:
-    """Return rows (RPC → all its steps), columns (page → its headings) and cells by (RPC, page)."""
+    """Group the test steps into a matrix with one row per RPC and one column per page of the protocol reference.
+
+    Returns the rows (all steps of each RPC), the columns (the headings of each page), and the cells by (RPC, page).
+    """
     rows: dict[str, Cell] = {}
     columns: dict[str, set[str]] = {}
     cells: dict[tuple[str, str], Cell] = {}

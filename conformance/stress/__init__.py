@@ -1,1 +1,1 @@
-"""Run a concurrent workload on one store, and check the history that the clients observed."""
+"""Run concurrent clients against one server or cluster, and check the operation history that they observed."""

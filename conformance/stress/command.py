@@ -1,4 +1,4 @@
-"""Implement the ``stress`` command."""
+"""Implement ``pyetcd conformance stress``, which checks linearizability and watches under concurrent clients."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ PUTS = ('fill 0..9 KV.Put key: "stress/{i}"', 'KV.Put key: "stress-over"')
 
 @dataclass
 class Run:
-    """Everything that was recorded during one run."""
+    """The client operations, watch responses and store history that were recorded during one stress test."""
 
     start: int  # the revision before the workload
     history: list[Operation] = field(default_factory=list)
@@ -42,7 +42,7 @@ class Run:
 
 
 def stress(arguments: argparse.Namespace) -> int:
-    """Run the workload and check it. Exit status 0 means that all guarantees held, 1 a violation, and 2 no result."""
+    """Run the stress test. Return 0 if all guarantees held, 1 after a violation, and 2 if there is no result."""
     target, addresses = _target(arguments)
     load = Load(arguments.clients, arguments.keys, arguments.seed, arguments.pause)
     with (
@@ -59,7 +59,7 @@ def stress(arguments: argparse.Namespace) -> int:
 
 
 def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
-    """Return the target, and the addresses of all its members that were given.  Raises CannotTest."""
+    """Return the server under test, and the member addresses that the user passed. Raises CannotTest."""
     if arguments.server:
         return ManagedTarget(arguments.server, arguments.server), []
     targets = remote_targets(arguments.endpoint.split(","), arguments)
@@ -131,7 +131,7 @@ def revision(members: Members, load: Load) -> int:
 
 
 def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> int:
-    """Write the end marker after all changes, return its revision, and close the channel.
+    """Write a marker key that ends the workload, return its revision, and close the channel.
 
     Without this extra write, a watcher that resumed after the last change would receive no progress response.
     """

@@ -27,7 +27,7 @@ class Pair:
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One request. ``kind`` is put, get, delete, cas or list.
+    """One recorded client request and its result. ``kind`` is put, get, delete, cas (compare-and-swap) or list.
 
     ``seen`` is None if the outcome is unknown. Otherwise it depends on the kind:
 
@@ -70,7 +70,7 @@ class ObservedEvent:
 
 @dataclass(slots=True)
 class WatchReport:
-    """One watch response. It has either events, or a progress guarantee that no event up to ``revision`` is missing."""
+    """A watch response with either events or a progress notification that all events up to ``revision`` were sent."""
 
     revision: int
     events: tuple[ObservedEvent, ...] = ()

@@ -1,4 +1,6 @@
-"""Check linearizability against the store's log, in linear time and with any number of unknown outcomes.
+"""Check linearizability against the store's revision history (the log).
+
+The check takes linear time, with any number of requests whose outcome is unknown.
 
 Every response contains its revision, and every written value is unique, so the log determines the position of each
 operation. Two checks remain. Each response must match the state at its position, and no operation may be ordered before
@@ -48,7 +50,7 @@ def _group_by_revision(history: list[Operation]) -> dict[int, list[Operation]]:
 
 
 class _UnknownWrites:
-    """Matches events in the log to the operations whose outcome is unknown."""
+    """Matches events in the store's revision history to the client writes whose outcome is unknown."""
 
     def __init__(self, history: list[Operation]) -> None:
         unknown = [op for op in history if op.seen is None]
@@ -59,7 +61,10 @@ class _UnknownWrites:
                 self._deletes[op.key].append(op)
 
     def of(self, event: ObservedEvent) -> Operation | None:
-        """Return the operation that caused an event. Each is used once. Deletes look alike, so the earliest is used."""
+        """Return the write that caused an event, or None. Each write is matched only once.
+
+        Deletes of a key are indistinguishable, so the earliest delete is used.
+        """
         if event.pair is not None:
             return self._writes.pop(event.pair.value, None)
         deletes = self._deletes[event.key]

@@ -49,12 +49,12 @@ class Load:
 
     @property
     def mark(self) -> bytes:
-        """The end marker, which is written after all other keys. It sorts just before them."""
+        """The marker key that ends the workload. It is written after all other keys, and sorts just before them."""
         return self.prefix[:-1] + b"-over"
 
 
 class Members:
-    """The endpoints of one store. Requests go to one endpoint until it fails."""
+    """A client for the endpoints of one cluster. Requests go to one endpoint until that endpoint fails."""
 
     def __init__(self, addresses: Sequence[str], credentials: Credentials | None = None, first: int = 0) -> None:
         self._addresses, self._credentials, self._turn = tuple(addresses), credentials, first
@@ -167,7 +167,7 @@ class Client:
 
 
 class Watcher:
-    """One watcher with its own stream, which it may close and then resume from where it stopped.
+    """A watcher with its own stream. The watcher may close the stream and resume from where it stopped.
 
     A ``slow`` watcher occasionally stops reading for a few seconds.
     """
@@ -186,7 +186,10 @@ class Watcher:
         self._call: grpc.Future | None = None
 
     def expect(self, log: dict[int, tuple[ObservedEvent, ...]]) -> None:
-        """Wait a while for these events despite progress responses, so that late events do not count as lost."""
+        """Make the watcher wait a while for these events, even after a progress response.
+
+        Without the wait, the checks would report a late event as lost.
+        """
         self._expected_revision = max(
             (at for at, events in log.items() if any(map(self.watched.wants, events))), default=0
         )
@@ -202,7 +205,7 @@ class Watcher:
             self._call.cancel()
 
     def run(self, stop: threading.Event, last: list[int]) -> None:
-        """Watch until ``stop`` is set and a progress response confirms all events up to ``last[0]``."""
+        """Watch until ``stop`` is set and a progress response confirms all events up to revision ``last[0]``."""
         end = NEVER
         while time.monotonic() < end and not self._stopped:
             if stop.is_set() and end == NEVER:
@@ -216,7 +219,7 @@ class Watcher:
         self._members.close()
 
     def _session(self, stop: threading.Event, last: list[int]) -> bool:
-        """Run one stream. Return True if all events have arrived."""
+        """Watch on one stream until it ends. Return True if all events have arrived."""
         requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         requests.put(self._create())
         call = self._call = self._members.channel.stream_stream("/etcdserverpb.Watch/Watch")(_iterate_queue(requests))
@@ -292,7 +295,9 @@ def _request_progress(requests: queue.SimpleQueue[bytes | None], ask: bytes, fin
 
 
 def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, tuple[ObservedEvent, ...]]:
-    """Read all changes of the run up to revision ``last``, which has one change, without relying on progress responses.
+    """Read all changes of the workload up to revision ``last``, without relying on progress responses.
+
+    Revision ``last`` must have exactly one change.
 
     Changes that do not arrive within READ_SECONDS are omitted, and the checks report them as missing.
     """

@@ -1,4 +1,4 @@
-"""Check the nine watch guarantees (docs/protocol/watch.md#delivery-guarantees) against the store's log."""
+"""Check the nine watch guarantees (docs/protocol/watch.md#delivery-guarantees) against the store's history."""
 
 from __future__ import annotations
 

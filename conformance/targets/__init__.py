@@ -1,1 +1,1 @@
-"""The servers that cases run against, whether the suite starts them or they are already running."""
+"""The servers under test (targets), which the test suite either starts or finds already running."""

@@ -52,7 +52,10 @@ def disarm(channel: grpc.Channel) -> None:
 
 
 def empty_store(channel: grpc.Channel, spared: Callable[[bytes], bool] = lambda key: False) -> list[bytes]:
-    """Delete all keys and leases except ``spared`` keys and their leases. Return those keys. Raises grpc.RpcError."""
+    """Delete all keys and leases, except for the ``spared`` keys and their leases. Return the remaining keys.
+
+    Raises grpc.RpcError.
+    """
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
     keys = [pair.key for pair in call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).kvs]
     left = [key for key in keys if spared(key)]

@@ -38,7 +38,7 @@ def is_served_locally(step: Step) -> bool:
 
 
 class ClusterSession:
-    """A new cluster whose members are numbered from 1 in order of ID.
+    """A new cluster that runs for one test case. Its members are numbered from 1 in order of ID.
 
     Client ``b2`` connects to member 2, and client ``b`` to member 1. Member 1 is the leader until a step changes that.
     Before a request that a member answers from its local state, the member catches up with all acknowledged writes.

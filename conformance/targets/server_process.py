@@ -15,18 +15,24 @@ PLACEHOLDER = re.compile(r"\{(port|peer|data|host|name|cluster)\}")
 
 
 def has_placeholders(command: str) -> bool:
-    """Return whether the command has placeholders. Raises CannotTest if a required placeholder is missing."""
+    """Return whether a server command has placeholders such as ``{port}``.
+
+    Raises CannotTest if a required placeholder is missing.
+    """
     named = set(PLACEHOLDER.findall(command))
     if named and (missing := {"port", "data"} - named):
         raise CannotTest(
-            f"{{{min(missing)}}} is missing in `{command}`. A command with placeholders must listen on {{port}} "
-            "and store all its data in the new directory {data}"
+            f"the placeholder {{{min(missing)}}} is missing in `{command}`. If a server command uses placeholders, "
+            "it must pass {port} as the server's client port and {data} as the new directory for all its data"
         )
     return bool(named)
 
 
 class ServerProcess(EtcdProcess):
-    """A server that gets etcd's flags, unless its command has placeholders."""
+    """The process of a server under test.
+
+    etcd's flags are added to its command, unless the command has placeholders.
+    """
 
     @property
     def has_placeholders(self) -> bool:

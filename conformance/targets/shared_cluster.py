@@ -20,7 +20,7 @@ DEPENDS_ON_EARLIER_CASES = ("Maintenance.HashKV", "POST /v3/maintenance/hashkv")
 
 @dataclass
 class InitialState:
-    """The state of a managed cluster before a case, which is restored after the case.
+    """The state of a shared cluster before a test case, which is restored after the case.
 
     ``passwords`` are those that the case set for root. Only root can disable authentication.
     """
@@ -30,7 +30,7 @@ class InitialState:
     peer_urls: dict[int, list[str]] = field(default_factory=dict)
 
     def remember(self) -> None:
-        """Remember the members."""
+        """Record the cluster's members, so that they can be restored after the case."""
         self.peer_urls = {member.ID: list(member.peerURLs) for member in list_members(self.channel)}
 
     def restore(self) -> None:
@@ -58,7 +58,7 @@ class InitialState:
 
 
 class SharedClusterSession(ClusterSession):
-    """A reusable cluster that appears new to each case.
+    """A cluster that is reused for many test cases, and that appears new to each case.
 
     ``back`` is called with the cluster when a case has ended and the cleanup has succeeded.
     """
@@ -68,7 +68,7 @@ class SharedClusterSession(ClusterSession):
         self._release = back
 
     def begin(self) -> None:
-        """Prepare for a case: make the first member the leader, and use the current revision as the base."""
+        """Prepare for a case: make the first member the leader, and count revisions from the current revision."""
         self._last = 0
         self._lead(1)
         channel = self._channel(self.address)
@@ -96,7 +96,7 @@ class SharedClusterSession(ClusterSession):
 
 
 class SharedClusterTarget:
-    """A target whose cases share a cluster, except for cases that need flags, restarts or a new cluster."""
+    """Provides one shared cluster for all test cases, except for cases that need flags, restarts or a new cluster."""
 
     managed = True
 

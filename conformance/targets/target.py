@@ -1,4 +1,4 @@
-"""The targets of a run: managed servers, which are started for each case, or an external endpoint."""
+"""The servers under test (targets): a managed server that is started for each case, or an already running server."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ NEEDS_CLUSTER = "this step requires a multi-node cluster. Add the header 'member
 
 
 class Session(Protocol):
-    """One server for one case."""
+    """The interface to the server under test for the duration of one test case."""
 
     address: str
     credentials: Credentials | None
@@ -99,7 +99,10 @@ class ManagedSession:
 
 @dataclass
 class ManagedTarget:
-    """Starts ``command`` with etcd's flags for each case. Each cluster has at least ``members`` members."""
+    """A server under test that is started for each case by running ``command`` with etcd's flags.
+
+    Each cluster has at least ``members`` members.
+    """
 
     command: str
     name: str = ""
@@ -116,7 +119,7 @@ class ManagedTarget:
 
 
 class RemoteSession:
-    """A session on an external endpoint, which is emptied before and after the case."""
+    """An already running server for the duration of one test case. The server is emptied before and after the case."""
 
     credentials: Credentials | None
 
@@ -151,7 +154,7 @@ class RemoteSession:
 
 @dataclass
 class RemoteTarget:
-    """An external endpoint that is already running.
+    """A server under test that is already running.
 
     ``address`` is ``host:port`` or ``unix:/path``. ``login`` provides the user if the server requires authentication.
     """
@@ -164,7 +167,7 @@ class RemoteTarget:
     borrowed: ExternalServer | None = None
 
     def check(self, allow_dirty: bool) -> Probe:
-        """Survey the endpoint without writing to it.
+        """Inspect the endpoint without writing to it.
 
         Raises CannotTest for an alarm, or for data without ``allow_dirty``.
         """
@@ -190,7 +193,7 @@ class RemoteTarget:
 
 
 def remote_targets(urls: Sequence[str], arguments: argparse.Namespace) -> list[RemoteTarget]:
-    """Return a target for each URL, with the credentials from the command's flags. Raises LookupError."""
+    """Return a server under test for each URL, with the credentials from the command's flags. Raises LookupError."""
     found = _targets(urls, Credentials(arguments.cacert, arguments.cert, arguments.key))
     login = cache(partial(read_credentials, arguments))  # prompts for the password only once
     return [replace(each, login=login) for each in found]
@@ -207,7 +210,7 @@ def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget
 
 @contextmanager
 def restore_external_servers(*targets: Target) -> Iterator[None]:
-    """Describe the external servers, and check at the end, even after Ctrl-C, that their state is unchanged.
+    """Describe the already running servers, and check at the end, even after Ctrl-C, that their state is unchanged.
 
     Raises CannotTest.
     """

@@ -46,7 +46,7 @@ class Credentials:
     login: Login | None = None
 
     def channel_credentials(self) -> grpc.ChannelCredentials | None:
-        """Read the files.  Raises BadCertificate, OSError."""
+        """Read the TLS files, and return the gRPC channel credentials. Raises BadCertificate, OSError."""
         return None if self.plain else channel_credentials(self.ca, self.certificate, self.key)
 
 
@@ -185,5 +185,8 @@ def call_unary(
 
 
 def to_outcome(bodies: list[bytes], status: Status | None) -> Outcome:
-    """Build an outcome. Status OK is recorded only for streams, because a unary response implies it."""
+    """Combine the responses and the status of a call into an Outcome.
+
+    Status OK is recorded only for streams, because a unary response implies it.
+    """
     return Outcome(tuple(ResponseMessage(body, len(body)) for body in bodies), status)

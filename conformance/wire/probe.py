@@ -36,7 +36,7 @@ class ServerInUse(CannotTest):
 
 @dataclass
 class Probe:
-    """The version, numbers and members that an endpoint reported."""
+    """The version, IDs, counters and members that an endpoint reported."""
 
     version: str
     numbers: NumberMapping

@@ -1,1 +1,1 @@
-"""The faults. Each fault is a function that returns when the fault is over, and ``registry`` lists them all."""
+"""The faults that can be injected. Each is a function that returns when the fault is over. ``registry`` lists them."""

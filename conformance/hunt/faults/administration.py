@@ -29,14 +29,17 @@ def replace(target: FaultTarget) -> None:
     _retry_request(target, "Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=node.id), done="not found")
     node.lose_data()
     _retry_request(target, "Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[node.peer_url]))
-    for other in target.others:  # the new member may request the member list from any of them
+    for other in target.others:  # the new member may request the member list from any member
         target.cluster.wait_for(other)
     node.configure("existing", target.cluster.nodes)
     target.start(node)
 
 
 def authentication_while_behind(target: FaultTarget) -> None:
-    """Make a member learn about authentication and a user from a snapshot. It must then apply that user's writes."""
+    """Enable authentication and add a user while a member is behind, so that it receives both in a snapshot.
+
+    The member must then apply that user's writes.
+    """
     with target.crowd.silent():
         user = f"writer-{check_revisions(target.cluster)}"
         _enable_auth_while_down(target, user)
@@ -73,7 +76,10 @@ def _token(node: Node, user: str) -> str:
 def _retry_request(
     target: FaultTarget, path: str, request: Message, *, user: str = "", done: str = "already exist"
 ) -> None:
-    """Retry a request on another member until it succeeds or fails with ``done``, because a response may be lost."""
+    """Retry a request on other members until it succeeds or fails with the error ``done``.
+
+    That error counts as success, because the response to an earlier attempt may have been lost.
+    """
     node = target.others[0]
 
     def call() -> bool:

@@ -1,4 +1,4 @@
-"""Faults around a compaction."""
+"""Faults that are injected during or just after a compaction."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ def compact_at_a_delete(target: FaultTarget) -> None:
 
 
 def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
-    """Compact at a delete, kill the member before it records the compaction as finished, and watch from the delete."""
+    """Compact at the revision of a delete, kill the member mid-compaction, and then watch from that revision.
+
+    The member is killed before it records the compaction as finished.
+    """
     with target.crowd.silent():
         target.crowd.leases.revoke_all(target.node)
         _fill_a_batch(target, but=2)
@@ -48,7 +51,7 @@ def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
 
 
 def _fill_a_batch(target: FaultTarget, but: int) -> None:
-    """Write until the stored revisions are ``but`` short of full batches.
+    """Write until the number of stored revisions is ``but`` less than a multiple of etcd's compaction batch size.
 
     After a full batch, etcd sleeps before it finishes the compaction.
     """

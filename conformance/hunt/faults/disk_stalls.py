@@ -16,7 +16,7 @@ from .target import FaultTarget, send_in_background
 LARGE_VALUE = bytes(100_000)
 ARRIVAL_SECONDS = 0.2
 ELECTION_TIMEOUTS = 10
-"""The longest wait for a new leader.  A leader may keep sending heartbeats while its disk is stalled."""
+"""The longest wait for a new leader. A leader may keep sending heartbeats while its disk is stalled."""
 
 
 def stall_disk(target: FaultTarget) -> None:

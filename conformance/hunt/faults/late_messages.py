@@ -38,7 +38,7 @@ def pause_with_late_messages(target: FaultTarget) -> None:
 
 
 def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:
-    """Delay the follower's repeated ReadIndex request, followed by its confirmation of the first request."""
+    """Delay a follower's repeated ReadIndex request, followed by its confirmation of the first request."""
     with cut([(leader, follower)], Machine.delay_packets_to):
         send_in_background(follower.get)
         time.sleep(ARRIVAL_SECONDS)
@@ -47,7 +47,10 @@ def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> Non
 
 
 def _read_as_messages_arrive(leader: Node, follower: Node) -> int:
-    """Return the revision in the old leader's response. Raises grpc.RpcError if there is no response."""
+    """Read from the old leader as the delayed messages arrive, and return the revision in its response.
+
+    Raises grpc.RpcError if there is no response.
+    """
     with ThreadPoolExecutor(1) as pool:
         read = pool.submit(leader.get, seconds=1)
         time.sleep(ARRIVAL_SECONDS)

@@ -1,4 +1,4 @@
-"""Faults that test how a leader takes over, serves and gives up its leases."""
+"""Faults that test how leases behave when the leader changes or is overloaded."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ STEP_DOWN_TIMEOUTS, EXPIRY_TIMEOUTS = 5, 8
 """The longest waits, in election timeouts."""
 BACKLOG_VALUES, BACKLOG_VALUE = 8, bytes(250_000)
 SLOW_RATE, SLOW_SECONDS = "1mbit", 9.0
-"""The backlog needs 16 s at this rate.  The link stays slow for longer than etcd's request timeout of 7 s."""
+"""The backlog needs 16 s at this rate. The link stays slow for longer than etcd's request timeout of 7 s."""
 BULK, BULK_END = b"bulk/", b"bulk0"
 BULK_TRANSACTIONS, BULK_PUTS, BULK_WATCHERS = 16, 125, 60
 
 
 def refuse_leader_connections(target: FaultTarget) -> None:
-    """Make the followers see a closed port at the leader, which keeps running and keeps serving its clients.
+    """Refuse the followers' connections to the leader, while the leader keeps running and serving its clients.
 
     A follower may conclude that the leader's process has exited, and start an election early.  The last renewal that
     the old leader acknowledges must still be worth a full TTL.  The possible loss grows with the election timeout.
@@ -45,7 +45,7 @@ def refuse_leader_connections(target: FaultTarget) -> None:
 
 
 def pause_leader(target: FaultTarget) -> None:
-    """Pause the leader, revoke a lease at its successor, and have a renewal waiting when the old leader resumes."""
+    """Pause the leader, revoke a lease through the new leader, and queue a renewal for when the old leader resumes."""
     target.cluster.settle()
     leader, leases = target.cluster.leader(), target.crowd.leases
     lease = leases.grant_with_key(leader, 60)

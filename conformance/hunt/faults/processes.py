@@ -1,4 +1,4 @@
-"""Faults of a member's process and disk."""
+"""Faults that stop or kill a member's process, or that affect its disk."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def kill(target: FaultTarget) -> None:
 
 
 def restart(target: FaultTarget) -> None:
-    """Send SIGTERM, as for maintenance."""
+    """Stop a member with SIGTERM, as for maintenance, and start it again."""
     target.node.stop()
     _restart_member(target)
 
@@ -97,7 +97,7 @@ def _files(node: Node) -> set[str]:
 
 
 def fill_disk(target: FaultTarget) -> None:
-    """Fill the disk completely. If the member exits, now or later, it is restarted once there is space again."""
+    """Fill a member's disk. If the member exits, now or later, it is restarted once there is space again."""
     assert target.node.place.disk is not None
     through = (target.others or [target.node])[0]
     with target.node.place.disk.full(), suppress(grpc.RpcError):

@@ -1,4 +1,4 @@
-"""All faults by name, with their requirements."""
+"""The registry of all injectable faults by name, with their requirements."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ LEASES = (Requirement.MEMBERS, Requirement.LEASES)
 
 
 class Fault(NamedTuple):
-    """A fault and its requirements.
+    """A fault that can be injected, and what it requires of the machine and the server.
 
     ``times`` is the minimum number of injections in a round with only this fault. It is higher for faults that expose a
     bug only with the right timing.

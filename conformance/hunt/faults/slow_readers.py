@@ -1,4 +1,4 @@
-"""Many watchers on one stream that is read too slowly, and a compaction that overtakes them."""
+"""A fault in which a client reads a stream with many watchers so slowly that a compaction overtakes the watchers."""
 
 from __future__ import annotations
 

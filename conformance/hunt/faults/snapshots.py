@@ -17,7 +17,7 @@ SNAPSHOT_SECONDS = 6.0  # the wait for reconnection and a snapshot, if the membe
 
 
 def write_past_log_retention(target: FaultTarget) -> None:
-    """Write more entries through the other members than their logs keep."""
+    """Write through the other members until their Raft logs no longer have the entries that this member needs."""
     leader = target.cluster.leader(besides=target.node)
     flood(leader.channel, range(leader.log_entries))
 
@@ -58,7 +58,7 @@ def _send_snapshots_while_defragmenting(target: FaultTarget, count: int) -> None
 
 
 def _send_a_snapshot(target: FaultTarget) -> None:
-    """Make a new leader send the snapshot, so that the entries which the old leader sent are discarded.
+    """Make a new leader send a snapshot to the member, so that the entries from the old leader are discarded.
 
     Those entries would arrive first and wait for the defragmentation. Also, etcd keeps its log for 30 s after it sends
     a snapshot.

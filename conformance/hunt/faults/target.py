@@ -1,4 +1,4 @@
-"""The target of a fault, and the steps that several faults share."""
+"""The member that receives a fault, and the actions that several faults share."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ class FaultTarget:
         time.sleep(self.random.uniform(shortest, longest))
 
     def start(self, *nodes: Node, told: int = 0) -> None:
-        """Restart members, and check that they have every revision that a client saw. Raises Violated, NotReady."""
+        """Restart members, and check that they have every revision that a client has seen.
+
+        Raises Violated, NotReady.
+        """
         told = max(told, self.crowd.latest_revision_seen())
         for node in nodes:
             node.launch()

@@ -1,4 +1,4 @@
-"""Check a history against the lease guarantees.
+"""Check the recorded lease and lock requests against the lease guarantees.
 
 A client cannot see when a request takes effect.  Each check therefore uses the bound that favors the server: a TTL
 counts from the time at which the renewal was sent, and a lease counts as deleted from the time at which a response
@@ -60,7 +60,7 @@ def violations(history: LeaseHistory) -> list[BrokenGuarantee]:
 
 
 def overdue(calls: Sequence[LeaseCall]) -> str:
-    """Describe the violation if the lease of these requests should have expired, or return an empty string.
+    """Describe the violation if these requests show that a lease outlived its TTL, or return an empty string.
 
     Each new leader restarts the TTL, so only the polls of a single term count.
     """
@@ -80,7 +80,7 @@ def overdue(calls: Sequence[LeaseCall]) -> str:
 
 
 class _Lease:
-    """The requests about one lease, in the order of their responses."""
+    """The recorded requests for one lease, in the order of their responses."""
 
     def __init__(self, calls: Iterable[LeaseCall], history: LeaseHistory) -> None:
         self._history = history
@@ -102,7 +102,11 @@ class _Lease:
                 yield f"{self._name} was deleted {_describe_early_absence(deletion, renewal)}"
 
     def renewed_after_deletion(self) -> Iterator[str]:
-        """A member may renew a deleted lease only while it has not applied the deletion, or has just been replaced."""
+        """Check for a renewal that succeeded after the lease was deleted.
+
+        A member may renew a deleted lease only while it has not applied the deletion, or has just been replaced as
+        leader.
+        """
         deletion = next((call for call in self._deletions if call.term), None)
         if deletion is None:
             return
@@ -132,7 +136,10 @@ class _Lease:
                 )
 
     def holds(self) -> Iterator[tuple[str, _Hold]]:
-        """Yield each lock of this lease.  A hold ends with the TTL, the release, or the first notice of a loss."""
+        """Yield each lock that was acquired with this lease, and the interval in which it was held.
+
+        The interval ends when the TTL runs out, the lock is released, or the client first learns of the loss.
+        """
         lost = min([self._revoke_sent, *(call.end for call in self._calls if call.exists is False)])
         expiry = max((call.start + call.ttl for call in self._renewals if call.start < lost), default=-inf)
         for call in self._calls:
@@ -140,7 +147,7 @@ class _Lease:
                 yield call.lock, _Hold(call.end, min(lost, expiry - TICK_SECONDS - self._history.lag), call.lease)
 
     def _contradicted_renewal(self, absence: LeaseCall) -> LeaseCall | None:
-        """Return the latest grant or renewal that entitles the lease to exist when ``absence`` says it does not."""
+        """Return the latest grant or renewal that contradicts ``absence``, which reports the lease as missing."""
         if self._revoke_sent < absence.end and not self._is_the_first_revoke(absence):
             return None
         for renewal in reversed(self._renewals):
@@ -150,11 +157,11 @@ class _Lease:
         return None
 
     def _is_the_first_revoke(self, absence: LeaseCall) -> bool:
-        """Return whether the first revoke did not find the lease.  No revoke can have deleted the lease then."""
+        """Return whether the first revoke reported the lease as missing, which no earlier revoke can explain."""
         return absence.action is Action.REVOKE and absence.start == self._revoke_sent and not absence.exists
 
     def _must_know_the_grant(self, call: LeaseCall) -> bool:
-        """Return whether the leader behind this response must have known the lease.
+        """Return whether the leader that produced this response must have known that the lease was granted.
 
         A replaced leader does not know the leases of its successor.  A new leader responds to LeaseTimeToLive before
         it has learned which entries are committed, so that response counts only if the term stayed the same.

@@ -20,7 +20,9 @@ KEYS, LOCKS = b"granted/", b"exclusive/"
 
 
 class LeaseClient:
-    """Appends each request to ``calls``.  A failed request raises nothing: its outcome is recorded as unknown.
+    """Sends lease and lock requests, and records each request in ``calls``.
+
+    A failed request raises no exception. Its outcome is recorded as unknown.
 
     ``seconds`` is the timeout of a request.  Several threads may share a client.
     """
@@ -29,7 +31,7 @@ class LeaseClient:
         self._calls, self._namespace, self._seconds = calls, namespace, seconds
 
     def grant(self, node: Node, ttl: int) -> int:
-        """Return the ID of a new lease, or 0 if the request failed."""
+        """Grant a lease and return its ID, or 0 if the request failed."""
         start = time.monotonic()
         try:
             granted = self._send(
@@ -42,7 +44,7 @@ class LeaseClient:
         return int(granted.ID)
 
     def renew(self, node: Node, lease: int, seconds: float = CALL_SECONDS) -> bool | None:
-        """Return whether the lease exists according to the response, or None if the request failed."""
+        """Renew a lease. Return whether it exists according to the response, or None if the request failed."""
 
         def send() -> tuple[Any, dict[str, Any]]:
             if (response := node.keep_alive(lease, seconds)) is None:
@@ -67,7 +69,7 @@ class LeaseClient:
         return self._record(node, lease, Action.REVOKE, send).exists
 
     def attach(self, node: Node, lease: int) -> bool | None:
-        """Write the key that ``read`` looks for."""
+        """Attach a key to a lease, so that ``read`` can check whether the lease still exists."""
 
         def send() -> tuple[Any, dict[str, Any]]:
             return self._send(node, "KV/Put", rpc_pb2.PutRequest(key=_key(lease), lease=lease), rpc_pb2.PutResponse), {}
@@ -114,7 +116,7 @@ class LeaseClient:
     def _record(
         self, node: Node, lease: int, action: Action, send: Callable[[], tuple[Any, dict[str, Any]]]
     ) -> LeaseCall:
-        """``send`` returns the response and the fields of the record that depend on the response."""
+        """Send a request and record it. ``send`` returns the response and the recorded fields that depend on it."""
         start = time.monotonic()
         try:
             response, fields = send()

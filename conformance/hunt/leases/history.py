@@ -1,4 +1,4 @@
-"""The record of the lease and lock requests of one round.  All times are seconds of the hunt's monotonic clock."""
+"""The recorded lease and lock requests of one test round. All times are in seconds on a monotonic clock."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 
 class Action(StrEnum):
-    """The kind of a request.
+    """The kind of a lease or lock request.
 
     The leader responds to RENEW and TIME_TO_LIVE from its own memory.  All other requests need a quorum.
     """
@@ -28,7 +28,7 @@ class Action(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LeaseCall:
-    """One request about a lease.
+    """One recorded lease or lock request, with its timing and its result.
 
     Attributes:
         member: Name of the member that received the request.
@@ -61,7 +61,7 @@ class Pause(NamedTuple):
 
 @dataclass
 class LeaseHistory:
-    """The input of the lease checks.
+    """The recorded requests and member pauses of one test round, which are checked against the lease guarantees.
 
     Attributes:
         lag: The longest scheduling delay that the hunt measured during the round, in seconds.

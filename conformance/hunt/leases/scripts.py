@@ -1,4 +1,4 @@
-"""What the clients of the lease workload do.
+"""The request sequences (scripts) that the clients of the lease workload run.
 
 A script is a generator that handles one lease.  It yields the seconds to wait before its next step, and the workload
 can suspend or stop it between two steps.
@@ -19,7 +19,7 @@ Steps = Iterator[float]
 
 
 class Scripts:
-    """The scripts of one client.  Most requests go to a random member."""
+    """The request sequences that one lease client can run. Most requests go to a random member."""
 
     def __init__(self, client: LeaseClient, nodes: Sequence[Node], random: Random) -> None:
         self._client, self._nodes, self._random = client, nodes, random

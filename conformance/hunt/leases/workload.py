@@ -1,4 +1,4 @@
-"""Run the lease and lock clients of one round."""
+"""Run the lease and lock clients during one round of the fault-injection test."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ LONG_TIMEOUT_SECONDS, EXPIRY_WAIT_SECONDS = 10.0, 60.0
 
 
 class LeaseWorkload:
-    """The lease clients.  Faults send their own requests through ``client``, so that these are checked too."""
+    """The clients that use leases and locks during a test round.
+
+    Faults send their own requests through ``client``, so that those requests are also checked.
+    """
 
     def __init__(self, cluster: Cluster, seed: int, namespace: bytes) -> None:
         self._cluster, self._seed = cluster, seed

@@ -23,7 +23,10 @@ Result = TypeVar("Result")
 
 
 class Cluster:
-    """One member for each command. Methods that wait raise NotReady if a member exits or stays unresponsive."""
+    """The cluster under test, with one member for each server command.
+
+    Methods that wait raise NotReady if a member exits or stays unresponsive.
+    """
 
     def __init__(self, commands: Sequence[str | Sequence[str]], sandboxes: Sequence[MemberSandbox]) -> None:
         self.nodes = list(map(Node, commands, sandboxes))
@@ -93,7 +96,7 @@ class Cluster:
 
 
 def _overload() -> float:
-    """Return the machine's load relative to that of a hunt, so that a starved member is not considered dead."""
+    """Return the machine's load relative to the test's normal load, so that a starved member is not seen as dead."""
     return os.getloadavg()[0] / (os.cpu_count() or 1) / USUAL_LOAD
 
 

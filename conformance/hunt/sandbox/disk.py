@@ -1,4 +1,4 @@
-"""A private disk for each member. Any disk can be filled, and a PoweredDisk can also lose unsynced data."""
+"""Give each member a private disk that can be filled up. A PoweredDisk can also simulate a power loss."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Stall the disk of a member: strace holds each system call that waits for stable storage.
+"""Stall a member's disk by using strace to block each system call that syncs data.
 
 The kernel releases a traced process when the tracer exits, and the tracer exits with the hunt's PID namespace.  A
 stall therefore cannot outlive the hunt, even after ``kill -9``.  A frozen file system would not have this property.
@@ -22,7 +22,7 @@ LONGEST_MICROSECONDS = 600_000_000
 
 
 def check_stalls() -> None:
-    """Raise UnsupportedHost unless the hunt can stall its own processes on this machine."""
+    """Raise UnsupportedHost unless this machine allows the test to stall the disk writes of its own processes."""
     if not has_private_namespace("mounts"):
         raise UnsupportedHost("namespaces are not available")
     with subprocess.Popen(["sleep", "60"], process_group=0) as sleeper:
@@ -35,7 +35,7 @@ def check_stalls() -> None:
 
 @contextmanager
 def stalled_syncs(group: int) -> Iterator[None]:
-    """Block the syncs of all processes in a process group that the hunt started.  Raises UnsupportedHost."""
+    """Block the disk syncs of all processes in a process group that the test started. Raises UnsupportedHost."""
     assert has_private_namespace("mounts"), "only processes in the hunt's own PID namespace may be traced"
     processes = [int(path.name) for path in Path("/proc").glob("[0-9]*") if _group_of(int(path.name)) == group]
     inject = f"inject={SYNC_CALLS}:delay_enter={LONGEST_MICROSECONDS}"

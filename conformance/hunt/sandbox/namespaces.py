@@ -16,9 +16,12 @@ TRIAL_NETWORK = "ip link add try0 type bridge && ip link add try1 type veth peer
 
 
 def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
-    """Re-execute as ``python -m module`` in new namespaces. Return if already inside, or if they are unavailable."""
+    """Re-execute this program as ``python -m module`` in new Linux namespaces.
+
+    The function returns only if the process is already inside them, or if namespaces are unavailable.
+    """
     if has_private_namespace("mounts"):
-        signal.signal(signal.SIGTERM, signal.default_int_handler)  # PID 1 would otherwise ignore it
+        signal.signal(signal.SIGTERM, signal.default_int_handler)  # PID 1 would otherwise ignore the signal
         return
     network = network and possible(network=True)
     if network or possible(network=False):

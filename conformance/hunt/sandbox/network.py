@@ -19,7 +19,10 @@ UNUSED_MAC = "02:00:00:00:00:ff"
 
 
 def make_machines(count: int) -> list[Machine]:
-    """Create a bridge, and machines that can reach each other and the clients. Raises UnsupportedHost."""
+    """Create a bridge and simulated machines (network namespaces) that can reach each other and the clients.
+
+    Raises UnsupportedHost.
+    """
     if not has_private_namespace("network"):
         raise UnsupportedHost("separate networks require Linux, iproute2 and permission to create namespaces")
     _make_switch()
@@ -46,7 +49,10 @@ def _new_namespace() -> int:
 
 
 class Machine:
-    """A network namespace with one address. To run a command in it, prepend ``prefix``."""
+    """A simulated machine, which is a network namespace with one IP address.
+
+    To run a command in the namespace, prepend ``prefix``.
+    """
 
     def __init__(self, number: int) -> None:
         self.address, self._hardware = f"10.77.0.{10 + number}", f"02:00:00:00:00:{number:02x}"
@@ -70,7 +76,7 @@ class Machine:
         self._run(f"ip neigh replace {to.address} dev eth0 nud incomplete")
 
     def reach(self, to: Machine) -> None:
-        """Undo ``lose`` or ``hold``. Delayed packets are delivered immediately."""
+        """Undo ``drop_packets_to`` or ``delay_packets_to``. Delayed packets are delivered immediately."""
         self._run(f"ip neigh replace {to.address} lladdr {to._hardware} dev eth0 nud permanent")
 
     @contextmanager

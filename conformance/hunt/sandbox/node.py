@@ -1,4 +1,4 @@
-"""One member of the cluster under test: its process, its flags and the requests to it."""
+"""One member of the cluster under test: its process, its flags and a client for it."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ HELP_SECONDS = 60.0
 
 
 class Node(ServerProcess):
-    """A member in its sandbox. Signals go to its entire process group, because the command may be a script."""
+    """One member of the cluster under test, which runs in its own sandbox.
+
+    Signals go to its entire process group, because the command may be a script.
+    """
 
     process_group = 0
 
@@ -88,7 +91,7 @@ class Node(ServerProcess):
         return self.call("KV/Range", rpc_pb2.RangeRequest(key=key), rpc_pb2.RangeResponse, seconds)
 
     def put(self, key: bytes, value: bytes = b"", token: str = "") -> int:
-        """Return the revision of the put."""
+        """Put a key through this member, and return the resulting revision."""
         request = rpc_pb2.PutRequest(key=key, value=value)
         return self.call("KV/Put", request, rpc_pb2.PutResponse, 3, token).header.revision
 

@@ -37,7 +37,7 @@ class Requirement(Enum):
 
 
 class MemberSandbox(NamedTuple):
-    """Where one member runs.  The member is named after its directory."""
+    """The directory, disk and network in which one member runs. The member is named after its directory."""
 
     folder: Path
     disk: Disk | None
@@ -45,7 +45,10 @@ class MemberSandbox(NamedTuple):
 
 
 class Sandbox:
-    """The members' sandboxes, in a temporary directory. ``lacks`` has the reason for each unmet requirement."""
+    """The disks and networks of all members, in a temporary directory.
+
+    ``lacks`` has the reason for each requirement that this machine does not meet.
+    """
 
     def __init__(self, members: int) -> None:
         self.lacks: dict[Requirement, str] = {}

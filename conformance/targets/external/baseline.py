@@ -1,4 +1,4 @@
-"""Read the state of an external server before the first write, and again after the run to detect changes."""
+"""Read the state of an already running server before the test and again afterward, to detect changes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Descriptions = Mapping[str, str]
 
 @dataclass(frozen=True)
 class ServerBaseline:
-    """The state that a test run must leave unchanged.
+    """The state of an already running server that a test must leave unchanged, such as its members, users and alarms.
 
     Keys are only counted, because cases run on an empty store.
     """

@@ -15,7 +15,7 @@ USER, ROLE = "etcdserverpb.AuthUserAddRequest.name", "etcdserverpb.AuthRoleAddRe
 
 
 class CreatedResources:
-    """The keys, users and roles that the steps so far may have created."""
+    """The keys, users and roles that the test may have created on the server so far."""
 
     def __init__(self) -> None:
         self.users: set[str] = set()
@@ -39,7 +39,7 @@ class CreatedResources:
                 (self.users if field.full_name == USER else self.roles).add(str(value))
 
     def _note_key(self, key: bytes) -> None:
-        """Record one key, or the common prefix of the keys of a ``fill`` step."""
+        """Record a key that a step writes, or the common key prefix for a ``fill`` step, which writes many keys."""
         stem, row, _ = key.partition(b"{i")
         (self._stems if row else self._keys).add(stem)
 

@@ -1,4 +1,4 @@
-"""Survey an external server before writing to it: its configuration, its contents and the caller's permissions."""
+"""Inspect an already running server before writing to it: its configuration, its data and the user's permissions."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ROOT_ADVICE = "Pass --user NAME[:PASSWORD] or a client certificate for a user wi
 
 @dataclass(frozen=True)
 class Survey:
-    """What is known about an endpoint.
+    """The results of inspecting an already running server before a test writes to it.
 
     - ``address`` is ``host:port`` or ``unix:/path``.
     - ``credentials`` are the credentials for all further requests.
@@ -75,7 +75,7 @@ class Survey:
 
 
 def survey(address: str, credentials: Credentials, login: Callable[[], UserCredentials] = UserCredentials) -> Survey:
-    """Survey an endpoint without modifying it. ``login`` is called if authentication is enabled.
+    """Inspect an endpoint without modifying it. ``login`` is called if authentication is enabled.
 
     Raises CannotTest, BadCertificate or OSError.
     """

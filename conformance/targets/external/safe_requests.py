@@ -1,4 +1,4 @@
-"""Decide which requests may be sent to an external server, based on the RPC and on the survey of the server.
+"""Decide which requests are safe to send to an already running server, based on the RPC and the server's state.
 
 A request is not sent if it cannot be undone reliably, or if it is safe only when the server rejects it. For example, a
 single node rejects its own removal, but a member of three is removed. Managed servers receive all requests.
@@ -38,7 +38,7 @@ def _always_allowed(survey: Survey, request: Message | None) -> str:
 
 
 def unclassified(survey: Survey, request: Message | None) -> str:
-    """Reject an unlisted RPC of a service whose RPCs are listed individually."""
+    """Reject an RPC that has no safety rule, although the other RPCs of its service have individual rules."""
     return UNKNOWN
 
 
@@ -104,7 +104,7 @@ TABLE: Mapping[str, Condition] = {
 
 
 def skip_reason(survey: Survey, step: Step) -> str:
-    """Return why this step may not run on the surveyed server, or an empty string if it may."""
+    """Return why this step is not safe to run on the server, or an empty string if it is safe."""
     if step.verb is StepKind.HTTP and (survey.user or survey.unix):
         return NO_HTTP
     if survey.user and "token" in step.options:
@@ -114,6 +114,6 @@ def skip_reason(survey: Survey, step: Step) -> str:
 
 
 def _condition(known: Rpc) -> Condition:
-    """Return the condition for an RPC, or the condition for its service if the RPC is not listed."""
+    """Return the safety rule for an RPC, or the rule for its service if the RPC has none."""
     service = known.path.split("/")[1].rpartition(".")[2]
     return TABLE.get(known.name) or TABLE.get(service, _always_allowed)

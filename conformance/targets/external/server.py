@@ -1,4 +1,4 @@
-"""Run a series of cases on an external server, and restore its original state afterward."""
+"""Run test cases on an already running server, and restore its original state afterward."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ Result = TypeVar("Result")
 
 
 class ExternalServer:
-    """An external server that has been surveyed."""
+    """An already running server under test, which is emptied between cases and checked for changes at the end."""
 
     def __init__(self, survey: Survey) -> None:
         self.survey = survey

@@ -1,4 +1,4 @@
-"""Select the steps of a case that may run on an external server."""
+"""Select the steps of a test case that are safe to run on an already running server."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ ENTRIES = "the recorded Raft index includes the entries of skipped steps"
 
 @dataclass
 class StepSelection:
-    """The steps of a case that can run. ``left_out`` counts the other steps by reason."""
+    """The steps of a test case that can run on the server. ``left_out`` counts the skipped steps by reason."""
 
     steps: list[Step]
     left_out: Counter[str] = field(default_factory=Counter)
