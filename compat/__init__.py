@@ -1,1 +1,1 @@
-"""Runs third-party clients against etcd and another server, and compares what they observe."""
+"""Run third-party clients against etcd and another server, and compare what the clients observe."""

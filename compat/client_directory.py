@@ -1,4 +1,7 @@
-"""Load a client from a directory with ``client.toml`` and a program that uses the line protocol of README.md."""
+"""Load a client under test from its directory, which has ``client.toml`` and a test program.
+
+The program prints its observations in the line protocol of README.md.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ KEYS = {
 
 
 class DirectoryClient:
-    """The client that one ``client.toml`` describes. Raises ValueError if the file has unknown keys."""
+    """A client under test, as described by its ``client.toml``. Raises ValueError if the file has unknown keys."""
 
     def __init__(self, folder: Path) -> None:
         with (folder / "client.toml").open("rb") as file:

@@ -1,4 +1,4 @@
-"""Find the available clients."""
+"""Find the third-party clients that the compatibility tests can run."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ CLIENT_PATTERNS = ("clients/*/client.toml", "applications/*/client.toml", "*/cli
 
 
 def all_clients() -> list[Client]:
-    """Return the libraries and tools, then the applications, and then the remaining clients."""
+    """Return all clients under test: first the libraries and tools, then the applications, and then the rest."""
     return [DirectoryClient(path.parent) for pattern in CLIENT_PATTERNS for path in sorted(ROOT.glob(pattern))]
 
 

@@ -1,4 +1,4 @@
-"""Install each client in its own environment, cached outside the source tree and pinned by files in the tree."""
+"""Install each client in its own cached environment outside the source tree, at the versions that the tree pins."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def cache() -> Path:
 
 
 def prepare(name: str, folder: Path, settings: Settings) -> Path:
-    """Install the ``[environment]`` of client.toml, and return the environment's directory. Raises NotRun."""
+    """Install what the ``[environment]`` section of client.toml describes, and return its directory. Raises NotRun."""
     kind = str(settings.get("kind", "none"))
     if kind not in KINDS:
         raise NotRun(f"{name}: unknown environment kind {kind} in client.toml; choose from {', '.join(KINDS)}")

@@ -1,4 +1,4 @@
-"""The data model of a run: targets, clients, their observations, and the cells of the result matrix.
+"""The data model of a compatibility test: servers, clients, their observations, and the result matrix.
 
 A client is a third-party library or application. A small driver program uses it and prints one line per observation, in
 the form ``feature: text``. The same program runs against both targets, and the lines of one feature from both runs form
@@ -29,7 +29,7 @@ class Verdict(Enum):
 
 @dataclass(frozen=True)
 class Target:
-    """A running server.
+    """A running server against which the clients are tested.
 
     - ``name`` is "official" or "ours".
     - ``endpoint`` is the ``host:port`` of the client port, without TLS.
@@ -49,7 +49,7 @@ class Target:
 
 @dataclass(frozen=True)
 class Line:
-    """One observation of a program, normalized to contain no addresses, times or random numbers."""
+    """One line of a test program's output, normalized to contain no addresses, times or random numbers."""
 
     feature: str
     text: str
@@ -57,7 +57,7 @@ class Line:
 
 @dataclass(frozen=True)
 class Transcript:
-    """All observations of one program on one target.
+    """The complete output of one client's test program against one server.
 
     ``failure`` is empty if the program exited with status 0, and describes the failure otherwise. ``seconds`` is the
     elapsed time.
@@ -74,7 +74,9 @@ class Transcript:
 
 
 class Client(Protocol):
-    """A client that can be run. ``features`` are its columns in the matrix, in the order of its program.
+    """A third-party client under test. ``features`` names what its test program covers, in order.
+
+    Each feature is a column of the result matrix.
 
     ``client_directory.py`` loads a client from its ``client.toml``, and ``client_list.py`` lists all clients.
     """
@@ -92,12 +94,15 @@ class Client(Protocol):
         """Install or build everything that the client needs, using the cache. Raises NotRun."""
 
     def run(self, target: Target) -> Transcript:
-        """Run the program once. Raises NotRun if it cannot start."""
+        """Run the client's test program once against a server. Raises NotRun if it cannot start."""
 
 
 @dataclass(frozen=True)
 class Cell:
-    """One feature of one client on both targets. ``note`` says why it did not run, or explains a known difference."""
+    """The result of testing one feature of one client against both servers.
+
+    ``note`` says why the test did not run, or explains a known difference.
+    """
 
     client: str
     feature: str
@@ -115,7 +120,7 @@ class Cell:
 
 @dataclass(frozen=True)
 class Row:
-    """The cells of one client, and its measurements on both targets."""
+    """The results of one client for all features, and its measurements on both servers."""
 
     client: str
     title: str
@@ -129,7 +134,7 @@ class Row:
 
 
 def compare_transcripts(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell, ...]:
-    """Return the cells of a client that ran on both targets.
+    """Compare a client's output from both servers, and return one result (cell) per feature.
 
     A feature is not compared if neither side has a line for it, or if the program itself failed in that feature on
     etcd. Lines of an undeclared feature get their own cell. If the program fails on only one side, the cell ``exit``

@@ -1,4 +1,4 @@
-"""Run one client program on one target, and parse its output with the line protocol of README.md."""
+"""Run a client's test program against one server, and parse its output with the line protocol of README.md."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def _environment(extra_env: Mapping[str, str], target: Target) -> dict[str, str]
 
 
 class _Reader:
-    """Parses the program's output, and handles ``!restart``."""
+    """Parses a test program's output, and restarts the server when the program prints ``!restart``."""
 
     def __init__(self, target: Target, masks: Sequence[Mask]) -> None:
         self.target = target

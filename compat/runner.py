@@ -1,4 +1,4 @@
-"""Run clients on both targets and compare their observations."""
+"""Run each client against upstream etcd and the server under test, and compare what the client observes."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ class Commands:
 
 
 def run_client(client: Client, pair: Commands) -> Row:
-    """Run a client and return its row. If it cannot be installed or started, its cells are marked as not run."""
+    """Test a client and return its results.
+
+    If the client cannot be installed or started, its features are marked as not run.
+    """
     started_at = time.monotonic()
     try:
         client.prepare()
@@ -48,7 +51,7 @@ def not_run(client: Client, reason: str) -> tuple[Cell, ...]:
 
 
 def _run_on_both(client: Client, pair: Commands) -> tuple[Transcript, Transcript]:
-    """Run on both targets, concurrently unless the client takes measurements.
+    """Run a client against both servers, concurrently unless the client takes measurements.
 
     Most time is spent waiting for leases and restarts.
     """

@@ -1,4 +1,4 @@
-"""Start the two servers of a run as new members with the same name and URLs, so that both have the same IDs."""
+"""Start both servers as new members with the same name and URLs, so that they have the same IDs."""
 
 from __future__ import annotations
 

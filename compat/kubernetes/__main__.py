@@ -1,4 +1,4 @@
-"""Run the Kubernetes scenario and the Kubernetes storage tests on etcd and pyetcd, and compare the results."""
+"""Run the Kubernetes end-to-end scenario and storage tests on etcd and pyetcd, and compare the results."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ PARTS = {"script": HERE, "members": HERE.with_name("kubernetes_members"), "stora
 
 
 def main() -> int:
-    """Run the selected parts. Exit status 0 means no differences, 1 differences, and 2 that nothing was compared."""
+    """Run the selected tests. Return 0 if the results match, 1 if they differ, and 2 if nothing was compared."""
     options = _options()
     for path in filter(None, (options.results, options.report)):
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -65,7 +65,7 @@ def _options() -> argparse.Namespace:
 
 
 def _with_earlier(results: Path | None, rows: list[Row]) -> list[Row]:
-    """Merge the rows of this run with the saved rows of the other parts, and save the result."""
+    """Merge the results of this run with the saved results of the tests that did not run, and save them all."""
     if results is None:
         return rows
     earlier = json.loads(results.read_text() or "[]") if results.exists() else []

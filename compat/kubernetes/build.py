@@ -83,7 +83,7 @@ def _digest(*names: str) -> str:
 
 @contextmanager
 def _once(folder: Path) -> Iterator[bool]:
-    """Yield whether ``folder`` still has to be built, and mark it as complete if the block succeeds."""
+    """Yield whether the directory ``folder`` still has to be built, and mark it as complete if the block succeeds."""
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / ".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -109,7 +109,7 @@ def _copy(module: Path, target: Path) -> None:
 
 
 def _go(folder: Path, verb: str, *arguments: str) -> None:
-    """Run Go at low priority with two packages at a time, because this is the project's longest build."""
+    """Run a Go command at low priority, compiling two packages at a time, because this is the longest build."""
     flags = {"GOFLAGS": "-p=2 -trimpath -buildvcs=false", "CGO_ENABLED": "0"}
     try:
         done = subprocess.run(

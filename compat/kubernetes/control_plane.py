@@ -1,4 +1,4 @@
-"""Run kube-apiserver and kube-controller-manager on one store, with keys and tokens that are generated for the run."""
+"""Run kube-apiserver and kube-controller-manager on an etcd server, with newly generated keys and tokens."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ CONTROLLERS = "garbage-collector-controller,namespace-controller"
 
 
 class ControlPlane:
-    """One API server, one controller manager and one administrator, with all their files in ``folder``."""
+    """A Kubernetes API server, a controller manager and an administrator account, with their files in ``folder``."""
 
     def __init__(self, programs: Path, store_url: str, folder: Path) -> None:
         self.programs, self.folder = programs, folder

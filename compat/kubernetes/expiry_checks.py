@@ -1,4 +1,4 @@
-"""Steps for automatic cleanup: event TTLs, garbage collection, namespace deletion and compaction."""
+"""Test the automatic cleanup in Kubernetes: event TTLs, garbage collection, namespace deletion and compaction."""
 
 from __future__ import annotations
 
@@ -35,12 +35,14 @@ def events(run: Run) -> None:
     seconds = wait_until(
         lambda: not run.api.get(path)["items"], "all events have expired", EVENT_SECONDS + TIMEOUT_SECONDS
     )
-    run.say("event-ttl", f"all events expired, and not long before their TTL: {seconds > EVENT_SECONDS / 2}")
+    run.say(
+        "event-ttl", f"all events expired, and the wait took more than half their TTL: {seconds > EVENT_SECONDS / 2}"
+    )
     run.measure("events gone after s", seconds)
 
 
 def garbage(run: Run) -> None:
-    """Delete owners, and wait for the controller manager to process their dependents by their owner references."""
+    """Delete owner objects, and wait for the Kubernetes garbage collector to process their dependents."""
     run.plane.manager.start()
     for policy, left in (("Background", 0), ("Foreground", 0), ("Orphan", DEPENDENTS)):
         status, seconds = _delete_owner(run, policy, left)
@@ -49,7 +51,7 @@ def garbage(run: Run) -> None:
 
 
 def _delete_owner(run: Run, policy: str, left: int) -> tuple[int, float]:
-    """Delete an owner, and return the response status and the seconds until ``left`` dependents remained.
+    """Delete an owner object, and return the HTTP status and the seconds until only ``left`` dependents remained.
 
     Raises ScenarioFailed.
     """
@@ -104,7 +106,7 @@ def compaction(run: Run, old: str) -> None:
 
 
 def calls(run: Run) -> None:
-    """List the RPCs that the API server has used, including RangeStream, according to the store's metrics."""
+    """List the etcd RPCs that the API server has used, including RangeStream, according to the etcd metrics."""
     started: set[str] = set()
     for url in run.store.urls:
         with urllib.request.urlopen(f"{url}/metrics", timeout=30) as response:

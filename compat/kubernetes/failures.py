@@ -1,4 +1,4 @@
-"""Restart the API server, and kill the store while eight clients write. A prober polls /readyz."""
+"""Test failures: restart the API server, and kill the etcd server while eight clients write and /readyz is polled."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Prober:
             self.ready += self._api.call("GET", "/readyz")[0] == 200
 
     def stop(self) -> float:
-        """Stop, and return the percentage of successful responses."""
+        """Stop polling, and return the percentage of successful responses."""
         self._end.set()
         self._thread.join()
         return 100.0 * self.ready / max(1, self.asked)

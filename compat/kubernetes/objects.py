@@ -1,4 +1,4 @@
-"""Steps that write namespaces, ConfigMaps and custom resources, including conflicts and server-side apply."""
+"""Test writes of namespaces, ConfigMaps and custom resources, including conflicts and server-side apply."""
 
 from __future__ import annotations
 
@@ -65,7 +65,10 @@ def namespaces(run: Run) -> None:
 
 
 def many_config_maps(run: Run) -> None:
-    """Create ConfigMaps from eight clients. Each must get a new revision, and a list must include the latest one."""
+    """Create ConfigMaps from eight clients.
+
+    Each must get a new revision, and a list must include the latest revision.
+    """
     count = run.sized(CONFIG_MAPS)
 
     def create(number: int) -> int:
@@ -82,7 +85,7 @@ def many_config_maps(run: Run) -> None:
     run.say("configmaps", f"the list includes the latest resourceVersion: {revision(listed) >= max(revisions)}")
     stored = {item["metadata"]["name"]: item["metadata"]["resourceVersion"] for item in listed["items"]}
     same = sum(stored[f"map-{number:05}"] == str(made) for number, made in enumerate(revisions))
-    run.say("configmaps", f"{same} listed with the resourceVersion they were created with")
+    run.say("configmaps", f"{same} ConfigMaps are listed with the resourceVersion from their creation")
     run.say("configmaps", Counter(item["metadata"]["namespace"] for item in listed["items"]).most_common())
 
 

@@ -1,4 +1,4 @@
-"""Start, stop and kill the processes of the scenario, wait for conditions, and measure CPU time."""
+"""Manage the processes of the Kubernetes test scenario, wait for conditions, and measure CPU time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Run the scenario on one server: start ``$COMPAT_SERVER`` and an API server, and then run all steps.
+"""Run the Kubernetes test scenario: start the etcd server ``$COMPAT_SERVER`` and an API server, and run all checks.
 
 The output uses the line protocol of compat/README.md.
 

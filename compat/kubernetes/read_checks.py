@@ -1,4 +1,4 @@
-"""Steps that read: full and paginated lists, lists at a revision, streaming lists, and fifty watches with bookmarks."""
+"""Test reads: full and paginated lists, lists at a revision, streaming lists, and fifty watches with bookmarks."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def names(listed: Json) -> list[str]:
 
 
 def paged(api: Api, path: str, **query: str) -> tuple[list[str], int, set[str]]:
-    """Return the names, the number of pages, and the resourceVersions of the pages."""
+    """List objects in pages, and return their names, the number of pages, and the resourceVersions of the pages."""
     found: list[str] = []
     versions: set[str] = set()
     pages = 0

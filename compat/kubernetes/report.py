@@ -36,7 +36,7 @@ example, a restart after `kill -9` must wait for a free core to get 0.4 s of CPU
 
 @dataclass(frozen=True)
 class RunConditions:
-    """The conditions of the measurements. ``load`` is the system's load average before the run."""
+    """The conditions under which the measurements were taken. ``load`` is the system's load average before the run."""
 
     kubernetes: str
     official: str

@@ -1,4 +1,4 @@
-"""The context that each step receives, which provides the servers and prints observations and measurements."""
+"""The context of the Kubernetes test scenario, which provides the servers and prints results and measurements."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ R = TypeVar("R")
 
 @dataclass
 class Run:
-    """One store and its control plane. Observations are compared between servers, and measurements are only shown."""
+    """One run of the Kubernetes test scenario, with an etcd server and its control plane.
+
+    Observations are compared between servers. Measurements are only shown.
+    """
 
     store: Store
     plane: ControlPlane
@@ -40,12 +43,12 @@ class Run:
         print(f"!measure {name} {value:.4g}", flush=True)
 
     def sized(self, count: int) -> int:
-        """Scale a number of objects, which makes a trial run smaller."""
+        """Multiply a number of objects by the scale factor, which makes a trial run smaller."""
         return max(10, int(count * self.scale))
 
     @contextmanager
     def timed(self, name: str, count: int) -> Iterator[None]:
-        """Measure the rate of ``count`` operations called ``name``, and the store's CPU time for each."""
+        """Measure the rate of ``count`` operations called ``name``, and the etcd server's CPU time per operation."""
         started_at, cpu = time.monotonic(), self.store.cpu_seconds()
         yield
         self.measure(f"{name}/s", count / (time.monotonic() - started_at))

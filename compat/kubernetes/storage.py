@@ -1,4 +1,4 @@
-"""Run Kubernetes's storage tests as a client program. The tests start ``$COMPAT_SERVER`` themselves, as needed.
+"""Run the Kubernetes storage tests, which start the etcd server ``$COMPAT_SERVER`` whenever they need it.
 
 The output has one line per test case, such as ``store: TestCreate pass``.
 """

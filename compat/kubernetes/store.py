@@ -1,4 +1,4 @@
-"""Run the API server's store: a single node, or a cluster whose endpoints the API server all knows."""
+"""Run the etcd server behind the API server, as a single node or as a cluster. The API server gets all endpoints."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class MemberAddress(NamedTuple):
 
 
 class Store:
-    """A durable store whose members have their own ports and keep their data across restarts."""
+    """The etcd server or cluster behind the API server. Members have their own ports and keep their data on restart."""
 
     def __init__(self, command: str, folder: Path, members: int = 1) -> None:
         ports = iter(free_port, 0)
@@ -62,7 +62,7 @@ class Store:
 
 
 class Member(Process):
-    """One process of the store."""
+    """One member process of the etcd cluster behind the API server."""
 
     def __init__(self, place: MemberAddress, command: Sequence[str], folder: Path) -> None:
         listening = [f"--listen-client-urls={place.client}", f"--listen-peer-urls={place.peer}"]

@@ -1,4 +1,4 @@
-"""Reports of the result matrix: for a terminal, as JSON, and as an HTML page."""
+"""Report the results by client and feature: on a terminal, as JSON, and as an HTML page."""
 
 from .data import Report
 from .html import write_html

@@ -9,7 +9,7 @@ from ..model import Cell, Row, Verdict
 
 @dataclass(frozen=True)
 class Report:
-    """One finished run. ``official`` and ``ours`` are the versions that the two servers reported."""
+    """The results of a compatibility test. ``official`` and ``ours`` are the versions that the two servers reported."""
 
     official: str
     ours: str

@@ -1,4 +1,4 @@
-"""Align the lines of a cell for a side-by-side comparison."""
+"""Align a client's output from both servers for a side-by-side comparison."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from ..model import Cell
 
 
 def side_by_side(cell: Cell) -> list[tuple[str | None, str | None]]:
-    """Return (official, ours) pairs of lines. Equal lines share a pair, and a missing line is None."""
+    """Return pairs of (etcd line, pyetcd line). Equal lines share a pair, and a missing line is None."""
     pairs: list[tuple[str | None, str | None]] = []
     for tag, a, b, c, d in SequenceMatcher(None, cell.official, cell.ours, autojunk=False).get_opcodes():
         if tag == "equal":

@@ -1,4 +1,4 @@
-"""Write the run as JSON: every cell with the lines of both sides."""
+"""Write the results as JSON, with the output from both servers for every client and feature."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Print the matrix as a table, followed by the differences and the reasons why clients did not run."""
+"""Print the results as a table, followed by the differences and the reasons why clients did not run."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ def create(key: str, value: dict[str, Any]) -> Any:
 
 
 class Watch:
-    """A watch over HTTP, which is a single chunked response that the server never ends."""
+    """A watch through the JSON gateway. Its events arrive in one chunked HTTP response that never ends."""
 
     def __init__(self, revision: int) -> None:
         self.connection = http.client.HTTPConnection(ENDPOINT, timeout=20)

@@ -14,7 +14,7 @@ WAIT_SECONDS = 30.0
 
 
 def node(name: str) -> Any:
-    """Return a node's client for the store, configured as the Patroni daemon configures it.
+    """Return the etcd client of one Patroni node, configured as the Patroni daemon configures it.
 
     ``use_proxies`` keeps Patroni from reading the port from the member list, in which both servers advertise the same
     port.
@@ -95,7 +95,10 @@ def reconnect(a: Any, b: Any) -> None:
     restart()
 
     def leads() -> bool:
-        """Renew the leadership of ``a``, or acquire it again if its lease has expired. Return whether that worked."""
+        """Renew the leadership of node ``a``, or reacquire it if the lease has expired.
+
+        Return whether that succeeded.
+        """
         try:
             cluster = a.get_cluster()
             return bool(a.update_leader(cluster, 2000) if cluster.leader else a.attempt_to_acquire_leader())

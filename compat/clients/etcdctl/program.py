@@ -1,4 +1,4 @@
-"""Run etcdctl through the commands of story.py, and then test the features that need concurrent etcdctl processes.
+"""Test etcdctl with the commands in story.py, and then test the features that need concurrent etcdctl processes.
 
 usage: program.py ETCDCTL
 """
@@ -113,7 +113,10 @@ class Etcdctl:
 
 
 def expect(tool: Etcdctl, feature: str, process: subprocess.Popen[str], lines: int) -> None:
-    """Print the next lines of a process. Read single bytes, because ``poll`` cannot see buffered data."""
+    """Read and print the next output lines of a process.
+
+    The output is read byte by byte, because ``poll`` cannot see buffered data.
+    """
     assert process.stdout is not None
     output = select.poll()
     output.register(process.stdout, select.POLLIN)
@@ -141,7 +144,7 @@ def until(condition: object, what: str) -> None:
 
 
 def watch(tool: Etcdctl) -> None:
-    """Watch past revisions, which does not depend on timing. Then watch live changes in interactive mode."""
+    """Test a watch on past revisions, which does not depend on timing, and then a live watch in interactive mode."""
     start = int(re.findall(r'"Revision" : (\d+)', tool.quiet("get x -w fields"))[0]) + 1
     for arguments in ("put w/1 one", "put w/2 two", "put w/1 three", "del w/2", "put v other"):
         tool.quiet(arguments)

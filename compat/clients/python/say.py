@@ -1,4 +1,4 @@
-"""Helpers with which Python test programs write the output protocol of compat/README.md."""
+"""Print the observations of a Python test program in the output protocol of compat/README.md."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NOT_RANDOM = {"14841639068965178418", "10276657743932975437"}
 
 
 def say(feature: str, *values: object) -> None:
-    """Print one observation, with long random numbers masked."""
+    """Print one line of test output for comparison between the servers, with long random numbers masked."""
     text = " ".join(value if isinstance(value, str) else repr(value) for value in values).replace("\n", "\\n")
     print(f"{feature}: {NUMBER.sub(lambda found: found[0] if found[0] in NOT_RANDOM else 'ID', text)}", flush=True)
 
