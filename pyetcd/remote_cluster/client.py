@@ -93,7 +93,7 @@ class ClusterClient:
         self._lock = threading.Lock()
 
     def _open_channels(self, endpoints: Sequence[Endpoint]) -> dict[str, grpc.Channel]:
-        """Return a channel for each endpoint, by its target."""
+        """Return a gRPC channel for each endpoint, keyed by its gRPC target address."""
         credentials = self.access.credentials() if any(each.secure for each in endpoints) else None
         return {each.target: open_channel(each, credentials, KEEPALIVE) for each in dict.fromkeys(endpoints)}
 
@@ -102,7 +102,7 @@ class ClusterClient:
             channel.close()
 
     def only(self, endpoint: str, patience: float = IDENTITY_TIMEOUT_SECONDS) -> ClusterClient:
-        """Return a client for a single endpoint that skips the identity check, for use by the check itself."""
+        """Return a client for one endpoint that skips the identity check, for use by the check itself."""
         one = copy(self)
         one.endpoints, one._current = [endpoint], 0
         one.identity, one.patience = AnyCluster(), min(self.patience, patience)

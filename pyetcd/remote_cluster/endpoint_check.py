@@ -21,7 +21,7 @@ EXPIRING_RPCS = frozenset(("/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Leas
 
 
 class IdentityCheck(Protocol):
-    """Distinguishes one cluster from all others. identity.py has the real implementation."""
+    """The interface for verifying that an endpoint belongs to the intended cluster. identity.py implements it."""
 
     def is_verified(self, endpoint: str) -> bool:
         """Return whether this endpoint is already verified, so that ``admit`` returns quickly."""
@@ -36,13 +36,13 @@ class IdentityCheck(Protocol):
         """Check that the cluster is still the verified cluster. Raises the same errors as ``admit``."""
 
     def doubt(self, endpoint: str = "") -> None:
-        """Mark this endpoint, or all endpoints, as unverified, because another cluster may now be there."""
+        """Mark this endpoint, or all endpoints, as unverified, because a different cluster may now use the address."""
 
     def condition(self) -> rpc.Compare | None:
-        """Return the comparison that must guard each transaction."""
+        """Return the comparison to add to each transaction, so that the transaction fails on any other cluster."""
 
     def refused(self) -> None:
-        """Record that a transaction's guard failed."""
+        """Record that a transaction failed the comparison that identifies the cluster."""
 
     def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
         """Record a transaction that this process has committed."""
@@ -64,7 +64,7 @@ class IdentityCheck(Protocol):
 
 
 class AnyCluster:
-    """An identity check that accepts any cluster, for clusters that are only read."""
+    """An identity check that accepts any cluster. It is used for clusters that are never written to."""
 
     def is_verified(self, endpoint: str) -> bool:
         return True

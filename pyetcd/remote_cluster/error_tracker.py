@@ -22,7 +22,7 @@ EXPECTED_ERRORS = (grpc.RpcError, SourceError, EtcdError, OSError, sqlite3.Error
 
 
 class Log(Protocol):
-    """The server log."""
+    """The interface of the server log, to which errors are written."""
 
     def info(self, text: str, /, **fields: Any) -> object: ...
 
@@ -125,7 +125,10 @@ class ErrorTracker:
         return str(self._stalled.get(what, {}).get("why", ""))
 
     def standing(self) -> list[dict[str, Any]]:
-        """Return the stalled components, longest first, each with ``what``, ``why`` and the Unix time ``since``."""
+        """Return the stalled components, longest stall first.
+
+        Each entry has the component ``what``, the reason ``why`` and the Unix time ``since``.
+        """
         with self._lock:
             return [dict(each) for each in self._stalled.values()]
 

@@ -12,7 +12,10 @@ class SourceLost(SourceError):
 
 
 class Unanswered(SourceLost):
-    """A write may have been applied or may still be applied. Do not retry it until it can no longer be applied."""
+    """A write got no response, so it may have been applied or may still be applied.
+
+    Do not retry the write until it can no longer be applied.
+    """
 
 
 class SourceCompacted(SourceError):
@@ -20,7 +23,7 @@ class SourceCompacted(SourceError):
 
 
 class Diverged(SourceError):
-    """The copy differs from the cluster, so the data must be copied again."""
+    """The replicated data differs from the source cluster, so the data must be copied again."""
 
 
 class WrongCluster(SourceError):
@@ -32,4 +35,4 @@ class UnverifiedCluster(WrongCluster):
 
 
 class UnexpectedWrite(SourceError):
-    """A transaction's guard failed, because another client modified the cluster or it is a different cluster."""
+    """A guarded transaction failed, because another client modified the cluster or it reached a different cluster."""

@@ -1,4 +1,4 @@
-"""The changes that identify a cluster. No other cluster modified the same key at the same revision."""
+"""Identify a cluster by some of its changes, because no other cluster modified the same key at the same revision."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ LastChanges = dict[bytes, int]
 
 
 class KnownChanges:
-    """The changes that identify one cluster.
+    """The keys and mod revisions that distinguish one cluster from all others.
 
     ``standing`` holds changes that are the latest for their keys. ``past`` holds superseded changes, which are still
     part of the history.
@@ -51,7 +51,7 @@ class KnownChanges:
             del self.standing[list(self.standing)[MAX_CHANGES // 2]]
 
     def retire(self, key: bytes) -> None:
-        """Move a key's change to ``past``, because it may have been superseded."""
+        """Move a key's change to the list of older changes (``past``), because the key may have been modified since."""
         if key in self.standing:
             self.past.pop(key, None)
             self.past[key] = self.standing.pop(key)
@@ -59,7 +59,7 @@ class KnownChanges:
                 del self.past[next(iter(self.past))]
 
     def replace(self, standing: LastChanges) -> None:
-        """Replace the ``standing`` changes, and move the superseded changes to ``past``."""
+        """Replace the latest known changes (``standing``), and move the superseded changes to ``past``."""
         for key in [key for key, revision in self.standing.items() if standing.get(key) != revision]:
             self.retire(key)
         self.standing = standing

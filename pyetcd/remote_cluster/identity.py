@@ -48,7 +48,9 @@ class Journal(Protocol):
 
 
 class ClusterIdentity:
-    """The known identity of the cluster that ``source`` connects to. The state file stores it under ``name``.
+    """Verifies that an endpoint still belongs to the cluster that ``source`` is meant to connect to.
+
+    The state file stores the cluster's known identity under ``name``.
 
     Error messages use ``work`` to name the operation that the cluster belongs to, and they end with ``advice()``.
     """
@@ -118,7 +120,10 @@ class ClusterIdentity:
         return change
 
     def refused(self) -> None:
-        """Choose a different guard for the next transaction, because another client may keep modifying this key."""
+        """Choose a different key for the next identity comparison.
+
+        Another client may keep modifying the current key.
+        """
         with self._lock:
             self.known.retire(self.known.newest()[0])
         self.doubt()
@@ -252,7 +257,10 @@ class ClusterIdentity:
         return header
 
     def _has_known_change(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
-        """Return whether the cluster has any known change. Raises WrongCluster if a known change is missing."""
+        """Return whether the cluster has any of the changes that identify it.
+
+        Raises WrongCluster if a known change is missing.
+        """
         recognized = False
         for key, revision in self._latest_first():
             found = has_change(cluster, key, revision)
@@ -287,7 +295,7 @@ class ClusterIdentity:
     # -- the saved identity ------------------------------------------------------------------------------------------
 
     def remember(self, cluster: ClusterClient) -> None:
-        """Update the identifying changes from the cluster's first keys and from the keys that are already known.
+        """Update the keys and mod revisions that identify the cluster, from its first keys and the keys already known.
 
         Raises SourceLost if the connection switched to a different cluster during the update.
         """

@@ -20,7 +20,7 @@ class Progress:
         self.begin("")
 
     def begin(self, what: str) -> None:
-        """Start counting a new step from zero."""
+        """Reset the progress to zero for a new phase of the operation."""
         with self._lock:
             self.what = what
             self.done = self.total = 0
@@ -37,7 +37,10 @@ class Progress:
             time.sleep(ahead)
 
     def as_dict(self) -> dict[str, Any]:
-        """Return the current step for JSON output. ``eta_seconds`` is omitted until it can be estimated."""
+        """Return the progress of the current phase for JSON output.
+
+        ``eta_seconds`` is omitted until it can be estimated.
+        """
         with self._lock:
             elapsed = time.monotonic() - self.started
             rate = self.done / elapsed if elapsed > 0 else 0.0

@@ -1,4 +1,4 @@
-"""Supervised threads, which keep running until ``stop`` is called.
+"""Background threads that repeat a task, even after errors, until ``stop`` is called.
 
 A full disk, an unreachable cluster and an unexpected error are all handled the same way. The component is reported as
 stalled, and the step is retried. The supervisor cannot know whether a retry is safe, so every step must be safe to
@@ -21,7 +21,7 @@ def default_retry_delay(_: Exception) -> float:
 
 
 class Supervised:
-    """Repeats ``step`` on its own thread, at an interval of ``every`` seconds, until ``stop`` is called.
+    """Calls the function ``step`` on its own thread every ``every`` seconds, even after errors, until ``stop``.
 
     ``on_failure`` receives the exception from a failed step and returns the retry delay in seconds. A long step should
     call ``mark_recovered`` whenever it makes progress.
@@ -72,7 +72,7 @@ class Supervised:
         self.mark_recovered()  # a stopped component is not stalled
 
     def turn(self) -> float:
-        """Run one step, and return the seconds until the next step."""
+        """Call ``step`` once, and return the seconds until the next call."""
         try:
             self._step()
         except Exception as problem:

@@ -18,7 +18,7 @@ class Transaction(NamedTuple):
 
 
 class Transactions:
-    """Groups events into complete transactions.
+    """Groups watch events into complete transactions.
 
     ``last`` is the newest revision that was returned. ``gapless`` is true if the cluster's revisions are consecutive.
     """
@@ -29,7 +29,7 @@ class Transactions:
         self._fragments: list[Any] = []
 
     def take(self, response: rpc.WatchResponse) -> Iterator[Transaction]:
-        """Yield the new transactions that a response completes. Raises Diverged."""
+        """Process a watch response, and yield the new transactions that are now complete. Raises Diverged."""
         events = [*self._fragments, *response.events]
         if response.fragment:  # a fragment may end in the middle of a revision
             self._fragments = events
