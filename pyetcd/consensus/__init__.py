@@ -1,1 +1,1 @@
-"""Raft consensus, by which the members replicate one log."""
+"""Raft consensus, which replicates one log across the members of a cluster."""

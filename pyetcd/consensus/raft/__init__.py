@@ -1,4 +1,4 @@
-"""Raft's records and their encoding, the Ready contract, and the engine for a single voter.
+"""Raft's record types and their encoding, the ``Ready`` work batch, and the engine for a single-node cluster.
 
 The engine for multi-node clusters is :mod:`pyetcd.consensus.raft.cluster_engine`. It is available only if Rust was
 present when pyetcd was installed.

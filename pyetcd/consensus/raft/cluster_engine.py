@@ -111,9 +111,11 @@ class ClusterEngine:
         election_ticks: int = 10,
         pre_vote: bool = True,
     ) -> ClusterEngine:
-        """Take over from the single-node leader ``alone``, in the same term and without a new entry.
+        """Create an engine that continues as leader in place of the single-node engine ``alone``.
 
-        All of its entries must have been applied.
+        The term stays the same, and no entry is appended.
+
+        All entries of ``alone`` must have been applied.
         """
         term, last = alone.term, alone.last_index
         engine = cls(
@@ -196,14 +198,20 @@ class ClusterEngine:
                 self._core.step(message)
 
     def propose(self, batch: Sequence[tuple[bytes, object]]) -> None:
-        """Propose entries to the leader. Unless it is lost, each entry appears in ``committed`` with its request."""
+        """Propose ``(data, request)`` pairs to the leader.
+
+        Unless an entry is lost, the entry appears in ``Ready.committed`` with its request.
+        """
         self._step_forwarded()  # so that all proposals are sent in one message
         if batch and self._core.propose([data for data, _ in batch]) is None:
             raise NoLeader
         self._requests.add(batch)
 
     def propose_conf_change(self, data: bytes, request: object = None) -> None:
-        """Propose a membership change. If another is in progress, an empty entry without a request replaces it."""
+        """Propose a membership change.
+
+        If another change is in progress, Raft replaces the new change with an empty entry that has no request.
+        """
         if self._core.propose_conf_change(data) is None:
             raise NoLeader
         self._requests.add([(data, request)])
@@ -212,7 +220,7 @@ class ClusterEngine:
         self._core.apply_conf_change(change.type, change.node_id)
 
     def read_index(self, context: object) -> None:
-        """Request a read index. All reads between two batches share one ReadIndex request."""
+        """Request a read index. All reads that arrive between two calls to ``ready`` share one ReadIndex request."""
         if not self.leader:
             raise NoLeader
         self._reads.add(context)
@@ -227,7 +235,9 @@ class ClusterEngine:
         self._core.transfer_leader(member)
 
     def process_ended(self, member: int) -> None:
-        """Start an election without waiting for the election timeout, if ``member`` was the leader.
+        """Handle the exit of the process of ``member``. If that member was the leader, start an election early.
+
+        An early election does not wait for the election timeout.
 
         The voters campaign one at a time to avoid a split vote. Voters that have not noticed the exit, including
         upstream etcd members, reject the vote request. The cluster then falls back to a regular election.
@@ -282,7 +292,7 @@ class ClusterEngine:
         ready = Ready(number, HardState(*hard_state) if hard_state else None, entries, handed_out, must_sync)
         ready.messages = messages
         if messages_after_persist:
-            # A snapshot is among these only if the leader has just stepped down.  Entries are applied during the write,
+            # A snapshot is queued here only if the leader has just stepped down. Entries are applied during the write,
             # so the state that would be sent afterward would be ahead of the snapshot's index.
             ready.messages_after_persist = [each for each in messages_after_persist if not each[1].startswith(SNAPSHOT)]
         ready.reads = [ReadState(asked, index) for context, index in reads for asked in self._reads.answered(context)]
@@ -311,6 +321,9 @@ class ClusterEngine:
 
 
 def _advance_hard_state(state: HardState, applied: int, applied_term: int) -> HardState:
-    """Advance a hard state that lags behind the applied state after a crash. No vote was cast in the meantime."""
+    """Advance a hard state that lags behind the applied entries after a crash.
+
+    This member cast no vote in the terms that the hard state is missing.
+    """
     term, vote, commit = raise_term(state, applied_term)
     return HardState(term, vote, max(commit, applied))

@@ -1,4 +1,4 @@
-"""Membership changes as log entries, and the entries a new cluster starts its log with."""
+"""Membership changes as Raft log entries, including the first entries of a new cluster."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ class ConfChangeType(IntEnum):
 
 
 class ConfChange(NamedTuple):
-    """raftpb.ConfChange.  ``context`` is the member as JSON; ``id`` is the proposal's request ID, 0 for none."""
+    """A membership change (raftpb.ConfChange).
+
+    ``context`` is the member as JSON. ``id`` is the request ID of the proposal, or 0 if there is no request ID.
+    """
 
     type: int
     node_id: int

@@ -23,7 +23,10 @@ class Engine(Protocol):
 
     @property
     def is_alone(self) -> bool:
-        """Whether this is the only member. If so, entries on disk are committed, and reads need no quorum."""
+        """Whether this is the only member.
+
+        If so, an entry is committed once it is on disk, and reads need no quorum.
+        """
 
     @property
     def role(self) -> Role: ...
@@ -33,7 +36,7 @@ class Engine(Protocol):
     def term(self) -> int: ...
     @property
     def leader(self) -> int:
-        """Member id of the leader, 0 when there is none."""
+        """The member ID of the leader, or 0 if there is no leader."""
 
     @property
     def last_index(self) -> int: ...
@@ -59,13 +62,19 @@ class Engine(Protocol):
         """The ID of the latest ReadIndex request that ``read_index`` caused, or 0 before the first request."""
 
     def matched(self) -> dict[int, int]:
-        """Return the index up to which each member's log matches the leader's. Only the leader knows these."""
+        """Return, for each member, the last index at which its log matches the leader's log.
+
+        Only the leader knows these indexes.
+        """
 
     def transfer_leader(self, member: int) -> None:
-        """Make ``member`` campaign as soon as its log is up to date. The transfer can fail silently."""
+        """Transfer leadership to ``member`` as soon as its log is up to date. The transfer can fail silently."""
 
     def process_ended(self, member: int) -> None:
-        """Record that the process of ``member`` has exited. A leader that restarts is a follower."""
+        """Record that the process of ``member`` has exited.
+
+        If that member was the leader, it restarts as a follower.
+        """
 
     def take_back(self, message: bytes) -> list[tuple[bytes, object]]:
         """Return this member's proposals from an undelivered raftpb.Message, so that they can be proposed again."""
@@ -83,10 +92,13 @@ class Engine(Protocol):
         """Discard the log up to ``index``. Members that need the discarded entries receive a snapshot."""
 
     def ready(self) -> Ready | None:
-        """Return the next batch of work, None when there is none."""
+        """Return the next batch of entries and messages to write, apply and send, or None if there is no work."""
 
     def persisted(self, ready: Ready) -> None:
-        """Record that ``ready`` and all earlier batches are on disk or, without must_sync, queued for writing."""
+        """Record that ``ready`` and all earlier batches are on disk.
+
+        A batch without ``must_sync`` only has to be queued for writing.
+        """
 
     def applied(self, index: int) -> None:
         """Record that all entries up to ``index`` are applied."""

@@ -9,7 +9,7 @@ _APART: Final = 2
 
 
 class EarlyElection:
-    """Tells a member when it is its turn to campaign.
+    """Decides when this member starts an election after the leader's process has exited.
 
     The voters campaign one at a time, and the sequence repeats. A repeat is needed because a busy member notices the
     leader's exit late and rejects vote requests until then. An upstream etcd member rejects them for an election
@@ -22,7 +22,10 @@ class EarlyElection:
         self._every = self._term = self._ticks = 0
 
     def begin(self, before: int, voters: int, term: int) -> None:
-        """Schedule this member's campaign after ``before`` of the ``voters``. ``term`` is the old leader's term."""
+        """Schedule this member's election so that ``before`` of the ``voters`` voters campaign first.
+
+        ``term`` is the old leader's term.
+        """
         self._ticks = 1 + _APART * before
         self._every = _APART * voters
         self._term = term

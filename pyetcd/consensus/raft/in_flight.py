@@ -34,7 +34,7 @@ class Requests:
             self._requests[data] = (now, request)
 
     def take(self, data: bytes) -> object:
-        """Remove and return the request of an entry. Return None for an entry that another member proposed."""
+        """Remove and return the request that proposed the entry ``data``. Return None if another member proposed it."""
         return self._requests.pop(data, (0, None))[1] if self._requests else None
 
     def take_back(self, data: bytes) -> object:
@@ -66,7 +66,10 @@ class Requests:
 
 
 class ReadBatch:
-    """Reads that share one ReadIndex request.  ``contexts`` has the context of the first attempt and of each retry."""
+    """A group of reads that share one ReadIndex request.
+
+    ``contexts`` has the request context of the first attempt and of each retry.
+    """
 
     __slots__ = ("contexts", "reads", "since")
 
@@ -91,19 +94,22 @@ class SharedReads:
         self._number = 0
         self._now = 0
         self._new: list[object] = []
-        self._batches: dict[bytes, ReadBatch] = {}  # unanswered, under each of their contexts
+        self._batches: dict[bytes, ReadBatch] = {}  # the unanswered batches, by each of their contexts
         self._newest = self._last_context = b""  # the first context of the newest batch, and the last context sent
-        self._term = 0  # in which the newest batch was sent
+        self._term = 0  # the term in which the newest batch was sent
 
     def add(self, read: object) -> None:
         self._new.append(read)
 
     def __bool__(self) -> bool:
-        """Return whether any read still waits for its request to be sent."""
+        """Return whether any read is still waiting for its ReadIndex request to be sent."""
         return bool(self._new)
 
     def ask(self, term: int) -> bytes | None:
-        """Return the context for the new reads, or None while the previous request in ``term`` is unanswered."""
+        """Group the new reads into one ReadIndex request, and return the context (unique ID) of that request.
+
+        Return None while the previous request in ``term`` is unanswered.
+        """
         if self._term == term and self._newest in self._batches:
             return None
         self._term, self._newest = term, self._new_context(ReadBatch(self._new, self._now))
@@ -122,12 +128,18 @@ class SharedReads:
 
     @property
     def last_read_index_id(self) -> int:
-        """Both parts of the last context as one number, for log lines."""
+        """The ID of the latest ReadIndex request, for log messages.
+
+        The ID combines both halves of the request's context.
+        """
         context = self._last_context
         return (int.from_bytes(context[:8]) + int.from_bytes(context[8:])) % (1 << 64)
 
     def answered(self, context: bytes) -> list[object]:
-        """Return the reads of the batch with this context.  Only the first response to a batch counts."""
+        """Return the reads that waited for the ReadIndex request with this context.
+
+        Only the first response for a batch of reads has an effect.
+        """
         batch = self._batches.get(context)
         if batch is None:
             return []
@@ -139,7 +151,7 @@ class SharedReads:
             del self._batches[context]
 
     def tick(self) -> list[bytes]:
-        """Count a tick, and return the contexts of the retries that are due."""
+        """Advance time by one tick, and return the contexts of the ReadIndex requests to retry now."""
         self._now += 1
         retries: list[bytes] = []
         for batch in dict.fromkeys(self._batches.values()):
@@ -165,7 +177,7 @@ class ForwardedProposals:
         self._waiting: list[bytes] = []
 
     def add(self, message: bytes) -> None:
-        """Keep a raftpb.Message, unless too many bytes wait already."""
+        """Queue a forwarded raftpb.Message, or drop the message if the queue would exceed MAX_FORWARDED_BYTES."""
         if self._size + len(message) <= MAX_FORWARDED_BYTES:
             self._size += len(message)
             self._waiting.append(message)

@@ -47,12 +47,12 @@ class Core:
         """Add the first entries of a new cluster. They have term 1 and are committed without a vote."""
 
     def go_on_leading(self) -> None:
-        """Continue as the leader of the current term, which the only voter won without this engine."""
+        """Continue as the leader of the current term, whose election the single-node engine has won."""
 
     def tick(self, timeout: int) -> bool:
         """Advance by one heartbeat interval.
 
-        Return True if this member campaigns after ``timeout`` leaderless ticks.
+        Return True if this member starts an election because ``timeout`` ticks have passed without a leader.
         """
 
     def campaign(self) -> bool:
@@ -62,7 +62,10 @@ class Core:
         """Process a raftpb.Message from another member. Return False if the message is ignored."""
 
     def propose(self, batch: Sequence[bytes]) -> int | None:
-        """Return the first new index, 0 if the entries are forwarded, or None if no leader accepts them."""
+        """Propose entries, and return the index of the first new entry.
+
+        Return 0 if the entries are forwarded to the leader, or None if no leader accepts them.
+        """
 
     def propose_conf_change(self, data: bytes) -> int | None:
         """Propose one raftpb.ConfChange. The result is the same as for ``propose``."""
@@ -89,7 +92,10 @@ class Core:
     def report_unreachable(self, member: int) -> None: ...
     def report_snapshot(self, member: int, arrived: bool) -> None: ...
     def ready(self) -> _Batch | None:
-        """Return the next batch of work. pyetcd.consensus.raft.ready defines the order of its parts."""
+        """Return the next batch of entries and messages to write, apply and send.
+
+        pyetcd.consensus.raft.ready defines the order of its parts.
+        """
 
     def persisted(self, number: int) -> None: ...
     def applied(self, index: int) -> None: ...
@@ -97,7 +103,10 @@ class Core:
         """Discard the log up to ``index``. Entries that are not applied yet are kept."""
 
     def status(self) -> tuple[int, int, int, int, int, int]:
-        """Role (0 follower, 1 candidate, 2 leader), term, leader, last index, commit index, applied index."""
+        """Return the role, term, leader, last index, commit index and applied index.
+
+        The role is 0 for a follower, 1 for a candidate and 2 for the leader.
+        """
 
     def progress(self) -> list[tuple[int, int, bool]]:
         """Return each member's ID, its last matching index, and whether it was recently active."""

@@ -29,7 +29,10 @@ class ReadState(NamedTuple):
 
 
 class Ready:
-    """A batch of work for the member. The module docstring defines the order of its parts."""
+    """A batch of Raft output: entries to write, entries to apply and messages to send.
+
+    The module docstring defines the order of these steps.
+    """
 
     __slots__ = (
         "committed",
@@ -74,7 +77,10 @@ class Ready:
         self.snapshot: bytes | None = None
 
     def __repr__(self) -> str:
-        """Return a line for logs and recorded scripts: ``Ready 3 entries=[2/2] hard=(2,1,1) sync committed=[1/1]``."""
+        """Return a summary for logs and recorded test scripts.
+
+        An example is ``Ready 3 entries=[2/2] hard=(2,1,1) sync committed=[1/1]``.
+        """
         parts = [f"Ready {self.number}"]
         if self.entries:
             parts.append("entries=" + _span(self.entries))

@@ -14,7 +14,7 @@ from pyetcd.pb.varint import fields, varint
 
 
 class EntryType(IntEnum):
-    """The kinds of data that an entry may have."""
+    """The types of Raft log entries."""
 
     NORMAL = 0
     CONF_CHANGE = 1
@@ -41,7 +41,7 @@ class Entry:
         self.request = request
 
     def row(self) -> tuple[int, int, int, bytes]:
-        """Return the part that is written to the log: term, index, type, data."""
+        """Return the fields that are written to the log: the term, the index, the type and the data."""
         return self.term, self.index, self.type, self.data
 
     def __eq__(self, other: object) -> bool:
@@ -60,7 +60,7 @@ class HardState(NamedTuple):
 
 
 def raise_term(state: HardState, term: int) -> HardState:
-    """Return the hard state with at least the term of an entry or a snapshot that is on disk.
+    """Return the hard state with its term raised to at least ``term``, the term of an entry or a snapshot on disk.
 
     The hard state is written last, so a crash can lose it.  No vote was sent in the higher term in that case.
     """

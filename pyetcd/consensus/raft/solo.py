@@ -22,7 +22,7 @@ from pyetcd.errors import NoLeader
 
 
 class SoloEngine:
-    """The Raft engine of the only voter, ``node_id``.
+    """The Raft engine for a cluster whose only voter is the member ``node_id``.
 
     ``entries`` is the log after ``applied`` as read from disk, in ascending order and without gaps. For the first
     start, use :meth:`bootstrap` instead. Raises ValueError if the log and the state are inconsistent.
@@ -116,7 +116,9 @@ class SoloEngine:
     last_read_index_id = 0  # a single node sends no ReadIndex requests
 
     def read_index(self, context: object) -> None:
-        """Queue a read. The first ready() after an entry of this term is committed returns the commit index for it.
+        """Queue a linearizable read, which receives the commit index as its read index.
+
+        The first ready() after an entry of this term is committed returns that index.
 
         No other member can have been elected. However, until such an entry is committed, the commit index may lag
         behind the writes that this member acknowledged before its restart.
@@ -137,7 +139,7 @@ class SoloEngine:
         return {self.node_id: self.last_index}
 
     def transfer_leader(self, member: int) -> None:
-        """Do nothing. This method and the following methods concern other members."""
+        """Do nothing, because a single node has no other members. The same applies to the following methods."""
 
     def process_ended(self, member: int) -> None: ...
     def take_back(self, message: bytes) -> list[tuple[bytes, object]]:
@@ -149,7 +151,10 @@ class SoloEngine:
     def compact(self, index: int) -> None: ...
 
     def persisted(self, ready: Ready) -> None:
-        """Commit the entries of ``ready``, which is now on disk. If it has the vote, this member becomes the leader."""
+        """Commit the entries of ``ready``, which is now on disk.
+
+        If ``ready`` contains this member's vote for itself, the member becomes the leader.
+        """
         if ready.entries:
             self._persisted_index = ready.entries[-1].index
         if self.role is Role.LEADER:

@@ -1,4 +1,4 @@
-"""Reorders appends that arrive too early. etcd 3.7 sends the appends of a batch in reverse order.
+"""Reorders append messages (MsgApp) that arrive too early. etcd 3.7 sends the appends of a batch in reverse order.
 
 Raft would reject such appends, and the leader would start over. A backlog of 12 MB then takes 80 appends of one
 megabyte instead of 13 (docs/protocol/peers.md#faults-of-official-peers). This module holds early appends until the gap
@@ -15,11 +15,14 @@ _APPEND = b"\x08\x03"
 MAX_HELD_BYTES = 64 << 20
 """The maximum bytes of held appends. Further appends go to Raft, which rejects them."""
 GAP_TIMEOUT = 0.05
-"""Seconds within which the gap must shrink. A leader that is only probing the log repeats the same index."""
+"""Seconds within which the gap before the held appends must shrink.
+
+A leader that is only probing the log repeats the same index.
+"""
 
 
 class EarlyAppends:
-    """A reordering buffer between the transport and Raft.
+    """A buffer between the transport and Raft that holds out-of-order append messages until the earlier ones arrive.
 
     ``last_index`` returns the last index of the Raft log, which grows as soon as Raft accepts an append. ``later``
     schedules a callback after a delay in seconds.
@@ -38,7 +41,7 @@ class EarlyAppends:
         """The held appends by their preceding index, in order of arrival."""
         self._size = 0
         self._lowest: int | None = None
-        """The lowest index that waited at the last check."""
+        """The lowest preceding index among the held appends at the last check."""
 
     def take(self, message: bytes) -> None:
         """Pass a message to Raft, unless it is an append that must wait for earlier appends."""
@@ -61,13 +64,13 @@ class EarlyAppends:
             self._later(GAP_TIMEOUT, self._check_gap)
 
     def _release(self, messages: list[bytes]) -> None:
-        """Pass appends on in the order in which they were sent, the reverse of their arrival."""
+        """Pass held appends to Raft in the order in which they were sent, which is the reverse of their arrival."""
         for message in reversed(messages):
             self._size -= len(message)
             self._step(message)
 
     def _check_gap(self) -> None:
-        """Keep waiting while the gap shrinks. Otherwise, pass all held appends to Raft."""
+        """Keep waiting if the gap before the held appends has shrunk. Otherwise, pass all held appends to Raft."""
         lowest = min(self._waiting, default=None)
         if lowest is not None and self._lowest is not None and lowest < self._lowest:
             self._lowest = lowest

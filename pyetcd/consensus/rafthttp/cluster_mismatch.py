@@ -18,7 +18,7 @@ _REMOTE_FIELDS = {
 
 
 class MismatchLog:
-    """Logs each sender once, because a rejected peer reconnects ten times a second."""
+    """Logs a cluster ID mismatch once per sender, because a rejected peer reconnects ten times a second."""
 
     def __init__(self, log: LineLog) -> None:
         self._log = log

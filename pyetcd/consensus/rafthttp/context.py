@@ -1,4 +1,4 @@
-"""What all connections of this member share."""
+"""The objects and interfaces that all peer connections of this member share."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pyetcd.log_interface import LineLog
 
 
 class SnapshotSink(Protocol):
-    """Receives the database of a snapshot. storage.received_snapshot has the implementation."""
+    """Receives the database file of an incoming snapshot. storage.received_snapshot has the implementation."""
 
     def write(self, block: bytes) -> object: ...
 
@@ -26,13 +26,15 @@ class SnapshotSink(Protocol):
 
 
 class Raft(Protocol):
-    """The member that uses the transport. It receives messages, and reports about the messages that it sent."""
+    """The interface through which the transport passes incoming messages and delivery reports to the local member."""
 
     def received(self, sender: int, message: bytes) -> object:
         """Process a raftpb.Message. An exception closes the sender's connection."""
 
     def snapshot_begins(self, message: bytes) -> SnapshotSink:
-        """Return the sink for a MsgSnap's database. Once the database is on disk, ``received`` gets the message.
+        """Return the writer that stores the database of an incoming snapshot message (MsgSnap).
+
+        Once the database is on disk, the message is passed to ``received``.
 
         If this method raises OSError, the error message is returned to the sender.
         """
@@ -41,7 +43,7 @@ class Raft(Protocol):
         """Record that a member's process has exited. The member may restart."""
 
     def undelivered(self, message: bytes) -> object:
-        """Take back a message that was not sent because the connection was refused."""
+        """Report a message that was not sent because the peer refused the connection."""
 
     def unreachable(self, id: int) -> object:
         """Record that a message to the member ``id`` was lost."""
@@ -55,7 +57,7 @@ class Raft(Protocol):
 
 
 class TransportContext(NamedTuple):
-    """The parts of this member that connections to its peers need."""
+    """The objects that every peer connection needs: this member's identity, Raft, the dialer and the log."""
 
     own: MemberIdentity
     raft: Raft

@@ -25,7 +25,7 @@ _USER_TIMEOUT = 5.0
 
 
 class Contexts(Structural):
-    """The part of ClientContexts that a dialer needs."""
+    """The methods of ClientContexts (the TLS contexts for outgoing connections) that a dialer needs."""
 
     def current(self) -> ssl.SSLContext: ...
 
@@ -44,7 +44,7 @@ class Dialer:
         self._contexts = contexts
 
     async def connect(self, url: str, protocol: P) -> P:
-        """Connect ``protocol`` and return it.  Raises OSError."""
+        """Open a connection to ``url`` for ``protocol``, and return the protocol. Raises OSError."""
         address = parse_url(url)
         secure = address.scheme in ("https", "unixs")
         opening = self._open_secure(address, protocol) if secure else self._open(address, protocol)

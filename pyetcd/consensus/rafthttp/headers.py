@@ -17,7 +17,7 @@ _DEFAULT_VERSION = "2.0.0"
 _FIRST_WITH_STREAMS = ClusterVersion(2, 1)
 _STREAMS = "/raft/stream/"
 TABLES = "X-Pyetcd-Tables"
-"""A pyetcd extension header, which upstream etcd ignores."""
+"""The header in which a member advertises support for RocksDB snapshots. Upstream etcd ignores this header."""
 _KINDS = ("message", "msgapp")
 _HEXADECIMAL = re.compile("[0-9a-fA-F]+")
 
@@ -62,7 +62,9 @@ class MemberIdentity(NamedTuple):
         }
 
     def check_request(self, headers: Mapping[str, str]) -> Refusal | None:
-        """Return the Refusal for a Raft request with these headers, or None if the headers are acceptable.
+        """Check the version and cluster ID headers of a Raft request.
+
+        Return the error response, or None if they are valid.
 
         Raises ValueError for a malformed version, for which etcd closes the connection.
         """
@@ -103,7 +105,7 @@ class MemberRegistry(Protocol):
 
 
 class StreamRequest(NamedTuple):
-    """A request from the peer ``sender`` to read a stream of type ``kind``."""
+    """A request from the peer ``sender`` to open a Raft message stream. ``kind`` is ``msgapp`` or ``message``."""
 
     kind: str
     sender: int

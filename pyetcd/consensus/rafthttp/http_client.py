@@ -21,7 +21,7 @@ from pyetcd.transport.net.address import tune
 from pyetcd.transport.net.lost_connection import describe_cause
 
 PROGRESS_TIMEOUT = 5.0
-"""Seconds in which something must be read or written."""
+"""The maximum seconds for which a connection may make no progress in reading or writing."""
 
 
 class HTTPResponse(NamedTuple):
@@ -89,7 +89,7 @@ class ResponseReader:
 
 
 class Exchange(Protocol):
-    """A connection that carries one request at a time."""
+    """An HTTP/1.1 client connection that carries one request at a time."""
 
     transport: Any
 
@@ -151,7 +151,10 @@ class Exchange(Protocol):
 
 
 class PeerConnection:
-    """A connection that opens on demand and reopens after the peer closes it. All failures raise OSError."""
+    """An HTTP connection to a peer that opens on demand and reopens after the peer closes it.
+
+    Failures raise OSError.
+    """
 
     def __init__(self, dialer: Dialer) -> None:
         self._dialer = dialer

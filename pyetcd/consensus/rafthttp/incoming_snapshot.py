@@ -29,7 +29,10 @@ class IncomingSnapshot:
         self._sink: SnapshotSink | None = None
 
     def feed(self, data: bytes, resume: Callable[[], object]) -> bool:
-        """Process a piece of the body. Return False if the caller must pause until ``resume`` is called."""
+        """Process the next bytes of the request body.
+
+        Return False if the caller must pause until ``resume`` is called.
+        """
         if self._refusal is None:
             try:
                 self._body.feed(data)
@@ -38,7 +41,10 @@ class IncomingSnapshot:
         return self._sink is None or self._sink.ready(resume)
 
     def end(self, done: Callable[[Refusal | None], object]) -> None:
-        """Finish the body. ``done`` receives None once the snapshot is on disk and Raft has its message."""
+        """Handle the end of the request body.
+
+        ``done`` receives None once the snapshot is on disk and Raft has its message.
+        """
         if self._refusal is None and self._body.missing:
             self._refusal = self._undecodable(self._body.missing)
         if self._refusal is not None or self._sink is None:

@@ -17,7 +17,10 @@ _ENTRY_INDEX = 0x18
 _VARINT = rb"([\x80-\xff]{0,9}[\x00-\x7f])"
 _HEADER = re.compile(b"".join(rb"(?:\x%02x%b)?" % (number << 3, _VARINT) for number in range(1, _ENTRIES)))
 _match = cast(Callable[[bytes], re.Match[bytes]], _HEADER.match)  # always matches, because every field is optional
-"""Finds the fields before the entries. Reading one of them takes 1.5 µs, whereas parsing all fields takes 20 µs."""
+"""Matches the fields before the entries.
+
+Reading one such field takes 1.5 µs, whereas parsing all fields takes 20 µs.
+"""
 
 
 class MessageType(IntEnum):
@@ -29,7 +32,7 @@ class MessageType(IntEnum):
 
 
 class Header(NamedTuple):
-    """The fields of a raftpb.Message before its entries; ``sender`` is the field ``from``."""
+    """The fields of a raftpb.Message that precede its entries. ``sender`` is the protobuf field ``from``."""
 
     type: int = 0
     to: int = 0
@@ -40,7 +43,7 @@ class Header(NamedTuple):
 
 
 def read_header(message: bytes) -> Header:
-    """Read the fields before the entries; raises ValueError when the bytes cannot begin a raftpb.Message."""
+    """Read the fields before the entries. Raises ValueError when the bytes cannot begin a raftpb.Message."""
     found = _match(message)
     if found.end() < len(message) and checked_varint(message, found.end())[0] >> 3 < _ENTRIES:
         raise ValueError("the fields of a Raft message are out of order")
@@ -48,7 +51,7 @@ def read_header(message: bytes) -> Header:
 
 
 def previous_index(message: bytes) -> int:
-    """Return the index of the entry that an append follows."""
+    """Return the index of the log entry that precedes the entries of an append message (MsgApp)."""
     return _number(_match(message)[6])
 
 
@@ -57,7 +60,10 @@ def _number(written: bytes | None) -> int:
 
 
 def log_end(message: bytes) -> tuple[int, int]:
-    """Return the term of an append and the index of its last entry, or its own index when it has no entries."""
+    """Return the term of an append message (MsgApp) and the index of its last entry.
+
+    If the message has no entries, the index is the message's own ``index`` field.
+    """
     found, last = _match(message), None
     at = found.end()
     while at < len(message):

@@ -52,13 +52,19 @@ class Peer:
             self._open_streams()
 
     def become_member(self, urls: Sequence[str]) -> None:
-        """Open the streams to a remote that is now a member. In-flight messages are kept, as a loss costs seconds."""
+        """Open the streams to a peer that was known only from its requests and has now joined the membership.
+
+        In-flight messages are kept, because losing a message causes a delay of several seconds.
+        """
         self.remote = False
         self.urls.replace(urls)
         self._open_streams()
 
     def send(self, kind: int, message: bytes) -> None:
-        """Send a message on its own stream, the general stream or the pipeline. A loss is reported to Raft."""
+        """Send a message on the ``msgapp`` stream, on the ``message`` stream or, as a fallback, in a POST request.
+
+        Only appends use the ``msgapp`` stream. A lost message is reported to Raft.
+        """
         writers = self._writers
         writer = (writers.get("msgapp") if kind == MessageType.APP else None) or writers.get("message")
         if writer is None and kind == MessageType.HEARTBEAT_RESP and self._pipeline.has_waiting:
@@ -81,7 +87,7 @@ class Peer:
         self._start(self._post_snapshot(message, database))
 
     def attach(self, writer: StreamWriter) -> None:
-        """Use this stream from now on, and close any earlier stream of the same kind."""
+        """Send messages on the stream ``writer`` from now on, and close any earlier stream of the same kind."""
         old = self._writers.get(writer.kind)
         self._writers[writer.kind] = writer
         if old is not None:

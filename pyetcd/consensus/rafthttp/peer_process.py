@@ -12,7 +12,10 @@ from pyetcd.consensus.rafthttp.urls import Urls
 
 
 class PeerProcess:
-    """Tracks the streams from one peer. Calls ``ended`` once all are closed and every URL refuses connections."""
+    """Detects the exit of one peer's process.
+
+    Calls ``ended`` once all streams are closed and all URLs refuse connections.
+    """
 
     def __init__(self, urls: Urls, ended: Callable[[], object]) -> None:
         self._urls = urls

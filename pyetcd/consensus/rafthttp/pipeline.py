@@ -39,7 +39,7 @@ class Pipeline:
         return bool(self._waiting)
 
     def send(self, message: bytes) -> bool:
-        """Queue a message; return False when it is dropped because too many wait already."""
+        """Queue a message. Return False if the message is dropped because the queue is full."""
         if len(self._waiting) >= MAX_QUEUED_MESSAGES:
             return False
         self._waiting.append(message)
@@ -54,7 +54,10 @@ class Pipeline:
             connection.close()
 
     async def _work(self, connection: PeerConnection) -> None:
-        """Send the queued messages. The peer closes a connection that stays idle for a long time."""
+        """Send the queued messages on ``connection``, and then return the connection to the idle pool.
+
+        The peer closes a connection that stays idle for a long time.
+        """
         try:
             while self._waiting:
                 await self._post(connection, self._waiting.popleft())

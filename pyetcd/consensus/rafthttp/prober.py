@@ -28,7 +28,7 @@ class Prober:
         self._connection = PeerConnection(local.dialer)
 
     async def run(self) -> None:
-        """Probe until this is canceled."""
+        """Probe the peer periodically until this coroutine is canceled."""
         try:
             while True:
                 await deferLater(self._local.dialer.reactor, INTERVAL)

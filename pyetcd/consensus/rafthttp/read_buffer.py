@@ -1,4 +1,4 @@
-"""Splits a byte stream into pieces of the sizes that a decoder requests."""
+"""Splits a byte stream into blocks of exactly the sizes that a decoder requests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ Decoder = Generator[int, bytes, None]
 
 
 class ReadBuffer:
-    """Buffers a byte stream and passes pieces of the requested sizes to a decoder."""
+    """Buffers a byte stream and passes a decoder exactly the number of bytes that the decoder requests."""
 
     __slots__ = ("_arrived", "_pieces", "_send", "_wanted")
 
@@ -20,7 +20,10 @@ class ReadBuffer:
         self._arrived = 0
 
     def feed(self, data: bytes) -> None:
-        """Pass every complete piece to the decoder. The fragments of a large piece are joined only once."""
+        """Add received bytes, and pass each requested block to the decoder as soon as the block is complete.
+
+        The fragments of a large block are joined only once.
+        """
         if self._pieces:
             self._pieces.append(data)
             self._arrived += len(data)

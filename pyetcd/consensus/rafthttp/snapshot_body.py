@@ -34,7 +34,10 @@ class SnapshotBody:
         return "unexpected EOF" if self._message else "EOF"
 
     def feed(self, data: bytes) -> None:
-        """Process a piece of the body. Raises ValueError if the leading message is too large."""
+        """Process the next bytes of the request body.
+
+        Raises ValueError if the Raft message at its start is too large.
+        """
         if self._write is not None:
             self._write(data)
             return

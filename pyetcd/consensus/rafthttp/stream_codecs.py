@@ -24,22 +24,25 @@ Deliver = Callable[[bytes], object]
 
 
 def encode_append(message: bytes) -> bytes:
-    """Frame an append for the stream ``msgapp``."""
+    """Encode an append message for the ``msgapp`` stream."""
     return b"\x02%b%b" % (len(message).to_bytes(8), message)
 
 
 def encode_message(message: bytes) -> bytes:
-    """Frame a message for the stream ``message``."""
+    """Encode a Raft message for the ``message`` stream."""
     return len(message).to_bytes(8) + message
 
 
 def is_link_heartbeat(message: bytes) -> bool:
-    """Return whether this is a link heartbeat. Raft would attribute it to member 0 and lose track of its leader."""
+    """Return whether this message is a link heartbeat, which only keeps the stream alive.
+
+    Raft would attribute such a message to member 0 and lose track of its leader.
+    """
     return message.startswith(_HEARTBEAT) and message[2:4] in (b"", b"\x10\x00")
 
 
 def decode_messages(deliver: Deliver) -> Decoder:
-    """Deliver the messages of the stream ``message``, without its heartbeats."""
+    """Decode the ``message`` stream, and pass each message except link heartbeats to ``deliver``."""
     while True:
         message = yield _size((yield 8))
         if not is_link_heartbeat(message):
@@ -47,7 +50,7 @@ def decode_messages(deliver: Deliver) -> Decoder:
 
 
 def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
-    """Deliver the appends of the stream ``msgapp`` from ``remote`` as whole messages."""
+    """Decode the ``msgapp`` stream from member ``remote``, and pass each append to ``deliver`` as a full message."""
     ends = b"\x08\x03\x10%b\x18%b" % (varint(local), varint(remote))
     whole, head, index = b"", _head(ends, 0), 0
     while True:
@@ -72,7 +75,10 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
 
 
 def _head(ends: bytes, term: int) -> bytes:
-    """Return the fields of a continued append that precede its index. Both terms come from the previous message."""
+    """Encode the fields before the index, for an append that the ``msgapp`` stream sent in its short form.
+
+    The term and the log term both come from the previous message.
+    """
     return b"%b\x20%b\x28%b\x30" % (ends, varint(term), varint(term))
 
 

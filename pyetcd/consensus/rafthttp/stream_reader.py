@@ -1,4 +1,7 @@
-"""Reads one stream from a peer. A stream is an unbounded response to a GET, which is repeated whenever it ends."""
+"""Reads a Raft message stream from a peer.
+
+A stream is an unbounded response to a GET request. The request is repeated whenever the stream ends.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +47,10 @@ class StreamRejected(ConnectionError):
 
 
 class StreamResponseReader(Protocol):
-    """Reads a stream response. ``ended`` fails with the reason, or fires with None if the peer closed the stream."""
+    """Reads the HTTP response that carries a Raft message stream.
+
+    ``ended`` fails with the reason, or fires with None if the peer closed the stream.
+    """
 
     transport: Any
 
@@ -115,7 +121,7 @@ class StreamResponseReader(Protocol):
 
 
 class StreamReader:
-    """Keeps one stream open; ``kind`` is ``msgapp`` or ``message``."""
+    """Keeps one Raft message stream from a peer open. ``kind`` is ``msgapp`` or ``message``."""
 
     def __init__(
         self, local: TransportContext, kind: str, status: PeerStatus, urls: Urls, process: PeerProcess
@@ -175,7 +181,7 @@ class StreamReader:
         self._log_event(self._local.log.info, "established TCP streaming connection with remote peer")
 
     def _failed(self, url: str, error: Exception) -> None:
-        """Record a failed attempt. A repeated rejection is logged only once."""
+        """Record a failed attempt to read the stream. A repeated rejection is logged only once."""
         self._urls.failed(url)
         if isinstance(error, ConnectionRefusedError):
             self._process.refuses(url)

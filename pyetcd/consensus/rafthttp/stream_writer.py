@@ -1,4 +1,4 @@
-"""Writes one stream, which is an unbounded response to a peer's GET request."""
+"""Writes a Raft message stream to a peer. A stream is an unbounded response to the peer's GET request."""
 
 from __future__ import annotations
 

@@ -40,7 +40,10 @@ class TaskGroup:
 
 
 async def gather(coroutines: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
-    """Return the results of all ``coroutines``. The first error is raised unwrapped, which preserves a cancellation."""
+    """Run ``coroutines`` concurrently and return their results.
+
+    The first error is raised without Twisted's FirstError wrapper, which preserves a cancellation.
+    """
     try:
         return await gatherResults([Deferred.fromCoroutine(work) for work in coroutines], consumeErrors=True)
     except FirstError as first:

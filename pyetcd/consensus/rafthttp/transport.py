@@ -30,7 +30,10 @@ from pyetcd.consensus.rafthttp.stream_writer import BEAT, Channel, StreamWriter
 from pyetcd.transport.net.reactor_loop import cancel
 
 MAX_REMOTES = 64
-"""The maximum number of unknown members that may register as remotes. The cluster ID is not a secret."""
+"""The maximum number of peers that are tracked although they are not in the membership.
+
+The limit is needed because the cluster ID is not a secret.
+"""
 MALFORMED = Refusal(400, "error unmarshalling raft message")
 MISDIRECTED = Refusal(500, "error processing raft message")
 
@@ -59,7 +62,7 @@ class Transport:
     # -- membership ------------------------------------------------------------------------------------------------
 
     def add_peer(self, id: int, urls: Sequence[str]) -> None:
-        """Connect to a member of the cluster, which may have been a remote so far."""
+        """Connect to a member of the cluster. ``add_remote`` may already have registered the member."""
         known = self.peers.get(id)
         if known is None:
             self._add(id, urls, remote=False)
@@ -74,7 +77,7 @@ class Transport:
             self._add(id, urls, remote=True)
 
     def update_peer(self, id: int, urls: Sequence[str]) -> None:
-        """Use these URLs for new connections. Existing connections stay open."""
+        """Use these URLs for new connections to the peer ``id``. Existing connections stay open."""
         if self.peers[id].urls.replace(urls):
             self._log_peer_event("updated remote peer", id, urls)
 
@@ -96,7 +99,7 @@ class Transport:
     # -- out -------------------------------------------------------------------------------------------------------
 
     def send(self, messages: Iterable[tuple[int, int, bytes]]) -> None:
-        """Send each (to, type, raftpb.Message); those to unknown members are dropped."""
+        """Send each ``(recipient ID, message type, raftpb.Message)`` tuple. Messages to unknown members are dropped."""
         peers = self.peers
         for to, kind, message in messages:
             peer = peers.get(to)
@@ -140,7 +143,10 @@ class Transport:
             peer.detach(writer)
 
     def validate_message(self, headers: Mapping[str, str]) -> Refusal | None:
-        """Check the headers of a single message; raises ValueError as ``validate_stream`` does."""
+        """Check the headers of a request that carries a single Raft message.
+
+        Raises ValueError in the same cases as ``validate_stream``.
+        """
         refusal = self.own.check_request(headers)
         if refusal is None:
             self._register_sender(headers)
@@ -164,7 +170,7 @@ class Transport:
         return None
 
     def take_snapshot(self, headers: Mapping[str, str]) -> IncomingSnapshot:
-        """Begin to receive a snapshot; raises ValueError as ``validate_stream`` does."""
+        """Begin to receive a snapshot. Raises ValueError in the same cases as ``validate_stream``."""
         refusal = self.validate_message(headers)
         self.refused_snapshots += refusal is not None
         return IncomingSnapshot(self._local.raft, refusal, self._received_snapshots)
@@ -200,7 +206,10 @@ class Transport:
             peer.takes_tables = bool(self.own.tables) and headers.get(TABLES.lower()) == self.own.tables
 
     def _lost(self, id: int) -> None:
-        """Report lost messages to Raft once per peer, in a later event loop iteration, as Raft may be sending now."""
+        """Schedule a report to Raft that messages to the peer ``id`` were lost.
+
+        Each peer is reported once, in a later event loop iteration, because Raft may be sending now.
+        """
         if not self._unreachable:
             self._reactor.callLater(0, self._report)
         self._unreachable.add(id)

@@ -1,4 +1,4 @@
-"""The URLs of a peer: one is used until it fails, then the next."""
+"""Failover between the URLs of a peer. Each URL is used until a connection to it fails."""
 
 from __future__ import annotations
 
@@ -6,10 +6,7 @@ from collections.abc import Sequence
 
 
 class Urls:
-    """The URLs of one peer.
-
-    ``current`` is the one to use.
-    """
+    """The URLs of one peer. ``current`` is the URL to use for the next connection."""
 
     def __init__(self, urls: Sequence[str]) -> None:
         self._urls = tuple(urls)
