@@ -47,7 +47,7 @@ def _magnitude(text: str) -> int:
 
 
 def parse_int(text: str) -> int:
-    """Return a signed 64-bit integer, written with Go's base prefixes and underscores."""
+    """Parse a signed 64-bit integer, which may have Go's base prefixes and underscores."""
     sign = -1 if text.startswith("-") else 1
     value = sign * _magnitude(text[1:] if text[:1] in ("+", "-") else text)
     if not -(1 << 63) <= value <= _MAX_INT64:
@@ -56,7 +56,7 @@ def parse_int(text: str) -> int:
 
 
 def parse_uint(text: str) -> int:
-    """Return an unsigned 64-bit integer, written without any sign."""
+    """Parse an unsigned 64-bit integer, which must not have a sign."""
     value = _magnitude(text)
     if value >= 1 << 64:
         raise ValueSyntaxError("value out of range")
@@ -64,7 +64,7 @@ def parse_uint(text: str) -> int:
 
 
 def parse_uint32(text: str) -> int:
-    """Return an unsigned 32-bit integer. etcd's only flag of this type reports strconv's own error messages."""
+    """Parse an unsigned 32-bit integer. Errors use the messages of Go's strconv, as etcd's only uint32 flag does."""
     try:
         value = _magnitude(text)
     except ValueSyntaxError:
@@ -75,7 +75,7 @@ def parse_uint32(text: str) -> int:
 
 
 def duration_nanoseconds(text: str) -> int:
-    """Return ``"1h30m"``, ``"1.5s"``, ``"-2ms"`` or ``"0"`` in nanoseconds.
+    """Parse a Go duration such as ``1h30m``, ``1.5s``, ``-2ms`` or ``0``, and return it in nanoseconds.
 
     Raises ValueSyntaxError with the error messages of time.ParseDuration.
     """
@@ -111,7 +111,7 @@ def _duration_error(text: str, rest: str) -> str:
 
 
 def parse_duration(text: str) -> float:
-    """Return the seconds of a duration flag."""
+    """Parse the value of a duration flag, and return it in seconds."""
     try:
         return duration_nanoseconds(text) / 1e9
     except ValueSyntaxError:
@@ -119,7 +119,7 @@ def parse_duration(text: str) -> float:
 
 
 def format_duration(seconds: float) -> str:
-    """Return seconds as Go prints a time.Duration: ``1m0s``, ``100ms``, ``1.5s``, ``0s``."""
+    """Format seconds as Go prints a time.Duration, for example ``1m0s``, ``100ms``, ``1.5s`` or ``0s``."""
     total = round(seconds * 1e9)
     sign, total = ("-", -total) if total < 0 else ("", total)
     if total == 0:

@@ -9,5 +9,5 @@ _ESCAPES = str.maketrans({char: f"\\u{ord(char):04x}" for char in "&<>\u2028\u20
 
 
 def go_json(value: object) -> bytes:
-    """Return compact UTF-8 JSON with the fields in the given order, and with Go's five additional escapes."""
+    """Return compact UTF-8 JSON that keeps the field order and, as Go does, escapes &, <, >, U+2028 and U+2029."""
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False).translate(_ESCAPES).encode()

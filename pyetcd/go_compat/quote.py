@@ -1,4 +1,4 @@
-"""Quoted text as Go prints it in error messages."""
+"""Quotes strings and bytes as Go does in error messages."""
 
 from __future__ import annotations
 

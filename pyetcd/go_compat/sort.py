@@ -20,7 +20,7 @@ _MASK64 = (1 << 64) - 1
 
 
 def sort_like_go(data: list[Pair]) -> Steps:
-    """Sort in place, and yield between partitions."""
+    """Sort ``data`` in place as Go's ``sort.Sort`` does. Yield after each partition, so that other work can run."""
     yield from _quicksort(data, 0, len(data), len(data).bit_length())
 
 
@@ -55,12 +55,15 @@ def _quicksort(data: list[Pair], a: int, b: int, bad_allowed: int) -> Steps:
 
 
 def _insertion_sort(data: list[Pair], a: int, b: int) -> None:
-    """Sort a short range, stably, as Python's own sort does."""
+    """Sort a short range with Python's stable sort, which gives the same result as Go's insertion sort."""
     data[a:b] = sorted(data[a:b], key=lambda pair: pair[0])
 
 
 def _scatter(data: list[Pair], a: int, b: int) -> None:
-    """Make three swaps around the middle with partners from a generator seeded by the length."""
+    """Swap three entries near the middle with pseudorandom entries, to break up a pattern that causes bad pivots.
+
+    The random generator is seeded with the length of the range.
+    """
     length = b - a
     state, mask = length, (1 << length.bit_length()) - 1
     middle = a + length // 4 * 2
@@ -75,7 +78,10 @@ def _scatter(data: list[Pair], a: int, b: int) -> None:
 
 
 def _choose_pivot(data: list[Pair], a: int, b: int) -> tuple[int, int]:
-    """Return the pivot's index and the number of swaps in its medians. 0 suggests ascending, and 12 descending."""
+    """Return the pivot's index and the number of swaps that were needed to find the medians.
+
+    0 swaps suggest an ascending range, and 12 swaps suggest a descending range.
+    """
     quarter, swaps = (b - a) // 4, 0
     positions = [a + quarter, a + quarter * 2, a + quarter * 3]
     if b - a >= _NINTHER:
@@ -98,7 +104,10 @@ def _median(data: list[Pair], a: int, b: int, c: int) -> tuple[int, int]:
 
 
 def _nearly_sorted(data: list[Pair], a: int, b: int) -> bool:
-    """Shift up to five misplaced pairs, or none in a short range, and return whether the range is then sorted."""
+    """Try to sort a nearly sorted range by moving up to five misplaced entries. Return whether the range is sorted.
+
+    No entries are moved in a short range.
+    """
     i = a + 1
     for _ in range(_SHIFTS):
         while i < b and data[i][0] >= data[i - 1][0]:
@@ -162,7 +171,7 @@ def _partition_equal(data: list[Pair], a: int, b: int, pivot: int) -> int:
 
 
 def _heapsort(data: list[Pair], a: int, b: int) -> None:
-    """Sort after a series of bad pivots."""
+    """Sort a range with heapsort, which is the fallback after a series of bad pivots."""
     size = b - a
     for root in range((size - 1) // 2, -1, -1):
         _sift(data, root, size, a)

@@ -1,4 +1,4 @@
-"""Request targets as Go's net/url and ServeMux treat them: escapes, cleaning, redirects, query values."""
+"""Parses HTTP request targets as Go's net/url and ServeMux do: escaping, path cleaning, redirects and query values."""
 
 from __future__ import annotations
 
@@ -13,11 +13,14 @@ _HTML = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&#34;", "'": "&#39;"}
 
 
 class BadTarget(ValueError):
-    """Go responds to this request target with status 400."""
+    """An invalid HTTP request target, to which Go responds with status 400."""
 
 
 def split_target(target: str) -> tuple[str, str]:
-    """Return the escaped path and the raw query of a request target, with one character per byte. Raises BadTarget."""
+    """Split an HTTP request target into its escaped path and its raw query.
+
+    Each character represents one byte. Raises BadTarget.
+    """
     absolute = re.match(r"[A-Za-z][A-Za-z0-9+.-]*://[^/?]*", target)
     if absolute:
         target = target[absolute.end() :]
@@ -30,7 +33,7 @@ def split_target(target: str) -> tuple[str, str]:
 
 
 def authority(target: str) -> str:
-    """Return the host of an absolute target, which takes precedence over the Host header."""
+    """Return the host in a request target that is an absolute URL. That host takes precedence over the Host header."""
     absolute = re.match(r"[A-Za-z][A-Za-z0-9+.-]*://([^/?]*)", target)
     return absolute[1] if absolute else ""
 

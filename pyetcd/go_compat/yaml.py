@@ -35,7 +35,7 @@ class YamlSyntaxError(ValueError):
 
 
 class _Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]  # tabs need libyaml
-    """Builds strings, numbers, booleans, lists and mappings. Unknown tags are ignored."""
+    """A YAML loader that builds strings, numbers, booleans, lists and mappings. Unknown tags are ignored."""
 
     yaml_constructors: dict[Any, Any] = {}  # noqa: RUF012  # PyYAML requires this name and type
     meaning: Callable[[str], Any]
@@ -93,7 +93,7 @@ class PlainScalar(str):
 
 
 def parse_yaml(data: bytes) -> Any:
-    """Return the first document. Raises YamlSyntaxError."""
+    """Parse YAML or JSON, and return the first document. Raises YamlSyntaxError."""
     with suppress(ValueError, RecursionError):
         return _parse_json(data)
     return next(_documents(data, _value), None)
