@@ -1,4 +1,4 @@
-"""Applies committed entries to the state in order, and responds to their callers.
+"""Applies committed log entries to the state machine in order, and responds to the clients that proposed them.
 
 Each batch is one atomic write to the backend, which includes the index of the last entry. An entry that changes very
 many keys is applied in slices over several event loop iterations. Until that entry is complete, all requests read the
@@ -42,9 +42,15 @@ MAX_APPLY_BACKLOG: Final = 5000
 TURN: Final = 0.005
 """Seconds after which the rest of a batch is deferred to the next event loop iteration."""
 SLICES: Final = 4
-"""The maximum number of slices per event loop iteration. No further slice starts after half of TURN has passed."""
+"""The maximum number of time slices per event loop iteration.
+
+No further time slice starts after half of TURN has passed.
+"""
 GC_THRESHOLD: Final = 5000
-"""The number of new objects that triggers garbage collection between slices, well before a collection takes 10 ms."""
+"""The number of new objects that triggers garbage collection between time slices.
+
+The threshold is reached well before a collection takes 10 ms.
+"""
 
 Outcome = ApplyResult | EtcdError | SlicedWork
 
@@ -54,7 +60,7 @@ class Owner(Protocol):
 
     @property
     def now(self) -> Callable[[], float]:
-        """Return the time of the loop's clock."""
+        """The function that returns the current time of the event loop's clock."""
 
     @property
     def committed(self) -> Callable[[int, int], object]:
@@ -118,11 +124,11 @@ class Applier:
 
     @property
     def busy(self) -> bool:
-        """True while an entry is being applied in slices."""
+        """True while a large entry is being applied in time slices over several event loop iterations."""
         return self._slices is not None
 
     def has_waiting_revoke(self, lease: int) -> bool:
-        """Return whether a committed revocation of this lease is being applied in slices or is still queued."""
+        """Return whether a committed revocation of this lease is being applied in time slices or is still queued."""
         if self.busy and lease == self._sliced_revoke:
             return True
         queued = self._queued
@@ -147,14 +153,17 @@ class Applier:
             self._apply_queued()
 
     def replaced(self) -> None:
-        """Continue after a snapshot has replaced the state. The snapshot already includes the queued entries."""
+        """Reset the applier after a snapshot has replaced the state.
+
+        The snapshot already includes the queued entries.
+        """
         self._slices = None
         self._queued.clear()
         self._stored_term = 0
         self._availability.on(Event.CAUGHT_UP)
 
     def restored(self, metadata: raft_pb2.SnapshotMetadata) -> None:
-        """Record that the leader's snapshot at this entry is installed and is recorded in the WAL."""
+        """Advance to the index and term of the leader's snapshot, which is now installed and recorded in the WAL."""
         self.header.set_term(metadata.term)
         self._advance(metadata.index, metadata.term)
 
@@ -165,7 +174,7 @@ class Applier:
     # -- one batch ----------------------------------------------------------------------------------------------
 
     def _apply(self, entries: list[Entry]) -> None:
-        """Apply entries until an entry needs slices or the time budget of this event loop iteration is used up."""
+        """Apply entries until an entry is too large for one step, or until the time budget (TURN) is used up."""
         self._applied_at = self._now()
         until = inf if self.replaying else self._applied_at + TURN
         answers: list[Answer] = []
@@ -276,7 +285,7 @@ class Applier:
     # -- slices -------------------------------------------------------------------------------------------------
 
     def _begin_slices(self, entries: list[Entry], entry: Entry, work: SlicedWork, answers: list[Answer]) -> None:
-        """Start an entry that needs slices. Earlier entries are completed first, and later entries wait."""
+        """Start applying a large entry in time slices. Earlier entries are completed first, and later entries wait."""
         self._continue_later(entries, entry, self._apply_in_slices(entry, work))
         if entry is not entries[0]:
             self._conclude(entries[entry.index - entries[0].index - 1], answers)
@@ -288,7 +297,7 @@ class Applier:
             self._member.next_turn(self._next_slices)
 
     def _continue_later(self, entries: list[Entry], entry: Entry, slices: Iterator[None]) -> None:
-        """Queue the entries after ``entry`` until ``slices`` is exhausted."""
+        """Queue the entries after ``entry`` until the remaining work, the iterator ``slices``, is exhausted."""
         self._queued = entries[entry.index - entries[0].index + 1 :]
         self._slices = slices
 
@@ -299,13 +308,13 @@ class Applier:
             self._availability.on(Event.FELL_BEHIND)
 
     def _apply_queued(self) -> None:
-        """Apply the queued entries, up to the next entry that needs slices."""
+        """Apply the queued entries, up to the next entry that is too large to apply in one step."""
         while self._queued and self._slices is None:
             entries, self._queued = self._queued, []
             self._apply(entries)
 
     def _next_slices(self) -> None:
-        """Run a few slices per event loop iteration, so that other work can run in between."""
+        """Continue applying a large entry for a few time slices, and then let other work run on the event loop."""
         if self._slices is None:  # a snapshot has replaced the state
             return
         if not self._run_slices():
@@ -316,7 +325,7 @@ class Applier:
         self._apply_queued()
 
     def _run_slices(self) -> bool:
-        """Run the slices of one event loop iteration. Return True if no slices remain."""
+        """Apply as much of a large entry as fits in one event loop iteration. Return True if no work remains."""
         assert self._slices is not None
         half = self._now() + TURN / 2
         for _ in range(SLICES):
@@ -329,7 +338,7 @@ class Applier:
         return False
 
     def _apply_in_slices(self, entry: Entry, work: SlicedWork) -> Iterator[None]:
-        """Apply one entry in slices.
+        """Apply one large entry incrementally, and yield between time slices.
 
         The new state becomes visible in the same event loop iteration in which it is stored with the entry's index.
         """

@@ -23,7 +23,10 @@ class Schedule(Protocol):
 
 
 class AutoCompaction:
-    """Runs one schedule for the lifetime of the member. A follower samples revisions but does not compact."""
+    """Runs an automatic compaction schedule for the lifetime of the member.
+
+    A follower samples revisions but does not compact.
+    """
 
     def __init__(self, member: Member, schedule: Schedule) -> None:
         self.member = member
@@ -31,7 +34,7 @@ class AutoCompaction:
         self._cancel: Callable[[], None] | None = None
 
     def start(self) -> None:
-        """Wait for the next tick."""
+        """Set a timer for the next tick of the compaction schedule."""
         delay = max(self.schedule.next_tick - self.member.now(), 0.0)
         self._cancel = self.member.later(delay, self._tick)
 
@@ -49,6 +52,9 @@ class AutoCompaction:
         self.start()
 
     def _compacted(self, target: int, result: Result) -> None:
-        """Report a success to the schedule. Compacted is also a success, because another client has compacted first."""
+        """Report a successful compaction to the schedule.
+
+        A Compacted error is also a success, because it means that another client has compacted first.
+        """
         if isinstance(result, (ApplyResult, Compacted)):
             self.schedule.done(self.member.now(), target)

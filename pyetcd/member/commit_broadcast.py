@@ -33,7 +33,10 @@ class CommitBroadcaster:
     """Decides after each commit whether to notify the followers now or with the next append."""
 
     def __init__(self, loop: EventLoop, notify_now: Callable[[], object], notify: Callable[[], object]) -> None:
-        """Both callbacks notify the followers that lack the commit index. ``notify`` does so after client responses."""
+        """Store the two callbacks that send the commit index to the followers that lack it.
+
+        ``notify_now`` sends the commit index immediately. ``notify`` sends it after the responses to clients.
+        """
         self._loop = loop
         self._notify_now = notify_now
         self._notify = notify

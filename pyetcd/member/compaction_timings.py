@@ -57,7 +57,7 @@ class CompactionTimings:
 
 
 class _Timed:
-    """A Pass that is timed."""
+    """A wrapper around a running compaction that measures the duration of each step."""
 
     __slots__ = ("_compaction", "_since", "_timings")
 

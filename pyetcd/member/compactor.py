@@ -1,4 +1,4 @@
-"""Runs the background passes of compactions in batches, with a pause between batches.
+"""Removes compacted revisions in the background, in batches with a pause between batches.
 
 See docs/protocol/kv.md#background-pass.
 """
@@ -18,7 +18,7 @@ EAGER_STEPS: Final = 3  # steps that run immediately; each takes at most 1 to 2 
 
 
 class Pass(Protocol):
-    """The interface that the compactor needs from a Compaction."""
+    """The background work of one compaction, as the compactor sees it. mvcc.Compaction implements this interface."""
 
     @property
     def in_backend(self) -> bool: ...
@@ -27,7 +27,7 @@ class Pass(Protocol):
 
 
 class Compactor:
-    """Runs one compaction at a time, in batches of ``batch_limit`` backend entries that are ``pause`` seconds apart."""
+    """Runs one compaction at a time, and pauses ``pause`` seconds after each batch of ``batch_limit`` entries."""
 
     def __init__(self, backend: Backend, loop: Loop, pause: float, batch_limit: int = BATCH_LIMIT) -> None:
         self.backend = backend
@@ -42,7 +42,10 @@ class Compactor:
         self.failure: EtcdError | None = None  # the error that stopped the removal of old revisions
 
     def add(self, compaction: Pass) -> None:
-        """Queue a pass. A small pass finishes immediately, so the next request sees its result, as with etcd."""
+        """Queue the background work of a compaction.
+
+        A small compaction finishes immediately, so the next request sees its result, as with etcd.
+        """
         for _ in range(0 if self._queue else EAGER_STEPS):
             if self._is_over(compaction):
                 return
@@ -52,14 +55,14 @@ class Compactor:
             self.loop.soon(self._step)
 
     def when_idle(self, action: Callable[[], object]) -> None:
-        """Run ``action`` when all passes queued so far have removed their revisions from the backend."""
+        """Run ``action`` when all compactions queued so far have removed their revisions from the backend."""
         if self._finished == self._added:
             action()
         else:
             self._waiting.append((self._added, action))
 
     def forget(self) -> None:
-        """Discard all passes, because their state has been replaced."""
+        """Discard all queued compactions, because the store that they belong to has been replaced."""
         self._queue.clear()
         self.failure = None
         self._finished = self._added
@@ -84,7 +87,7 @@ class Compactor:
             self._schedule_step(pause=was_in_backend)
 
     def _is_over(self, compaction: Pass) -> bool:
-        """Run one more batch, and return True after the last batch.
+        """Run one more batch of a compaction, and return True after the last batch.
 
         Unreadable revisions cannot be removed. In that case, the pass is abandoned until the next startup.
         """

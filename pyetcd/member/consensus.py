@@ -9,7 +9,10 @@ from pyetcd.consensus.raft.engine import Engine
 
 
 class Successor(NamedTuple):
-    """The next engine. ``make`` builds it from the current engine, and ``done`` is called once it is in use."""
+    """A pending replacement of the Raft engine.
+
+    ``make`` builds the new engine from the current engine. ``done`` is called once the new engine is in use.
+    """
 
     make: Callable[[Engine], Engine]
     done: Callable[[], object]
@@ -36,6 +39,6 @@ class Consensus:
         self.successor: Successor | None = None
 
     def succeed(self, successor: Successor) -> None:
-        """Switch to the next engine."""
+        """Replace the current Raft engine with the engine that ``successor`` builds."""
         self.successor = None
         self.engine = successor.make(self.engine)

@@ -21,14 +21,14 @@ class ResponseHeaders:
         self.set_term(0)
 
     def set_term(self, term: int) -> None:
-        """Use the term of the last applied entry from now on."""
+        """Put ``term``, the term of the last applied entry, in all later response headers."""
         self.term = term
         self._suffix = b"\x20" + varint(term) if term else b""
         self._heads = [self._head(size) for size in range(_LONGEST + 1)]
         self._revision = -1
 
     def _head(self, size: int) -> bytes:
-        """Return the bytes before a revision of ``size`` bytes."""
+        """Return the encoded header up to the revision, for a revision whose varint has ``size`` bytes."""
         before = self._prefix + (b"\x18" if size else b"")
         return b"\x0a" + bytes((len(before) + size + len(self._suffix),)) + before
 

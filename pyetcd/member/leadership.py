@@ -1,4 +1,4 @@
-"""Leadership: when a member acts as the leader, and what the leader may promise about leases.
+"""Tracks when a member acts as the leader, and for how long the leader may safely renew leases.
 
 The rules are in docs/protocol/lease.md#who-expires-leases.  This module has no sockets and takes its time from the
 member's loop, so the server and the simulation run the same code.
@@ -39,7 +39,7 @@ CONFIRMATION_SPAN: Final = 0.5
 
 
 class LeadingMember(Protocol):
-    """What Leadership needs from its member."""
+    """The interface that Leadership needs from its member."""
 
     def wake(self) -> None:
         """Schedule an event loop iteration in which the engine sends its messages."""
@@ -49,11 +49,12 @@ class LeadingMember(Protocol):
 
 
 class Waiter:
-    """A lease request that waits for a quorum, and possibly for entries to be applied.
+    """A lease request that waits for a quorum to confirm the leader, and possibly for entries to be applied.
 
-    action  is called once, and is None afterward
-    since   is the loop time at which the request arrived
-    index   is the entry that must be applied first, or None until the quorum has responded
+    Attributes:
+        action: The callback. It is called once, and is None afterward.
+        since: The loop time at which the request arrived.
+        index: The entry that must be applied first, or None until the quorum has responded.
     """
 
     __slots__ = ("action", "call", "cancel_timer", "index", "needs_state", "since")
@@ -68,13 +69,14 @@ class Waiter:
 
 
 class Leadership:
-    """The leadership of one member.
+    """Tracks whether this member is the leader, and whether it may renew and expire leases.
 
-    term             is the term in which this member leads, or 0 while it does not lead
-    is_primary       is true from the first applied entry of that term
-    confirmed_until  is the loop time until which renewals may be acknowledged without asking a quorum
-    awaits_applier   is true while the member has to call ``applied`` after each turn
-    on_promoted      is called once per term, when this member becomes the primary
+    Attributes:
+        term: The term in which this member is the leader, or 0 while it is not the leader.
+        is_primary: True from the first applied entry of that term.
+        confirmed_until: The loop time until which renewals may be acknowledged without asking a quorum.
+        awaits_applier: True while the member has to call ``applied`` after each event loop iteration.
+        on_promoted: Called once per term, when this member becomes the primary lessor.
     """
 
     def __init__(
@@ -109,7 +111,10 @@ class Leadership:
     # -- terms ------------------------------------------------------------------------------------------------------
 
     def follow(self) -> int:
-        """Catch up with the engine's role and term, and return the ID of the leader, or 0 if there is no leader."""
+        """Update the leadership state from the Raft engine's role and term.
+
+        Return the leader's ID, or 0 if there is none.
+        """
         engine = self._consensus.engine
         leader, term, elections = engine.leader, engine.term, self._elections
         if leader and leader == elections.leader and term == elections.term:
@@ -124,7 +129,7 @@ class Leadership:
         return leader
 
     def applied(self, term: int) -> None:
-        """Resume the work that waits for the applier. ``term`` is the term of the last applied entry."""
+        """Resume the work that waits for entries to be applied. ``term`` is the term of the last applied entry."""
         if not self.is_primary:
             if self._is_ready_to_lead(term):
                 self._promote()
@@ -133,15 +138,18 @@ class Leadership:
         self.awaits_applier = bool(self._waiters) if self.is_primary else self.term != 0
 
     def leader_refuses_connections(self) -> None:
-        """Record that fast failover begins.  The leader may still run behind a firewall that rejects peers."""
+        """Record that the leader refuses connections, which starts an early election (fast failover).
+
+        The leader may still be running behind a firewall that rejects peers.
+        """
         self._regular_election_at = self._loop.now() + self._limits.election_timeout
 
     def engine_changed(self) -> None:
-        """Require confirmations from now on, because the cluster is no longer a single node."""
+        """Require a quorum to confirm the leadership from now on, because the cluster is no longer a single node."""
         self.confirmed_until = -inf
 
     def _is_ready_to_lead(self, applied_term: int) -> bool:
-        """Return whether an entry of this leader's term is applied, and therefore all entries of earlier leaders."""
+        """Return whether an entry of this leader's term, and therefore every earlier entry, has been applied."""
         return self.term != 0 and applied_term == self.term
 
     def _promote(self) -> None:
@@ -155,7 +163,7 @@ class Leadership:
             self.on_promoted()
 
     def _lease_extension(self) -> float:
-        """Return the extra seconds that cover renewals which the previous leader may still acknowledge.
+        """Return the seconds to add to every lease, to cover renewals that the previous leader may still acknowledge.
 
         An isolated leader of upstream etcd renews leases for two election timeouts.  A regular election takes one of
         them, so the time that fast failover has saved is added.
@@ -176,32 +184,38 @@ class Leadership:
     # -- lease expiry -----------------------------------------------------------------------------------------------
 
     def start_expiry(self) -> None:
-        """Expire leases whenever this member is the primary."""
+        """Enable lease expiry, which runs whenever this member is the leader and the primary lessor."""
         if self.is_primary and not self._expires_leases:
             self._revoker.start()
         self._expires_leases = True
 
     def stop_expiry(self) -> None:
-        """Stop expiring leases, because the server stops or another cluster accepts the writes."""
+        """Stop expiring leases, because the server is stopping or because another cluster now accepts the writes."""
         self._expires_leases = False
         self._revoker.stop()
 
     def _lease_time_limit(self) -> float:
-        """Return the time up to which leases may expire.  A quorum has confirmed it, and no older request waits."""
+        """Return the latest loop time for which leases may be expired.
+
+        A quorum has confirmed the leadership up to that time, and no older lease request is waiting.
+        """
         waiters = self._waiters
         return min(self.confirmed_until, waiters[0].since) if waiters else self.confirmed_until
 
     # -- confirmation by a quorum -----------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Refresh the confirmation before it lapses, so that renewals do not wait.  Call this at every heartbeat."""
+        """Ask a quorum to confirm the leadership before the last confirmation expires.
+
+        Lease renewals then do not have to wait. Call this at every heartbeat.
+        """
         now = self._loop.now()
         if self.is_primary and now >= self._next_refresh and len(self._lessor):
-            self._next_refresh = now + self._limits.request_timeout  # the response brings this forward
+            self._next_refresh = now + self._limits.request_timeout  # a response makes this time earlier
             self._ask_quorum(None)
 
     def when_confirmed(self, action: Action, call: WaitingCall | None) -> None:
-        """Call ``action`` once a quorum has confirmed that this member led when the request arrived.
+        """Call ``action`` once a quorum has confirmed that this member was the leader when the request arrived.
 
         The action never runs before this method returns.  It receives None, NotPrimaryLessor if this member steps down
         first, or Timeout after the request timeout.  Raises NotPrimaryLessor if this member is not the primary.
@@ -209,7 +223,10 @@ class Leadership:
         self._wait(Waiter(action, call, self._loop.now(), False))
 
     def when_current(self, action: Action, call: WaitingCall | None) -> None:
-        """Do the same as ``when_confirmed``, and also wait until every entry committed so far is applied."""
+        """Call ``action`` once a quorum has confirmed this leader and every entry committed so far is applied.
+
+        In all other respects, this method behaves like ``when_confirmed``.
+        """
         self._wait(Waiter(action, call, self._loop.now(), True))
 
     def is_current(self) -> bool:
@@ -243,7 +260,10 @@ class Leadership:
             waiter.index = index if waiter.needs_state else 0
 
     def _extend_confirmation(self, requested_at: float) -> None:
-        """Count from the time of the request, because the responses may have been delayed for any time."""
+        """Extend the time for which the leadership counts as confirmed by a quorum.
+
+        The time counts from the ReadIndex request, because the responses may have been delayed arbitrarily.
+        """
         self.confirmed_until = max(self.confirmed_until, requested_at + self._span)
 
     def _serve_waiters(self) -> None:

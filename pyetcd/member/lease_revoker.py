@@ -1,4 +1,4 @@
-"""Turns expired leases into LeaseRevoke entries, and long leases into checkpoints (docs/protocol/lease.md).
+"""Proposes LeaseRevoke entries for expired leases, and checkpoints for long leases (docs/protocol/lease.md).
 
 A client that renewed in time must not lose its lease because this process was busy or paused.  Time therefore passes
 for leases only as far as the sockets have been read.  The revoker updates that time in the lessor ten times a second.
@@ -29,10 +29,10 @@ def _no_limit() -> float:
 
 
 class LeaseRevoker:
-    """Proposes the revocation of expired leases twice a second. If that fails, the lessor reports the lease again."""
+    """Proposes the revocation of expired leases twice a second. A revocation that fails is proposed again later."""
 
     def __init__(self, lessor: Lessor, propose: Propose, loop: Loop, limit: Callable[[], float] = _no_limit) -> None:
-        """``limit`` returns the latest loop time to which the lessor's time may advance."""
+        """Create a revoker. ``limit`` returns the latest loop time to which the lessor's clock may advance."""
         self._limit = limit
         self.lessor = lessor
         self.propose = propose
@@ -42,7 +42,7 @@ class LeaseRevoker:
         self._cancel: Callable[[], None] | None = None
 
     def start(self) -> None:
-        """Start polling. The lessor must have been promoted."""
+        """Start polling for expired leases. The lessor must already be the primary lessor."""
         self.lessor.read_until = self.loop.now()
         self._next_poll = self.lessor.read_until + PERIOD
         self._schedule_clock_update()
@@ -65,7 +65,7 @@ class LeaseRevoker:
         self.loop.soon(partial(self.loop.soon, partial(self._all_read, self.loop.now())))
 
     def _all_read(self, timestamp: float) -> None:
-        """Tell the lessor that everything that had arrived by ``timestamp`` has been read."""
+        """Tell the lessor that all renewals that arrived by ``timestamp`` have been read from the sockets."""
         if self._cancel is None:
             return
         timestamp = min(timestamp, self._limit())

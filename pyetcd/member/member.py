@@ -87,7 +87,10 @@ class Member:
         self.reads = None if engine.is_alone else Reads(consensus, loop, limits.request_timeout, events.log)
         self.peers: PeerAccess = NoPeers()
         self.flush_answers: Callable[[], object] = bool
-        """Sends the responses to clients at the end of the current event loop iteration, before other members run."""
+        """The callback that sends responses to clients at the end of the current event loop iteration.
+
+        The responses are sent before other members run.
+        """
         self._wal = wal
         self._events = events
         self.log = events.log
@@ -126,7 +129,7 @@ class Member:
 
     @property
     def term(self) -> int:
-        """The term of the last applied entry, for headers and Status."""
+        """The term of the last applied entry, as reported in response headers and by the Status RPC."""
         return self.header.term
 
     @property
@@ -182,7 +185,7 @@ class Member:
         self.pending.requests.append((data, proposal))
 
     def propose_as_leader(self, field: str, request: bytes, message: Any, done: Done) -> None:
-        """Propose a request of the leader itself, with the permissions of the root user.
+        """Propose a request that the leader itself generates, with the permissions of the root user.
 
         The request enters this member's log in the current term, or ``done`` receives NotPrimaryLessor.
         """
@@ -212,13 +215,13 @@ class Member:
         self.propose("alarm", alarm.SerializeToString(), alarm, lambda result: None)
 
     def _begin_turn(self) -> float:
-        """Schedule the processing of a new batch, and return the deadline that all of its proposals share."""
+        """Schedule the processing of a new batch of proposals, and return the deadline that these proposals share."""
         self.soon(self._turn)
         self._deadline = self.now() + self.limits.request_timeout
         return self._deadline
 
     def wake(self) -> None:
-        """Schedule ``_turn``, unless it is already scheduled."""
+        """Schedule the processing of pending Raft work (``_turn``), unless it is already scheduled."""
         if not self._deadline:
             self._begin_turn()
 
@@ -250,11 +253,16 @@ class Member:
         self.pending.take_back(self.engine.take_back(message))
 
     def transfer_leader(self, target: int) -> None:
-        """Try to transfer leadership to another voter. Works only on the leader, which drops proposals meanwhile."""
+        """Try to transfer leadership to the voter ``target``.
+
+        This works only on the leader, which drops proposals during the transfer.
+        """
         self._call_engine(self.engine.transfer_leader, target)
 
     def _call_engine(self, step: Callable[..., object], *arguments: Any) -> None:
-        """Call a method of the engine. A RuntimeError means that the engine has failed, and stops the process.
+        """Call a method of the Raft engine.
+
+        A RuntimeError means that the engine has failed, and makes the process exit.
 
         The member could not serve any more requests after such a failure. Every later call raises the error again, so
         the next tick detects it at the latest.
@@ -269,7 +277,7 @@ class Member:
         self.wake()
 
     def _follow_immediately(self) -> None:
-        """Switch to a new leader before the next request is read, without waiting for ``_turn``."""
+        """Handle a new leader or term before the next request is read, without waiting for ``_turn``."""
         if self._closed:
             return
         try:
@@ -328,7 +336,10 @@ class Member:
     # -- the turn -----------------------------------------------------------------------------------------------
 
     def _turn(self, work: Callable[[], object] | None = None) -> None:
-        """Run ``work``, then process the batch. An exception stops the process, as the state may be inconsistent."""
+        """Run ``work``, and then process the pending proposals and Raft output.
+
+        An exception makes the process exit, because the state may be inconsistent.
+        """
         if self._closed:
             return
         try:
@@ -343,7 +354,7 @@ class Member:
             self.flush_answers()
 
     def next_turn(self, work: Callable[[], object]) -> None:
-        """Run ``work`` in a later event loop iteration. An exception in ``work`` stops the process."""
+        """Run ``work`` in a later event loop iteration. An exception in ``work`` makes the process exit."""
         self.soon(partial(self._turn, work))
 
     def _run(self) -> None:
@@ -425,7 +436,10 @@ class Member:
             self.peers.send(ready.messages_after_persist)
 
     def _follow_raft(self) -> None:
-        """Catch up with the engine's leader and term.  This does not wait for the disk, which may be stalled."""
+        """Update this member's view of the leader and the term from the Raft engine.
+
+        This method does not wait for the disk, which may be stalled.
+        """
         leader = self.leadership.follow()
         if leader != self.consensus.leader:
             self._follow(leader)
@@ -447,7 +461,7 @@ class Member:
         return self._timeout_errors.choose_error(start_time, self.now(), self.leader, members, self.peers.active_for)
 
     def _disk_failed(self, failure: EtcdError) -> None:
-        """Stop writing permanently.
+        """Stop writing permanently, because the disk has failed.
 
         A member of a multi-node cluster exits, because the others can accept the writes.
         """

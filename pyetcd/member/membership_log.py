@@ -35,7 +35,7 @@ def log_applied(log: LineLog, own_id: int, membership: Membership, change: ConfC
 
 
 def log_requested(log: LineLog, own_id: int, change: ConfChange) -> None:
-    """Log that a change which a client requested from this member has been applied."""
+    """Log that a membership change has been applied, on the member that received the client's request."""
     fields = {"raft-conf-change": CHANGE_NAMES[change.type], "raft-conf-change-node-id": f"{change.node_id:x}"}
     log.info("applied a configuration change through raft", {"local-member-id": f"{own_id:x}", **fields})
 

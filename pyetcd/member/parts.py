@@ -16,7 +16,7 @@ from pyetcd.state.watch.hub import WatchHub
 
 
 class CompactionQueue(Protocol):
-    """Queues the compactions that entries have started for their background pass."""
+    """A queue of compactions whose old revisions still have to be removed in the background."""
 
     def add(self, compaction: Compaction) -> None: ...
 

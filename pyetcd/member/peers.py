@@ -16,7 +16,7 @@ class Reply(NamedTuple):
 
 
 Answered = Callable[[Reply | EtcdError], object]
-"""Receives a response, or the error that prevented it."""
+"""A callback that receives an HTTP response, or the error that prevented the response."""
 
 
 class PeerAccess(Protocol):
@@ -26,10 +26,10 @@ class PeerAccess(Protocol):
         """Send encoded raftpb.Message values. Each item is a pair of the recipient's ID and the message."""
 
     def follow_members(self) -> object:
-        """Adapt to a change of the membership."""
+        """Update the peer connections after a membership change."""
 
     def follow_leader(self) -> object:
-        """Adapt to a change of ``Member.leader``."""
+        """Handle a change of the leader (``Member.leader``)."""
 
     def welcome(self, then: Callable[[], object]) -> object:
         """Prepare to connect to a member that is about to be added. ``then`` is always called."""

@@ -15,7 +15,7 @@ Answer = tuple[Proposal, Result]
 
 
 class Pending:
-    """A member's unfinished proposals, ordered by deadline.
+    """The proposals of this member that have not been applied or failed yet, ordered by deadline.
 
     A proposal is tracked from its creation, even while a slow disk or an election keeps it out of the Raft log. Until
     it is submitted, its payload is in ``requests``, or in ``changes`` for a membership change.
@@ -29,7 +29,7 @@ class Pending:
         durations: RequestTimings,
         timeout_error: Callable[[float], EtcdError],
     ) -> None:
-        """``timeout`` is the number of seconds from a proposal to its deadline.
+        """Create an empty queue. ``timeout`` is the number of seconds from a proposal to its deadline.
 
         ``timeout_error`` receives the time at which a proposal was made and returns the error for its timeout.
         """
@@ -49,7 +49,7 @@ class Pending:
         return bool(self._waiting)
 
     def count(self) -> int:
-        """Return the number of callers that wait."""
+        """Return the number of proposals whose callers are still waiting for a result."""
         return sum(1 for proposal in self._waiting if proposal.done is not None)
 
     def submit(self) -> None:
@@ -66,16 +66,19 @@ class Pending:
                 self._consensus.engine.propose_conf_change(*self.changes[0])
                 del self.changes[0]
         except NoLeader:
-            """The next tick tries again, if no new leader comes first."""
+            """The next tick retries the proposals, unless a new leader is elected first."""
 
     def take_back(self, returned: list[tuple[bytes, object]]) -> None:
-        """Keep proposals that no leader has received. After ``retry_returned``, they are sent to the current leader."""
+        """Keep proposals that could not be delivered to a leader.
+
+        ``retry_returned`` sends them to the current leader.
+        """
         for data, proposal in returned:
             assert isinstance(proposal, Proposal)
             self._returned.append((data, proposal))
 
     def retry_returned(self) -> None:
-        """Queue the returned proposals again, except those that have timed out in the meantime."""
+        """Queue the undelivered proposals again, except for proposals that have timed out in the meantime."""
         if self._returned:
             waiting = [each for each in (*self._returned, *self.requests) if each[1].done is not None]
             self.requests = sorted(waiting, key=lambda gathered: gathered[1].deadline)

@@ -59,14 +59,14 @@ class Availability:
     __slots__ = ("_on_failure", "failure", "phase", "refusal")
 
     def __init__(self, on_failure: Callable[[EtcdError], object]) -> None:
-        """``on_failure`` is called once, when the disk fails."""
+        """Start in the ELECTING phase. ``on_failure`` is called once, when the disk fails."""
         self._on_failure = on_failure
         self.phase = Phase.ELECTING
         self.refusal: EtcdError | None = None
         self.failure: EtcdError | None = None
 
     def on(self, event: Event) -> None:
-        """Change the phase according to NEXT."""
+        """Move to the phase that the transition table NEXT specifies for ``event``."""
         self.phase = NEXT.get((self.phase, event), self.phase)
         self.refusal = self._refusal()
 

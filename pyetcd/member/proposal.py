@@ -44,7 +44,10 @@ class Proposal:
         self.call = call
 
     def finish(self, result: Result, failed: Callable[[Exception, Call | None], object]) -> None:
-        """Call ``done`` at most once. An exception goes to ``failed``, so that other callers still get responses."""
+        """Pass ``result`` to the ``done`` callback, at most once.
+
+        An exception from ``done`` goes to ``failed``, so that other callers still get responses.
+        """
         done = self.done
         if done is not None:
             self.done = None
@@ -55,6 +58,9 @@ class Proposal:
 
 
 class LeaderProposal(Proposal):
-    """A proposal that a leader made from its own view of the cluster.  It is never forwarded to another leader."""
+    """A proposal that the leader generated from its own view of the cluster, such as the revocation of a lease.
+
+    The proposal is never forwarded to another leader.
+    """
 
     __slots__ = ()

@@ -26,7 +26,7 @@ _NOT_ANSWERED: Final = "timed out waiting for read index response (local node mi
 
 
 class Read:
-    """A waiting read. ``index`` is its read index, or None until the leader has responded."""
+    """A pending linearizable read. ``index`` is its read index, or None until the leader has responded."""
 
     __slots__ = ("action", "call", "deadline", "index")
 
@@ -47,10 +47,13 @@ class QuorumCheck:
 
 
 class Reads:
-    """The waiting reads, in order of arrival."""
+    """The pending linearizable reads, in order of arrival."""
 
     def __init__(self, consensus: Consensus, loop: Loop, timeout: float, log: LineLog = NO_LOG) -> None:
-        """``timeout`` limits the wait for the leader's response, in seconds. The wait for the applier has no limit."""
+        """Create an empty queue of reads. ``timeout`` limits the wait for the leader's response, in seconds.
+
+        The wait for entries to be applied has no limit.
+        """
         self.failed = 0  # reads that failed because the leader changed
         self.slow = 0  # reads that timed out
         self._consensus = consensus
@@ -62,11 +65,14 @@ class Reads:
         self._over: EtcdError | None = None
 
     def count(self) -> int:
-        """Return the number of reads that wait."""
+        """Return the number of pending reads."""
         return sum(read.action is not None for read in (*self._unanswered, *self._answered))
 
     def add(self, action: Action, call: WaitingCall | None = None) -> None:
-        """Call ``action`` with None when it may read, or with an error. ``call`` is the waiting RPC, if any."""
+        """Queue a linearizable read. ``action`` receives None when the read may be served, or else an error.
+
+        ``call`` is the waiting RPC, if any.
+        """
         if self._over is not None:
             action(self._over)
             return
@@ -90,13 +96,16 @@ class Reads:
                 self._answered.append(read)
 
     def serve(self, applied: int) -> None:
-        """Run the reads that need no entry after ``applied``."""
+        """Serve the reads whose read index is at most ``applied``, the index of the last applied entry."""
         confirmed = self._answered
         while confirmed and confirmed[0].index is not None and confirmed[0].index <= applied:
             self._end(confirmed.popleft(), None)
 
     def leader_changed(self) -> None:
-        """Fail the reads that the old leader has not responded to. The leader and the followers behave the same."""
+        """Fail the reads that the old leader has not responded to.
+
+        The leader and the followers behave the same way.
+        """
         waiting, self._unanswered = self._unanswered, deque()
         for read in waiting:
             if read.index is None and read.action is not None:

@@ -1,4 +1,4 @@
-"""Counts rejections by reason. etcd exports a metric for each reason after its first occurrence."""
+"""Counts rejected requests by reason. etcd exports the metric for a reason only after its first occurrence."""
 
 from __future__ import annotations
 

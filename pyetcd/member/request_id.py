@@ -10,7 +10,10 @@ _COUNTER_BITS: Final = 8
 
 
 def request_ids(member_id: int, unix_ms: int) -> count[int]:
-    """Yield IDs made of 16 bits of the member ID, 40 bits of start time and a counter that overflows into the time."""
+    """Return an iterator of request IDs: 16 bits of the member ID, 40 bits of the start time and an 8-bit counter.
+
+    The counter overflows into the time bits.
+    """
     prefix = (member_id & 0xFFFF) << _SUFFIX_BITS
     start = (unix_ms & ((1 << (_SUFFIX_BITS - _COUNTER_BITS)) - 1)) << _COUNTER_BITS
     return count(prefix + start + 1)

@@ -1,4 +1,4 @@
-"""Peer access for a single node, until a second member is added."""
+"""The peer interface (PeerAccess) that a single-node cluster uses until a second member is added."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pyetcd.member.peers import NoPeers
 
 
 class SingleNodePeers(NoPeers):
-    """The PeerAccess of a single node.
+    """The peer interface of a single-node cluster, which can prepare the member for the addition of a second member.
 
     ``grow`` prepares the member for a multi-node cluster. It is called once and always invokes its callback.
     """

@@ -12,7 +12,10 @@ from pyetcd.state.cluster.quorum import ActiveFor
 
 
 class TimeoutErrors:
-    """Chooses timeout errors from the last election and peer connectivity. ``election_timeout`` is in seconds."""
+    """Chooses the error for a timed-out proposal, based on the last election and on peer connectivity.
+
+    ``election_timeout`` is in seconds.
+    """
 
     def __init__(self, own_id: int, election_timeout: float) -> None:
         self._own_id = own_id

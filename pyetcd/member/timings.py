@@ -19,7 +19,10 @@ QUICK: Final = APPLY_BOUNDS[0]
 """The upper bound of the first bucket in seconds. A faster entry needs no bucket search."""
 
 Slow = Callable[[str, Any, Result, float], object]
-"""Receives the field, message, outcome and duration in seconds of an entry that was slow or failed."""
+"""A callback for an entry that was slow or failed.
+
+It receives the field name of the request, the request, the result and the duration in seconds.
+"""
 SlowResponseCallback = Callable[[Proposal, float], object]
 """Receives a proposal that is about to get its response, and its duration in seconds."""
 
@@ -30,7 +33,7 @@ SAMPLE: Final = 64
 
 
 class LabeledHistogram:
-    """One histogram for each kind of request, by whether it succeeded."""
+    """A set of histograms, with one histogram for each combination of request kind and success or failure."""
 
     def __init__(self, bounds: tuple[float, ...]) -> None:
         self.bounds = bounds
@@ -44,7 +47,7 @@ class LabeledHistogram:
 
 
 class QuickReads:
-    """Counts single-key reads at the current revision. One in SAMPLE reads is timed."""
+    """Counts single-key reads at the current revision, and times only one in every SAMPLE reads."""
 
     __slots__ = ("_sampled", "_seconds", "count")
 
@@ -64,7 +67,9 @@ class QuickReads:
 
 
 class RequestTimings:
-    """Request timings from the member (applying, responding and watching) and from the services (all others).
+    """Histograms of request durations, for the metrics and the slow-request log.
+
+    The member records applied entries, responses and watch events. The services record everything else.
 
     Attributes:
         warning: Seconds after which applying an entry is reported as slow (--warning-apply-duration).
@@ -77,7 +82,7 @@ class RequestTimings:
         """An entry that is applied in less than this many seconds skips the histogram and is only counted."""
         self.patience = TRACE_THRESHOLD
         self.quick: defaultdict[str, int] = defaultdict(int)
-        """Entries applied in less than ``fast_below``, by field of the request."""
+        """The number of entries applied in less than ``fast_below`` seconds, by the field name of the request."""
         self.quick_seconds: defaultdict[str, float] = defaultdict(float)
         self.slow_applies = 0
         self.requests = LabeledHistogram(exponential_buckets(0.001, 14))
@@ -118,7 +123,10 @@ class RequestTimings:
             self.on_failed_apply(field, message, outcome, seconds)
 
     def answered(self, answers: list[tuple[Proposal, Result]], now: float, timeout: float) -> None:
-        """Record a batch that is about to get its responses. Each request arrived ``timeout`` before its deadline."""
+        """Record the durations of a batch of requests that are about to get their responses.
+
+        Each request arrived ``timeout`` seconds before its deadline.
+        """
         begin, first = 0, answers[0][0]
         for at, (proposal, _) in enumerate(answers):
             if proposal.deadline != first.deadline or proposal.field != first.field:
@@ -141,7 +149,7 @@ class RequestTimings:
             self.requests.add(request_kind(proposal.field), False, now - proposal.deadline + timeout)
 
     def watched(self, responses: int, seconds: float) -> None:
-        """Record the watch responses that one batch has passed to their streams."""
+        """Record that one batch of entries took ``seconds`` to send ``responses`` watch responses to their streams."""
         each = seconds / responses
         self.watch_responses.add(each, responses)
         self.watch_events.add(each, responses)
@@ -182,7 +190,7 @@ _kinds: Final[dict[str, str]] = {}
 
 
 def request_kind(field: str) -> str:
-    """Return the kind in etcd's metrics: ``LeaseGrant`` for ``lease_grant`` of an InternalRaftRequest."""
+    """Return the metric label for a field of InternalRaftRequest, for example ``LeaseGrant`` for ``lease_grant``."""
     kind = _kinds.get(field)
     if kind is None:
         kind = _kinds[field] = "".join(word.capitalize() for word in field.split("_"))
@@ -190,8 +198,8 @@ def request_kind(field: str) -> str:
 
 
 def _ignore(field: str, message: Any, outcome: Result, seconds: float) -> None:
-    """Do nothing: there is no listener."""
+    """Do nothing. This is the default callback for slow or failed requests."""
 
 
 def _ignore_answer(proposal: Proposal, seconds: float) -> None:
-    """Do nothing: there is no listener."""
+    """Do nothing. This is the default callback for slow responses."""

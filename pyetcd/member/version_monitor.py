@@ -28,7 +28,7 @@ ReleasesKnown = Callable[[Sequence[ClusterVersion] | None], object]
 
 
 class VersionMonitor:
-    """Polls every PERIOD seconds. The leader proposes a cluster version, and every member adopts it.
+    """Polls the members' versions every PERIOD seconds. The leader proposes a cluster version, which all members adopt.
 
     Args:
         release: The version of this server.
@@ -54,7 +54,7 @@ class VersionMonitor:
         self._cancels: dict[str, Callable[[], None]] = {}
 
     def start(self) -> None:
-        """Begin to poll."""
+        """Start the periodic checks of the cluster version and of any downgrade."""
         self._cancels["version"] = self.member.later(PERIOD, self._poll)
         if self._downgrade_check > 0:  # --downgrade-check-time=0 disables the check.
             self._cancels["downgrade"] = self.member.later(self._downgrade_check, self._poll_downgrade)
@@ -65,7 +65,10 @@ class VersionMonitor:
         self._cancels.clear()
 
     def update(self, done: Callable[[EtcdError | None], object]) -> None:
-        """Poll now. ``done`` receives None when both versions are up to date, or an error."""
+        """Check the members' versions now.
+
+        ``done`` receives None when the cluster version and the storage version are up to date, or else an error.
+        """
         self._query_all(lambda releases: self._decide(done, min(releases, default=None)))
 
     def _query_all(self, on_versions: Callable[[Sequence[ClusterVersion]], object]) -> None:
