@@ -1,1 +1,1 @@
-"""etcd's protobuf messages, generated from protos/etcd by protos/generate.py; do not edit the *_pb2 files."""
+"""etcd's protobuf messages, generated from protos/etcd by protos/generate.py. Do not edit the *_pb2 files."""

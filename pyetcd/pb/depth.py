@@ -29,7 +29,10 @@ _NESTED: Final = 4  # RequestOp.request_txn
 
 
 def parse_deep(parse: Callable[[bytes], T], body: bytes, transaction: bytes) -> T:
-    """Run ``parse(body)`` without the nesting limit. ``transaction`` is the TxnRequest in it. Raises DecodeError."""
+    """Run ``parse(body)`` without protobuf's nesting limit.
+
+    ``transaction`` is the encoded TxnRequest in ``body``. Raises DecodeError.
+    """
     if _allow_deep is None or depth(transaction) > MAX_DEPTH:
         raise DecodeError("the transaction is nested too deeply")
     _allow_deep(True)

@@ -38,7 +38,10 @@ def overflows(body: bytes, kind: Any) -> bool:
 
 
 def _search(body: bytes, kind: Any, max_fields: int) -> bool | None:
-    """Search field by field. Return None if the message has more than ``max_fields`` fields."""
+    """Return whether any field of the message has an overflowing varint.
+
+    Return None if the message has more than ``max_fields`` fields.
+    """
     inner = [(memoryview(body), kind.DESCRIPTOR)]
     try:
         while inner:
