@@ -58,7 +58,7 @@ class PermissionChecks:
         self.auth.check_read(caller, r.key, r.range_end)
 
     def put(self, caller: Caller, r: Put) -> None:
-        """Check access to the key, to its previous value if requested, and to every other key of the lease."""
+        """Authorize a put. Check access to the key, to its previous value if requested, and to the lease's keys."""
         self.auth.check_write(caller, r.key)
         self.lease_keys(caller, r.lease)
         if r.prev_kv:
@@ -95,11 +95,11 @@ class PermissionChecks:
                 self.auth.check_write(caller, key)
 
     def user_get(self, caller: Caller, r: rpc.AuthUserGetRequest) -> None:
-        """Allow the ``root`` role and the requested user."""
+        """Authorize a UserGet request. The caller must have the ``root`` role or be the requested user."""
         self._root_or(caller, r.name == caller.username)
 
     def role_get(self, caller: Caller, r: rpc.AuthRoleGetRequest) -> None:
-        """Allow the ``root`` role and users who have the requested role."""
+        """Authorize a RoleGet request. The caller must have the ``root`` role or the requested role."""
         self._root_or(caller, self.auth.has_role(caller.username, r.role))
 
     def _root_or(self, caller: Caller, allowed: bool) -> None:
@@ -111,7 +111,7 @@ class PermissionChecks:
 
 
 class Revisions(Protocol):
-    """The part of the store that auth responses need."""
+    """The store's current revision, which is all that auth responses need from the store."""
 
     @property
     def revision(self) -> int: ...
@@ -143,14 +143,17 @@ class AuthApplier:
         }
 
     def handlers(self) -> dict[str, Callable[[Any, float], ApplyResult]]:
-        """Return the handlers for the state machine's table, by the entry's field."""
+        """Return the state machine's handlers for auth requests, keyed by field name in InternalRaftRequest."""
         return {field: self._handler(operation) for field, operation in self._verbs.items()}
 
     def _handler(self, operation: Callable[[Any], bytes | None]) -> Callable[[Any, float], ApplyResult]:
         return lambda r, now: ApplyResult(self.store.revision, operation(r) or b"")
 
     def authenticate(self, r: internal.InternalAuthenticateRequest, index: int) -> ApplyResult | EtcdError:
-        """Return a response with a new token. On every member, a simple token ends with ``index`` - 1."""
+        """Apply an Authenticate request, and return a response with a new token.
+
+        On every member, a simple token ends with ``index`` - 1.
+        """
         try:
             token = self.auth.authenticate(r.name, r.simple_token, index - 1).encode()
         except EtcdError as error:
@@ -163,12 +166,12 @@ class AuthApplier:
 
 
 def strings(values: list[str]) -> bytes:
-    """Return the values as field 2, repeated string."""
+    """Encode ``values`` as a repeated protobuf string field with field number 2."""
     rows = [value.encode() for value in values]
     return b"".join(b"\x12" + varint(len(row)) + row for row in rows)
 
 
 def messages(values: list[Permission]) -> bytes:
-    """Return the values as field 2, repeated message."""
+    """Encode ``values`` as a repeated protobuf message field with field number 2."""
     rows = [value.SerializeToString() for value in values]
     return b"".join(b"\x12" + varint(len(row)) + row for row in rows)

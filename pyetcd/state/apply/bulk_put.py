@@ -18,7 +18,10 @@ MIN_OPERATIONS: Final = 8
 
 
 def plain_puts(operations: Sequence[rpc.RequestOp]) -> list[rpc.PutRequest]:
-    """Return the operations as PutRequests, or an empty list if there are too few or any is not a plain put."""
+    """Return the operations as PutRequests if they qualify for the bulk fast path, and otherwise an empty list.
+
+    They qualify if there are at least MIN_OPERATIONS operations and all of them are plain puts.
+    """
     if len(operations) < MIN_OPERATIONS:
         return []
     puts = [op.request_put for op in operations if op.WhichOneof("request") == "request_put"]

@@ -17,7 +17,7 @@ from pyetcd.state.apply.kv import KVApplier
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.mvcc.record import mod_of
 
-_MOD_OF_KEY: Final = b"\x10\x02\x1a"  # Compare: result EQUAL is left out, target MOD, then the key
+_MOD_OF_KEY: Final = b"\x10\x02\x1a"  # the start of a Compare: target MOD and the key's tag (EQUAL is omitted)
 _SHORTEST: Final = 26  # the size of such a transaction with a one-byte key and value
 _LONGEST_KEY: Final = 100  # so that lengths take one byte
 _LONGEST_NUMBER: Final = 9  # the maximum size of a non-negative varint
@@ -25,7 +25,10 @@ _TOO_LONG: Final = 1 << 62
 
 
 class CompareAndPut:
-    """A parsed transaction. ``compare``, ``success`` and ``failure`` exist for code that expects a TxnRequest."""
+    """A transaction that puts a key if its mod revision matches, and otherwise gets the key.
+
+    ``compare``, ``success`` and ``failure`` exist for code that expects a TxnRequest.
+    """
 
     __slots__ = ("_body", "expected", "key", "lease", "value")
 
@@ -67,13 +70,16 @@ class CompareAndPut:
 
 
 def _done(revision: bytes) -> bytes:
-    """Return a TxnResponse without its header: succeeded, and a PutResponse that has nothing but a revision."""
+    """Encode the TxnResponse for a successful compare, without the header. Its PutResponse has only a revision."""
     size = len(revision)
     return b"\x10\x01\x1a" + bytes((size + 5, 0x12, size + 3, 0x0A, size + 1, 0x18)) + revision
 
 
 def _got(revision: bytes, found: bytes | None) -> bytes:
-    """Return a TxnResponse without its header: a RangeResponse with the key, if there is one."""
+    """Encode the TxnResponse for a failed compare, without the header.
+
+    Its RangeResponse has the key if the key exists.
+    """
     answer = b"\x0a" + bytes((len(revision) + 1,)) + b"\x18" + revision
     if found is not None:
         answer += found + b"\x20\x01"
@@ -100,7 +106,10 @@ def parse(body: bytes) -> CompareAndPut | None:
 
 
 def _parse_put(body: bytes, at: int, end: int, key: bytes, expected: int) -> CompareAndPut | None:
-    """Read the rest, from the length of the success operation to where the failure operation begins."""
+    """Parse the put in the success branch, which spans ``body[at:end]``. Return None if the fast path does not apply.
+
+    ``at`` is the offset of the operation's length, and ``end`` is the offset of the failure branch.
+    """
     op_size, at = _length(body, at)
     if at + op_size != end or body[at] != 0x12:
         return None
@@ -119,7 +128,10 @@ def _parse_put(body: bytes, at: int, end: int, key: bytes, expected: int) -> Com
 
 
 def _length(body: bytes, at: int) -> tuple[int, int]:
-    """Return a one-byte or two-byte length and the offset after it. A longer length is returned as _TOO_LONG."""
+    """Decode a varint length of one or two bytes, and return it with the offset after it.
+
+    A longer length is returned as _TOO_LONG.
+    """
     low, high = body[at], body[at + 1]
     if low < 0x80:
         return low, at + 1
@@ -127,7 +139,7 @@ def _length(body: bytes, at: int) -> tuple[int, int]:
 
 
 def _number(body: bytes, at: int, end: int) -> int | None:
-    """Return the varint that fills ``body[at:end]``, None when there is none or it may be negative."""
+    """Decode ``body[at:end]`` as exactly one varint. Return None if the bytes are not a varint or may be negative."""
     if not at < end <= at + _LONGEST_NUMBER or body[end - 1] > 0x7F:
         return None
     number, after = read_varint(body, at)

@@ -1,6 +1,7 @@
-"""Applies requests that affect very many keys in slices of a few milliseconds. See SlicedWork in result.py.
+"""Applies requests that affect very many keys in time slices of a few milliseconds. See SlicedWork in result.py.
 
-Each function has the same effect as its counterpart in kv.py, but works on a draft of the next revision.
+Each function has the same effect as its counterpart in kv.py, but works on a draft of the next revision, which readers
+cannot see yet.
 """
 
 from __future__ import annotations
@@ -21,15 +22,15 @@ if TYPE_CHECKING:
     from pyetcd.state.apply.kv import KVApplier
 
 AT_ONCE: Final = 1000
-"""The maximum number of keys that are deleted without slicing."""
+"""The maximum number of keys that are deleted in one step."""
 DETACHED: Final = 2000
-"""The number of keys that one slice detaches from leases or frees."""
+"""The number of keys that one time slice detaches from leases or frees."""
 SHOWN: Final = 16
-"""The number of previous values in one piece of a response. The values may be large."""
+"""The number of previous values (prev_kvs) that are encoded at a time. The values may be large."""
 
 
 def delete_range(writes: KVApplier, r: rpc.DeleteRangeRequest) -> SlicedWork | None:
-    """Return the work of a DeleteRange of more than AT_ONCE keys, None for any other."""
+    """Return the time-sliced work for a DeleteRange of more than AT_ONCE keys, or None for a smaller request."""
     store = writes.store
     if not r.range_end or store.live.count_between(r.key, exclusive_end(r.key, r.range_end)) <= AT_ONCE:
         return None
@@ -52,7 +53,7 @@ def _delete_range(writes: KVApplier, r: rpc.DeleteRangeRequest, work: SlicedWork
 
 
 def total_size(entries: list[bytes]) -> Generator[None, None, int]:
-    """Return the total size of the entries in bytes, yielding between slices."""
+    """Return the total size of the entries in bytes, yielding between time slices."""
     size = 0
     for at in range(0, len(entries), DETACHED):
         size += sum(map(len, entries[at : at + DETACHED]))
@@ -61,7 +62,7 @@ def total_size(entries: list[bytes]) -> Generator[None, None, int]:
 
 
 def encode_prev_kvs(prevs: list[bytes]) -> Iterator[bytes]:
-    """Yield the field prev_kvs of a DeleteRangeResponse in pieces; each value is freed once it was yielded."""
+    """Yield the encoded ``prev_kvs`` field of a DeleteRangeResponse in chunks. Each value is freed as it is yielded."""
     for at in range(0, len(prevs), SHOWN):
         part = prevs[at : at + SHOWN]
         prevs[at : at + SHOWN] = [b""] * len(part)
@@ -69,7 +70,7 @@ def encode_prev_kvs(prevs: list[bytes]) -> Iterator[bytes]:
 
 
 def revoke(writes: KVApplier, lease_id: int) -> SlicedWork | None:
-    """Return the work of revoking a lease with more than AT_ONCE keys, or None for a smaller lease."""
+    """Return the time-sliced work for revoking a lease with more than AT_ONCE keys, or None for a smaller lease."""
     keys = writes.lessor.keys_of(lease_id)
     if len(keys) <= AT_ONCE:
         return None
@@ -88,7 +89,7 @@ def _revoke(writes: KVApplier, lease_id: int, work: SlicedWork) -> Iterator[Appl
 
 
 def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
-    """Write each slice's rows to the backend, and delay the next slice until the backend accepts them."""
+    """Run ``steps`` no faster than the backend can write: after each time slice, wait until its rows are accepted."""
     for _ in steps:
         yield
         while not draft.early.write():
@@ -105,7 +106,10 @@ def detach(writes: KVApplier, keys: Sequence[bytes]) -> Iterator[None]:
 def _accepted(
     draft: RevisionDraft, changes: Deletions, body: bytes, work: SlicedWork, *, with_prev: bool = False
 ) -> ApplyResult:
-    """Make the draft the current revision. Set ``with_prev`` if the response still needs the previous values."""
+    """Make the pending revision ``draft`` visible as the current revision, and return the result of the request.
+
+    Set ``with_prev`` if the response still needs the previous values.
+    """
     draft.store.revision += 1
     work.rest += (free_tree(draft.accept()), free_list(changes.keys))
     if not with_prev:
@@ -114,7 +118,7 @@ def _accepted(
 
 
 def free_list(entries: list[Any]) -> Iterator[None]:
-    """Free the entries of a list, in slices."""
+    """Free the entries of a list, in time slices."""
     while entries:
         del entries[-DETACHED:]
         yield

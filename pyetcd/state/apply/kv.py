@@ -1,4 +1,4 @@
-"""Put, DeleteRange, Range and Compact on the store (docs/protocol/kv.md)."""
+"""Applies Put, DeleteRange, Range and Compact requests to the store (docs/protocol/kv.md)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pyetcd.state.mvcc.store import Store
 
 
 def query(r: rpc.RangeRequest) -> Query:
-    """Return the store's query for a RangeRequest."""
+    """Convert a RangeRequest to a Query for the store."""
     return Query(
         key=r.key,
         end=r.range_end,
@@ -35,7 +35,7 @@ def query(r: rpc.RangeRequest) -> Query:
 
 
 def range_tail(result: RangeResult) -> bytes:
-    """Return the fields more and count of a RangeResponse."""
+    """Encode the ``more`` and ``count`` fields of a RangeResponse."""
     count = result.count
     tail = b""
     if count:
@@ -44,7 +44,7 @@ def range_tail(result: RangeResult) -> bytes:
 
 
 def split(framed: bytes) -> list[bytes]:
-    """Split concatenated framed KeyValues into separate entries."""
+    """Split concatenated, length-delimited KeyValue fields into a list with one item per KeyValue."""
     entries, at = [], 0
     while at < len(framed):
         size, start = read_varint(framed, at + 1)
@@ -54,7 +54,7 @@ def split(framed: bytes) -> list[bytes]:
 
 
 def compact(store: Store, r: rpc.CompactionRequest) -> ApplyResult:
-    """Start a compaction; raises Compacted or FutureRevision."""
+    """Start a compaction. Raises Compacted or FutureRevision."""
     compaction = store.compact(r.revision)
     return ApplyResult(store.revision, compaction=compaction)
 
@@ -82,7 +82,10 @@ class KVApplier:
         self.operations = Operations()
 
     def put(self, r: Put) -> ApplyResult:
-        """Put one key; raises LeaseNotFound or, for ignore_*, KeyNotFound (in this order)."""
+        """Put one key.
+
+        Raises LeaseNotFound, or else KeyNotFound if ignore_value or ignore_lease refers to a missing key.
+        """
         key = r.key
         value, lease = self.put_operands(r)
         change = self.store.put(key, value, lease)
@@ -94,7 +97,7 @@ class KVApplier:
         return ApplyResult(self.store.revision, prev if prev is not None and r.prev_kv else b"", (change,))
 
     def put_operands(self, r: Put) -> tuple[bytes, int]:
-        """Return the value and lease that a Put will store, ignore_value and ignore_lease resolved."""
+        """Return the value and the lease that a Put will store, taking ignore_value and ignore_lease into account."""
         lease: int = r.lease
         if lease and lease not in self.lessor:
             raise LeaseNotFound
@@ -112,7 +115,7 @@ class KVApplier:
                 self.lessor.attach(lease, key)
 
     def delete_range(self, r: rpc.DeleteRangeRequest) -> ApplyResult:
-        """Delete an interval in ascending order; without a match there is no error and no new revision."""
+        """Delete a key range in ascending key order. If no key matches, there is no error and no new revision."""
         changes = self.store.delete_range(r.key, r.range_end)
         self.operations.deletes += 1
         self.detach(changes.keys)
@@ -130,13 +133,15 @@ class KVApplier:
         return ApplyResult(self.store.revision, b"", changes)
 
     def count_revoked(self, keys: int) -> None:
-        """Count the deleted keys of a lease one by one, as etcd does."""
+        """Update the metrics for a revoked lease. As in etcd, each deleted key counts as one delete operation."""
         self.operations.deletes += keys
         self.operations.txns += keys > 1
 
 
 def resolve_ignored(r: Put, previous: bytes | None) -> tuple[bytes, int]:
-    """Return value and lease of a Put with ignore_value or ignore_lease; raises KeyNotFound.
+    """Return the value and the lease to store for a Put that sets ignore_value or ignore_lease.
+
+    Raises KeyNotFound if the key does not exist.
 
     ``previous`` is the newest framed KeyValue of its key.
     """
@@ -148,7 +153,7 @@ def resolve_ignored(r: Put, previous: bytes | None) -> tuple[bytes, int]:
 
 
 def deleted_body(changes: Deletions, with_prev: bool) -> bytes:
-    """Return the fields deleted and prev_kvs of a DeleteRangeResponse."""
+    """Encode the ``deleted`` and ``prev_kvs`` fields of a DeleteRangeResponse."""
     if not changes:
         return b""
     body = b"\x10" + varint(len(changes))

@@ -1,7 +1,8 @@
-"""Executes write transactions with very many keys or operations in slices.
+"""Executes write transactions with very many keys or operations in time slices.
 
 txn.py defines the semantics, and the tests run both paths. Compares and checks read the store directly, because no
-other entry is applied in the meantime. Operations read and write a draft, so no reader sees a partial transaction.
+other entry is applied in the meantime. Operations read and write a draft of the next revision, so no reader sees a
+partial transaction.
 """
 
 from __future__ import annotations
@@ -28,13 +29,13 @@ if TYPE_CHECKING:
     from pyetcd.state.mvcc.store import Store
 
 NOTED: Final = 500
-"""The number of deleted keys that a transaction records in one slice."""
+"""The number of deleted keys that a transaction records in one time slice."""
 
 Path = list[bool]
 
 
 class Body:
-    """A response body of ``size`` bytes that is kept as separate ``pieces``."""
+    """An encoded response body of ``size`` bytes that is kept as separate byte strings in ``pieces``."""
 
     def __init__(self, *pieces: bytes) -> None:
         self.size = sum(map(len, pieces))
@@ -53,7 +54,7 @@ class Body:
 
 
 def write(writes: KVApplier, r: Txn) -> SlicedWork:
-    """Return the work for a transaction that is too large for txn.write."""
+    """Return the time-sliced work for a transaction that is too large to execute in one step with txn.write."""
     return SlicedWork(partial(_write, writes, r))
 
 
@@ -80,7 +81,7 @@ def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
 
 
 def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
-    """Run the checks of txn.check in time slices."""
+    """Raise any error that the chosen branches would encounter, as txn.check does, but yield between time slices."""
     store = writes.store
     for at, op in enumerate(txn.next_branch(r, path), start=1):
         kind = op.WhichOneof("request")
@@ -98,14 +99,14 @@ def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
 
 
 class LongExecution(txn.Execution):
-    """Runs the chosen branches on a draft."""
+    """Executes the chosen branches of a large transaction on a pending revision that readers cannot see yet."""
 
     def __init__(self, writes: KVApplier, draft: RevisionDraft) -> None:
         super().__init__(writes, WriteTxn(draft.store))
         self.draft = draft
 
     def body_steps(self, r: Txn, path: Iterator[bool]) -> Generator[None, None, Body]:
-        """Return a TxnResponse without its header field."""
+        """Execute the chosen branch in time slices, and return the encoded TxnResponse without its header field."""
         taken = next(path)
         body = Body(b"\x10\x01") if taken else Body()
         for at, op in enumerate(r.success if taken else r.failure, start=1):
@@ -118,7 +119,7 @@ class LongExecution(txn.Execution):
         return body
 
     def _response(self, op: rpc.RequestOp, path: Iterator[bool]) -> Generator[None, None, Body]:
-        """Return one ResponseOp."""
+        """Execute one operation in time slices, and return its encoded ResponseOp."""
         kind, response = op.WhichOneof("request"), Body()
         if kind == "request_range":
             response.add_tagged(b"\x0a", (yield from self._range(op.request_range)))

@@ -24,7 +24,7 @@ PROVISIONAL_TTL: Final = 60
 
 
 class MirrorApplier:
-    """Applies MirrorRequests (mirror.proto)."""
+    """Applies MirrorRequest entries (mirror.proto), which carry changes replicated from another cluster."""
 
     def __init__(self, writes: KVApplier, auth: AuthStore) -> None:
         self.store = writes.store

@@ -27,7 +27,7 @@ _IDS_APART: Final = len(LOW14)
 
 
 def encode(field: str, request: bytes, request_id: int, caller: Caller | None = None) -> bytes:
-    """Return InternalRaftRequest bytes with one request in ``field``; its header has ``request_id`` and the caller."""
+    """Encode an InternalRaftRequest with ``request`` in ``field``. The header has ``request_id`` and ``caller``."""
     if request_id < _IDS_APART:
         ident = _ID_TAG + varint(request_id)
     else:
@@ -39,7 +39,10 @@ def encode(field: str, request: bytes, request_id: int, caller: Caller | None = 
 
 @lru_cache(maxsize=4)
 def _high_bits(number: int) -> bytes:
-    """Return the high bytes of an ID's nine-byte varint. IDs are sequential, so thousands share these bytes."""
+    """Encode the high bits of a request ID as varint bytes.
+
+    The result is cached. IDs are sequential, so thousands of IDs share these bytes of their nine-byte varint.
+    """
     return varint(number)
 
 
@@ -62,7 +65,7 @@ def _parse(data: bytes) -> internal.InternalRaftRequest:
 
 
 def decode(data: bytes) -> tuple[str, Any, Caller]:
-    """Return field name, request message and caller of an entry's payload.
+    """Decode an entry's payload into the field name of the request, the request message and the caller.
 
     Raises ValueError when no request is set: such an entry cannot have been written by a healthy member.
     """

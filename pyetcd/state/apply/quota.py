@@ -44,7 +44,10 @@ class Quota:
         self.near = self._limit > 0 and self._size() + self._margin >= self._limit
 
     def fits(self, cost: int) -> bool:
-        """Return whether a request of this cost fits. A request without cost always fits."""
+        """Return whether a request that adds ``cost`` bytes fits in the quota.
+
+        A request with a cost of 0 always fits.
+        """
         return not cost or not self._limit or self._size() + cost < self._limit
 
 
@@ -61,12 +64,12 @@ def cost(field: str, r: Any) -> int:
 
 
 def put_cost(r: Put) -> int:
-    """Return the cost of a PutRequest."""
+    """Return the bytes that a PutRequest counts against the quota."""
     return PUT_COST + len(r.key) + len(r.value)
 
 
 def txn_cost(r: Txn) -> int:
-    """Return the cost of a TxnRequest, which is the cost of the puts in its more expensive branch.
+    """Return the bytes that a TxnRequest counts against the quota: the cost of the puts in its more expensive branch.
 
     The function is iterative, because transactions may be nested 5,000 levels deep.
     """
@@ -88,7 +91,10 @@ def txn_cost(r: Txn) -> int:
 
 
 class _Transaction:
-    """A transaction whose costs are being summed. ``branch`` is the branch of its parent that contains it."""
+    """A nested transaction whose quota cost is being summed.
+
+    ``branch`` is the branch of its parent that contains it.
+    """
 
     __slots__ = ("branch", "costs", "ops")
 

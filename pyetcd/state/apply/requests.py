@@ -1,4 +1,4 @@
-"""Interfaces that both decoded protobuf requests and the results of simple_put and compare_and_put implement."""
+"""The Put and Txn interfaces, which both protobuf requests and the requests from the fast-path parsers implement."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 
 class Put(Protocol):
-    """A PutRequest or a SimplePut."""
+    """A put request: either a protobuf PutRequest or a SimplePut from the fast-path parser."""
 
     @property
     def key(self) -> bytes: ...
@@ -31,7 +31,7 @@ class Put(Protocol):
 
 
 class Txn(Protocol):
-    """A TxnRequest or a CompareAndPut."""
+    """A transaction request: either a protobuf TxnRequest or a CompareAndPut from the fast-path parser."""
 
     @property
     def compare(self) -> Sequence[rpc.Compare]: ...

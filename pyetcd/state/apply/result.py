@@ -46,7 +46,10 @@ class MembershipResult(ApplyResult):
 
 
 class LongApplyResult(ApplyResult):
-    """A result that is too large to assemble in one step. ``body`` is followed by ``size`` bytes in ``pieces``."""
+    """A result whose response is too large to assemble in one step.
+
+    The response consists of ``body``, followed by ``size`` bytes from the iterator ``pieces``.
+    """
 
     __slots__ = ("pieces", "size")
 
@@ -59,7 +62,7 @@ class LongApplyResult(ApplyResult):
 
 
 class SlicedWork:
-    """A request that must be applied in slices, so that it does not block all other requests.
+    """A request that must be applied in time slices, so that it does not block all other requests.
 
     Attributes:
         steps: Yields None between slices, and then the result. It raises EtcdError only before anything has changed.
@@ -71,7 +74,7 @@ class SlicedWork:
     __slots__ = ("fits", "rest", "steps")
 
     def __init__(self, work: Callable[[SlicedWork], Iterator[ApplyResult | None]]) -> None:
-        """``work`` creates the steps, and may append to ``rest``."""
+        """Call ``work`` to create the generator that applies the request. The generator may append to ``rest``."""
         self.rest: list[Iterator[None]] = []
         self.fits = True
         self.steps = work(self)

@@ -14,7 +14,7 @@ _LONGEST_LEASE: Final = 9  # the maximum size of a non-negative varint
 
 
 class SimplePut:
-    """A parsed put. ``key`` is never empty."""
+    """A put request that the fast path has parsed. ``key`` is never empty."""
 
     __slots__ = ("_size", "key", "lease", "value")
 
@@ -29,7 +29,7 @@ class SimplePut:
         self._size = size
 
     def ByteSize(self) -> int:
-        """Return the size as protobuf's messages do."""
+        """Return the encoded size of the request in bytes, as the protobuf method of the same name does."""
         return self._size
 
 

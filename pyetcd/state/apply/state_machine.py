@@ -101,14 +101,17 @@ class StateMachine:
             return error
 
     def _weighed(self, handler: Handler, field: str, request: Any, now: float) -> ApplyResult | SlicedWork:
-        """Apply a request near the quota. As in etcd, a request that does not fit is applied and then fails."""
+        """Apply a request while the database is close to its quota.
+
+        As in etcd, a request that does not fit is applied and then fails.
+        """
         fits = self.quota.fits(cost(field, request))
         applied = handler(request, now)
         applied.fits = fits
         return applied
 
     def read_txn(self, request: Txn) -> Iterator[ApplyResult | None]:
-        """Yield None between slices, and then the result of a read-only transaction. Raises EtcdError."""
+        """Execute a read-only transaction. Yield None between time slices, and then the result. Raises EtcdError."""
         return txn.read(self.writes, request)
 
     def apply_conf_change(self, change: ConfChange) -> MembershipResult | EtcdError:
@@ -183,9 +186,10 @@ class StateMachine:
     # -- alarms -------------------------------------------------------------------------------------------------
 
     def _check_alarms(self, field: str, r: Any) -> None:
-        """Raise Corrupt for any change, or NoSpace for one that makes the store larger, while the alarm is set.
+        """Raise an error if an active alarm forbids the request.
 
-        CORRUPT wins when both are set.
+        The CORRUPT alarm raises Corrupt for any change. The NOSPACE alarm raises NoSpace for a change that makes the
+        store larger. CORRUPT takes precedence if both alarms are active.
         """
         if field not in CHANGES:
             return
@@ -196,7 +200,7 @@ class StateMachine:
 
 
 def has_put(r: Txn) -> bool:
-    """Return whether either branch contains a Put, on the top level or below, as etcd does."""
+    """Return whether either branch contains a Put. As in etcd, nested transactions are included."""
     for op in (*r.success, *r.failure):
         kind = op.WhichOneof("request")
         if kind == "request_put" or (kind == "request_txn" and has_put(op.request_txn)):

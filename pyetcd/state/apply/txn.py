@@ -1,4 +1,6 @@
-"""Executes transactions: compares against the prior state, then one branch in order (docs/protocol/kv.md#txn).
+"""Executes transactions, which evaluate their compares and then run one branch in order (docs/protocol/kv.md#txn).
+
+All compares see the state before the transaction.
 
 As in etcd, there are three steps: choose a path through all nested transactions, check everything that may fail, and
 execute. Execution cannot fail, so a rejected transaction has no effect.
@@ -48,23 +50,23 @@ _READERS: Final = {
 }
 EMPTY_HEADER: Final = b"\x0a\x00"
 AT_ONCE: Final = 1000
-"""The maximum number of keys and operations in a write transaction that runs without slicing."""
+"""The maximum number of keys and operations in a write transaction that runs in one step."""
 COMPARED: Final = 500
-"""Keys compared in one slice."""
+"""The number of keys that one time slice compares."""
 OPERATIONS: Final = 100
-"""The number of small operations that one slice checks or executes."""
+"""The number of small operations that one time slice checks or executes."""
 _ANSWER_SLICE: Final = 1 << 20
-"""The number of response bytes that one slice assembles."""
+"""The number of response bytes that one time slice assembles."""
 
 Path = Iterator[bool]
 
 
 class NeedsSlices(Exception):
-    """The transaction is so large that it must run in slices. Raised before anything is changed."""
+    """The transaction is so large that it must run in time slices. Raised before anything is changed."""
 
 
 class TxnBudget:
-    """The remaining budget of keys and operations for a transaction that runs without slicing."""
+    """Counts how many more keys and operations a transaction may use before it has to run in time slices."""
 
     __slots__ = ("left",)
 
@@ -78,7 +80,7 @@ class TxnBudget:
             raise NeedsSlices
 
     def add_range(self, store: Store, r: rpc.RangeRequest | rpc.DeleteRangeRequest | rpc.Compare) -> None:
-        """Subtract the number of keys in the range of a request that has a range_end."""
+        """Subtract the number of keys in the request's range from the budget. The request must have a range_end."""
         self.add(store.live.count_between(r.key, exclusive_end(r.key, r.range_end)))
 
 
@@ -86,7 +88,10 @@ class TxnBudget:
 
 
 def choose_path(store: Store, r: Txn, weight: TxnBudget | None = None) -> list[bool]:
-    """Return the branch that each transaction takes, in execution order. All compares see the prior state."""
+    """Evaluate the compares, and return the branch that the transaction and each nested transaction take.
+
+    The results are in execution order. All compares see the state before the transaction.
+    """
     taken = all(compare(store, c, weight) for c in r.compare)
     path = [taken]
     for inner in transactions_in(r, taken):
@@ -95,13 +100,13 @@ def choose_path(store: Store, r: Txn, weight: TxnBudget | None = None) -> list[b
 
 
 def transactions_in(r: Txn, taken: bool) -> list[rpc.TxnRequest]:
-    """Return the transactions that are operations of one branch, in their order."""
+    """Return the nested transactions of the success branch if ``taken`` is true, or else of the failure branch."""
     operations = r.success if taken else r.failure
     return [op.request_txn for op in operations if op.WhichOneof("request") == "request_txn"]
 
 
 def compare(store: Store, c: rpc.Compare, weight: TxnBudget | None = None) -> bool:
-    """Return whether one compare holds; with a range_end it must hold for every key there."""
+    """Return whether one compare is true. With a range_end, the compare must be true for every key in the range."""
     if c.range_end and weight is not None:
         weight.add_range(store, c)
     found = compared_entries(store, c)
@@ -109,7 +114,7 @@ def compare(store: Store, c: rpc.Compare, weight: TxnBudget | None = None) -> bo
 
 
 def compared_entries(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
-    """Return the entries that a compare applies to, in non-empty, immutable chunks."""
+    """Return the encoded KeyValues that a compare applies to, in non-empty, immutable chunks."""
     if c.range_end:
         return [chunk for chunk in store.range(Query(key=c.key, end=c.range_end)).kvs.chunks if chunk]
     newest = store.get(c.key)
@@ -119,7 +124,7 @@ def compared_entries(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
 def all_hold(
     compares: Sequence[rpc.Compare], found: Sequence[Sequence[Sequence[bytes]]]
 ) -> Generator[None, None, bool]:
-    """Return whether every compare holds for its entries, yielding between slices."""
+    """Return whether every compare is true for its KeyValues in ``found``. Yield between time slices."""
     compared = 0
     for c, chunks in zip(compares, found, strict=True):
         if not chunks and not compare_missing_key(c):
@@ -140,7 +145,7 @@ def compare_missing_key(c: rpc.Compare) -> bool:
 
 
 def compare_all(c: rpc.Compare, found: Sequence[bytes]) -> bool:
-    """Return whether a compare holds for each of these entries."""
+    """Return whether a compare is true for each encoded KeyValue in ``found``."""
     reader = _READERS.get(c.target)
     if reader is None:  # a target outside the enumeration counts as equal
         return holds(c.result, 0)
@@ -149,7 +154,7 @@ def compare_all(c: rpc.Compare, found: Sequence[bytes]) -> bool:
 
 
 def operand(c: rpc.Compare) -> int | bytes:
-    """Return the value to compare with. If the oneof field does not match the target, the value is zero."""
+    """Return the operand of a compare. If the oneof field does not match the compare's target, the operand is zero."""
     name = _TARGET_FIELDS.get(c.target)
     if name is None:
         return 0
@@ -158,12 +163,15 @@ def operand(c: rpc.Compare) -> int | bytes:
 
 
 def sign(a: Any, b: Any) -> int:
-    """Return -1, 0 or 1 as a is less than, equal to or greater than b."""
+    """Return -1 if ``a`` < ``b``, 0 if they are equal, and 1 if ``a`` > ``b``."""
     return int(a > b) - int(a < b)
 
 
 def holds(result: int, order: int) -> bool:
-    """Return whether a compare's ``result`` accepts this order; results outside the enumeration accept all."""
+    """Return whether the comparison operator ``result`` is satisfied by ``order``, which is -1, 0 or 1.
+
+    An unknown operator is always satisfied.
+    """
     if result == EQUAL:
         return order == 0
     if result == NOT_EQUAL:
@@ -179,17 +187,17 @@ def holds(result: int, order: int) -> bool:
 
 
 def is_read_only(r: Txn) -> bool:
-    """Return whether every operation of both branches is a Range; a nested transaction counts as a write."""
+    """Return whether every operation in both branches is a Range. A nested transaction counts as a write."""
     return all(op.WhichOneof("request") == "request_range" for branch in (r.success, r.failure) for op in branch)
 
 
 def is_serializable(r: Txn) -> bool:
-    """Return whether every Range of a read-only transaction is serializable (an empty transaction is)."""
+    """Return whether every Range of a read-only transaction is serializable. An empty transaction is serializable."""
     return all(op.request_range.serializable for branch in (r.success, r.failure) for op in branch)
 
 
 def read(writes: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
-    """Yield None between slices, and then the result of a read-only transaction on the current state.
+    """Execute a read-only transaction on the current state. Yield None between time slices, and then the result.
 
     Raises Compacted or FutureRevision.
     """
@@ -233,7 +241,10 @@ Steps = Iterator[RangeResult | None]
 
 
 def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[RangeResult | None]] | EtcdError:
-    """Start the ranges of a branch and return them with their first results. The first step pins the entries."""
+    """Start the Range operations of a branch, and return their iterators and their first results.
+
+    The first step of each Range captures the entries that it reads.
+    """
     try:
         asked = [op.request_range for op in (r.success if taken else r.failure)]
         for each in asked:
@@ -290,12 +301,15 @@ def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
 
 
 def next_branch(r: Txn, path: Path) -> Sequence[rpc.RequestOp]:
-    """Return the operations of the branch that ``path`` takes next."""
+    """Return the operations of the success or the failure branch, according to the next value of ``path``."""
     return r.success if next(path) else r.failure
 
 
 def check_revision(store: Store, revision: int) -> None:
-    """Check a range's revision inside a transaction; a negative one is compared as it is, unlike in a plain Range."""
+    """Raise FutureRevision or Compacted if a Range inside a transaction cannot read ``revision``.
+
+    Unlike in a plain Range, a negative revision does not mean the current revision and is compared unchanged.
+    """
     if revision == 0:
         return
     if revision > store.revision:
@@ -305,14 +319,14 @@ def check_revision(store: Store, revision: int) -> None:
 
 
 class Execution:
-    """Runs the chosen branches and assembles the responses."""
+    """Executes the chosen branches of a transaction and encodes the responses."""
 
     def __init__(self, writes: KVApplier, txn: WriteTxn) -> None:
         self.writes = writes
         self.txn = txn
 
     def body(self, r: Txn, path: Path) -> bytes:
-        """Return TxnResponse bytes without their header field."""
+        """Execute the chosen branch, and return the encoded TxnResponse without its header field."""
         taken = next(path)
         pieces = [b"\x10\x01"] if taken else []
         operations = r.success if taken else r.failure
@@ -326,7 +340,7 @@ class Execution:
         return b"".join(pieces)
 
     def response(self, op: rpc.RequestOp, path: Path) -> bytes:
-        """Return one ResponseOp."""
+        """Execute one operation, and return its encoded ResponseOp."""
         kind = op.WhichOneof("request")
         if kind == "request_range":
             return tagged(b"\x0a", self.range(op.request_range))
@@ -366,11 +380,14 @@ class Execution:
         return self.header() + deleted + b"".join(b"\x1a" + kv[1:] for kv in split(previous))
 
     def newest(self, key: bytes) -> bytes | None:
-        """Return the framed KeyValue that this operation would replace, after the transaction's earlier operations."""
+        """Return the encoded KeyValue of ``key`` after the transaction's earlier operations, or None if absent."""
         return self.txn.range(Query(key=key)).kvs.join() or None
 
     def header(self) -> bytes:
-        """Return a nested response's header, which has only the revision. The first change increases it by one."""
+        """Encode the header of an operation's response, which has only the revision.
+
+        The first change in the transaction increases that revision by one.
+        """
         return encode_header(self.txn.revision)
 
 

@@ -44,7 +44,7 @@ def translate_entry(entry: Entry) -> Entry:
 
 
 def v2_request(data: bytes) -> tuple[str, str, str] | None:
-    """Return method, path and value of a payload that is a v2 request, None for any other.
+    """Return the method, the path and the value of a v2 request, or None if the payload is not a v2 request.
 
     The request may be bare or inside an InternalRaftRequest.
     """

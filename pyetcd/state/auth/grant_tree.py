@@ -27,7 +27,7 @@ class _Node:
 
 
 class GrantTree:
-    """A standard red-black tree (Cormen et al., chapter 13), built in the order of the grants."""
+    """A red-black tree of granted key ranges (Cormen et al., chapter 13), built in the order of the grants."""
 
     def __init__(self, intervals: Iterable[Interval]) -> None:
         self._root: _Node | None = None
@@ -90,7 +90,7 @@ class GrantTree:
         self._root.red = False
 
     def _rotate(self, node: _Node, *, to_left: bool) -> None:
-        """Move ``node`` down to one side; its child on the other side takes its place."""
+        """Rotate the tree at ``node``, to the left if ``to_left`` is true and otherwise to the right."""
         up = node.right if to_left else node.left
         assert up is not None
         inner = up.left if to_left else up.right
@@ -115,19 +115,22 @@ def as_end(end: bytes | None) -> _End:
 
 
 def _reach(node: _Node) -> _End:
-    """Compute ``furthest`` for every node in the subtree, and return the value of ``node``."""
+    """Set ``furthest``, the greatest range end in a subtree, for ``node`` and its descendants.
+
+    Return the value for ``node``.
+    """
     node.furthest = max([node.end, *(_reach(child) for child in (node.left, node.right) if child is not None)])
     return node.furthest
 
 
 def _walk(node: _Node | None, key: bytes, end: bytes) -> Iterator[_Node]:
-    """Yield the nodes that etcd's walk visits for [key, end)."""
+    """Yield the nodes that etcd's interval tree visits when it searches for the range [key, end)."""
     if node is None:
         return
     if key < node.start and end <= node.start:
         yield from _walk(node.left, key, end)
     elif as_end(key) >= node.end:
-        # this pruning is right for proper intervals, and not for inverted ones
+        # This pruning is correct for ordinary ranges, but not for inverted ranges.
         if node.start < end and (node.start >= key or node.furthest > as_end(key)):
             yield from _walk(node.left, key, end)
             yield from _walk(node.right, key, end)

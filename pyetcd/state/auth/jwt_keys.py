@@ -14,7 +14,7 @@ _CURVE_BITS: Final = {"ES256": 256, "ES384": 384, "ES512": 521}
 
 
 class BadTokenOptions(ValueError):
-    """The options cannot be used to sign or verify tokens. The message matches etcd's, if etcd has one."""
+    """The --auth-token options cannot be used to sign or verify tokens. The message matches etcd's message, if any."""
 
 
 class Signer(Protocol):
@@ -23,13 +23,13 @@ class Signer(Protocol):
     can_sign: bool
 
     def sign(self, data: bytes) -> bytes:
-        """Return the signature of ``data``; raises InvalidKey when the key does not fit the method."""
+        """Return the signature of ``data``. Raises InvalidKey if the key is unsuitable for the signing method."""
 
     def verify(self, data: bytes, signature: bytes) -> bool: ...
 
 
 def signer(method: str, public: bytes, private: bytes) -> Signer:
-    """Return the signer for ``sign-method``, ``pub-key`` and ``priv-key``; raises BadTokenOptions.
+    """Return the signer for ``sign-method``, ``pub-key`` and ``priv-key``. Raises BadTokenOptions.
 
     The keys are the contents of the files, empty when not given.
     """
@@ -56,7 +56,7 @@ def _key_kind(method: str) -> str:
 
 
 def _load(kind: str, public: bytes, private: bytes) -> tuple[Any, Any]:
-    """Return the private key (or None) and the public one; if both are given they must belong together."""
+    """Return the private key (or None) and the public key. If both are specified, they must form a key pair."""
     secret = _load_private(kind, private) if private else None
     given_public_key = _load_public(kind, public) if public else None
     if secret is None and given_public_key is None:
@@ -76,7 +76,7 @@ def _load_private(kind: str, pem: bytes) -> Any:
 
 
 def _load_public(kind: str, pem: bytes) -> Any:
-    """Return the public key that the file holds, bare or in a certificate."""
+    """Return the public key in a PEM file, which may contain either the key itself or a certificate."""
     from cryptography.hazmat.primitives.serialization import load_pem_public_key
     from cryptography.x509 import load_pem_x509_certificate
 
@@ -121,7 +121,7 @@ def _hash(method: str) -> Any:
 
 
 class Hmac:
-    """HS256, HS384 and HS512. The raw contents of the private key file are the secret."""
+    """The HMAC signing methods HS256, HS384 and HS512. The raw contents of the private key file are the secret."""
 
     can_sign = True
 
@@ -139,7 +139,7 @@ class Hmac:
 
 
 class Rsa:
-    """The RS and PS methods; a PS signature may carry a salt of any length, as etcd accepts it."""
+    """The RSA signing methods (RS256 to RS512 and PS256 to PS512). As in etcd, a PS salt may have any length."""
 
     def __init__(self, method: str, pair: Pair) -> None:
         from cryptography.hazmat.primitives.asymmetric import padding
@@ -171,7 +171,10 @@ class Rsa:
 
 
 class Ecdsa:
-    """ES256, ES384 and ES512. A signature is two concatenated numbers, each padded to the size of the curve."""
+    """The ECDSA signing methods ES256, ES384 and ES512.
+
+    A signature is two concatenated numbers, each padded to the size of the curve.
+    """
 
     def __init__(self, method: str, pair: Pair) -> None:
         self._pair = pair
@@ -206,7 +209,7 @@ class Ecdsa:
 
 
 class Ed25519:
-    """The method EdDSA."""
+    """The EdDSA signing method, which uses Ed25519 keys."""
 
     def __init__(self, pair: Pair) -> None:
         self._pair = pair

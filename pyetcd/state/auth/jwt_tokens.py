@@ -41,7 +41,7 @@ class SignedTokens:
         """Do nothing, because a token's auth revision determines whether the token is still valid."""
 
     def disable(self) -> None:
-        """Do nothing, for the same reason as ``enable``."""
+        """Do nothing, because a token's auth revision determines whether the token is still valid."""
 
     def prefix(self) -> str:
         return ""
@@ -95,7 +95,7 @@ def read_claims(claims: dict[str, Any]) -> tuple[Caller, float, float] | None:
 
 
 def number(value: object) -> float | None:
-    """Return a JSON number, None for any other value."""
+    """Return ``value`` if it is a finite JSON number, and otherwise None."""
     if isinstance(value, bool) or not isinstance(value, (int, float)) or not isfinite(value):
         return None
     return value
@@ -106,7 +106,7 @@ def encode(value: dict[str, Any]) -> bytes:
 
 
 def decode(segment: bytes) -> dict[str, Any] | None:
-    """Return the JSON object in a segment of a token, None when there is none."""
+    """Decode a base64 segment of a token as a JSON object. Return None if the segment is not a JSON object."""
     data = from_base64(segment)
     try:
         value = json.loads(data) if data is not None else None
@@ -120,7 +120,7 @@ def to_base64(data: bytes) -> bytes:
 
 
 def from_base64(segment: bytes) -> bytes | None:
-    """Decode URL-safe base64 without padding; return None for anything else."""
+    """Decode URL-safe base64 without padding. Return None for anything else."""
     if _SEGMENT.fullmatch(segment) is None or len(segment) % 4 == 1:
         return None
     return urlsafe_b64decode(segment + b"=" * (-len(segment) % 4))

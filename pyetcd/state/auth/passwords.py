@@ -23,12 +23,12 @@ _TO_BCRYPT: Final = bytes.maketrans(_STANDARD, _BCRYPT)
 
 
 def allowed_cost(cost: int) -> int:
-    """Return the cost as it will be used: outside of 4 to 31 it is 10, as in etcd."""
+    """Return the bcrypt cost to use. As in etcd, a cost outside the range 4 to 31 is replaced with 10."""
     return cost if MIN_COST <= cost <= MAX_COST else DEFAULT_COST
 
 
 def hash_password(password: bytes, cost: int, salt: bytes) -> bytes:
-    """Return the stored form of a password; ``salt`` are 16 random bytes.  Raises PasswordTooLong."""
+    """Return the bcrypt hash of a password. ``salt`` must be 16 random bytes. Raises PasswordTooLong."""
     import bcrypt
 
     if len(password) > LONGEST:

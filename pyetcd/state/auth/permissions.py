@@ -32,14 +32,17 @@ Interval = tuple[bytes, bytes | None]
 
 
 def interval(key: bytes, range_end: bytes) -> Interval:
-    """Return the keys that a key and range_end stand for (docs/protocol/kv.md#intervals-of-keys)."""
+    """Convert a key and a range_end to a half-open key interval (docs/protocol/kv.md#intervals-of-keys)."""
     if not range_end:
         return key, key + b"\0"
     return key, None if range_end == OPEN_END else range_end
 
 
 def is_valid_permission(key: bytes, range_end: bytes) -> bool:
-    """Return whether a range can be granted. It needs a key, and its end must be empty, open or after the key."""
+    """Return whether a key range can be granted.
+
+    The key must not be empty. The end must be empty, OPEN_END or greater than the key.
+    """
     return bool(key) and (not range_end or range_end == OPEN_END or key < range_end)
 
 
@@ -57,7 +60,10 @@ class RangeSet:
             self._append(start, end)
 
     def _append(self, start: bytes, end: bytes | None) -> None:
-        """Add an interval that starts no earlier than the last one."""
+        """Add an interval whose start is not before the start of the last interval.
+
+        Overlapping intervals are merged.
+        """
         if self._ends:
             last = self._ends[-1]
             if last is None or start <= last:
@@ -84,12 +90,12 @@ class RangeSet:
         return range_end != OPEN_END and range_end <= limit
 
     def intervals(self) -> list[Interval]:
-        """Return the merged intervals, ascending."""
+        """Return the merged intervals in ascending order."""
         return list(zip(self._starts, self._ends, strict=True))
 
 
 class Permissions:
-    """The permissions of one user's roles together.
+    """The combined permissions of all roles of one user.
 
     There may be thousands of ranges, so they are merged when first needed.
     """
@@ -122,7 +128,10 @@ _key: Final = attrgetter("key")
 
 
 def check_grant(r: rpc.AuthRoleGrantPermissionRequest) -> None:
-    """Check an AuthRoleGrantPermissionRequest by itself; raises PermissionNotGiven or InvalidAuthManagement."""
+    """Validate the permission in a grant request, without looking up the role.
+
+    Raises PermissionNotGiven or InvalidAuthManagement.
+    """
     if not r.HasField("perm"):
         raise PermissionNotGiven
     if not is_valid_permission(r.perm.key, r.perm.range_end):
@@ -150,7 +159,7 @@ def grant(role: authpb.Role, perm: authpb.Permission) -> None:
 
 
 def revoke(role: authpb.Role, key: bytes, range_end: bytes) -> None:
-    """Remove the permission on exactly that range; raises PermissionNotGranted."""
+    """Remove the role's permission on exactly this key range. Raises PermissionNotGranted."""
     known = role.keyPermission
     found = [at for at, each in enumerate(known) if each.key == key and each.range_end == range_end]
     if not found:
@@ -160,7 +169,7 @@ def revoke(role: authpb.Role, key: bytes, range_end: bytes) -> None:
 
 
 def sorted_by_key(rows: list[authpb.Permission]) -> list[authpb.Permission]:
-    """Sort by key as Go does, which settles the order of permissions that start at the same key."""
+    """Sort permissions by key with Go's algorithm, so that permissions with the same key are ordered as in etcd."""
     ranks = {key: rank for rank, key in enumerate(sorted({each.key for each in rows}))}
     pairs = [(ranks[each.key], index.to_bytes(4, "big")) for index, each in enumerate(rows)]
     for _ in sort_like_go(pairs):

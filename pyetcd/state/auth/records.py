@@ -18,7 +18,7 @@ REVISION_KEY: Final = b"authRevision"
 
 
 class AuthRecords:
-    """The authpb.User and authpb.Role of each name."""
+    """The user records (authpb.User) and role records (authpb.Role), by name."""
 
     __slots__ = ("_backend", "_permissions", "revision", "roles", "users")
 
@@ -30,7 +30,7 @@ class AuthRecords:
         self._permissions: dict[str, Permissions] = {}  # built on first use and cleared by every change
 
     def load(self) -> None:
-        """Rebuild from the backend after a restart."""
+        """Load the users, the roles and the auth revision from the backend after a restart."""
         backend = self._backend
         users, roles = [backend.scan(bucket, b"", None) for bucket in (Bucket.AUTH_USERS, Bucket.AUTH_ROLES)]
         self.users = {key.decode(): authpb.User.FromString(row) for key, row in users}

@@ -39,7 +39,7 @@ ROOT: Final = "root"
 
 
 class AuthStore(AuthRecords):
-    """Users, roles and tokens.
+    """The auth state: users, roles and tokens.
 
     Every request checks ``enabled``. The other attributes matter only while it is True.
     """
@@ -48,7 +48,7 @@ class AuthStore(AuthRecords):
 
     def __init__(self, backend: Backend, tokens: Tokens) -> None:
         super().__init__(backend)
-        self.root_without_permissions = False  # as etcd before 3.6 reports the root role
+        self.root_without_permissions = False  # if set, RoleGet reports the root role as etcd did before 3.6
         self.tokens = tokens
         self.enabled = False
 
@@ -83,7 +83,7 @@ class AuthStore(AuthRecords):
             raise PermissionDenied
 
     def is_root(self, caller: Caller) -> bool:
-        """Return whether check_root would pass."""
+        """Return whether check_root would pass: the caller has the ``root`` role, or authentication is disabled."""
         return not self.enabled or (caller.username in self.users and self.permissions(caller.username).is_root)
 
     def check_read(self, caller: Caller, key: bytes, range_end: bytes = b"") -> None:
@@ -168,7 +168,7 @@ class AuthStore(AuthRecords):
     # -- authentication -----------------------------------------------------------------------------------------------
 
     def stored_password(self, name: str) -> bytes:
-        """Return the hash to compare a password with; raises AuthNotEnabled, AuthFailed or NoPasswordUser."""
+        """Return the password hash of a user. Raises AuthNotEnabled, AuthFailed or NoPasswordUser."""
         if not self.enabled:
             raise AuthNotEnabled
         user = self.users.get(name)
@@ -190,7 +190,7 @@ class AuthStore(AuthRecords):
     # -- users --------------------------------------------------------------------------------------------------------
 
     def add_user(self, r: rpc.AuthUserAddRequest) -> None:
-        """Add a user; the password in the request is already hashed."""
+        """Add a user. The password in the request is already hashed."""
         if not r.name:
             raise UserEmpty
         if r.name in self.users:
@@ -243,11 +243,11 @@ class AuthStore(AuthRecords):
         self._commit()
 
     def roles_of(self, name: str) -> list[str]:
-        """Return the names of a user's roles, ascending; raises UserNotFound."""
+        """Return the names of a user's roles in ascending order. Raises UserNotFound."""
         return list(self._user(name).roles)
 
     def user_names(self) -> list[str]:
-        """Return all names of users in byte order."""
+        """Return the names of all users, sorted by their bytes."""
         return sorted(self.users, key=str.encode)
 
     # -- roles --------------------------------------------------------------------------------------------------------
@@ -289,11 +289,11 @@ class AuthStore(AuthRecords):
         self._commit()
 
     def permissions_of(self, name: str) -> list[authpb.Permission]:
-        """Return the permissions of a role as RoleGet shows them; raises RoleNotFound."""
+        """Return the permissions of a role as RoleGet shows them. Raises RoleNotFound."""
         role = self._role(name)
         everything = name == ROOT and not self.root_without_permissions
         return [EVERYTHING] if everything else list(role.keyPermission)
 
     def role_names(self) -> list[str]:
-        """Return all names of roles in byte order."""
+        """Return the names of all roles, sorted by their bytes."""
         return sorted(self.roles, key=str.encode)

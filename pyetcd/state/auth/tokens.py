@@ -41,7 +41,10 @@ class Tokens(Protocol):
         """
 
     def find(self, token: bytes, revision: int) -> Caller | None:
-        """Return a token's caller, or None if the token is invalid or expired. ``revision`` is the auth revision."""
+        """Return the caller that a token identifies, or None if the token is invalid or expired.
+
+        ``revision`` is the auth revision.
+        """
 
     def forget_user(self, username: str) -> None:
         """Invalidate the tokens of a user who has a new password or was deleted."""

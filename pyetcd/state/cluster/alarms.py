@@ -1,4 +1,7 @@
-"""Alarms by type and member, kept in the ``alarm`` bucket: marshalled AlarmMember → empty value."""
+"""Stores the active alarms by type and member. In the ``alarm`` bucket, each key is an encoded AlarmMember.
+
+The values in the bucket are empty.
+"""
 
 from __future__ import annotations
 
@@ -29,19 +32,19 @@ class Alarms:
     """The number of activations minus deactivations since startup, by member ID and alarm type."""
 
     def load(self) -> None:
-        """Rebuild from the backend after a restart."""
+        """Load the active alarms from the backend after a restart."""
         self.active = {}
         for key, _ in self.backend.scan(Bucket.ALARM, b"", None):
             entry = rpc.AlarmMember.FromString(key)
             self.active.setdefault(entry.alarm, {})[entry.memberID] = key
 
     def get(self, alarm: int = NONE) -> list[bytes]:
-        """Return the marshalled AlarmMembers of one type; NONE asks for all."""
+        """Return the encoded AlarmMembers of the type ``alarm``, or of all types if ``alarm`` is NONE."""
         kinds = self.active.values() if alarm == NONE else [self.active.get(alarm, {})]
         return [row for members in kinds for row in members.values()]
 
     def activate(self, member_id: int, alarm: int) -> bytes:
-        """Set an alarm; return its entry, whether or not it was set before."""
+        """Activate an alarm and return its encoded AlarmMember, even if the alarm was already active."""
         members = self.active.setdefault(alarm, {})
         row = members.get(member_id)
         if row is None:
@@ -51,7 +54,7 @@ class Alarms:
         return row
 
     def deactivate(self, member_id: int, alarm: int) -> bytes | None:
-        """Clear an alarm; return its entry, None when it was not set."""
+        """Deactivate an alarm and return its encoded AlarmMember, or None if the alarm was not active."""
         row = self.active.get(alarm, {}).pop(member_id, None)
         if row is not None:
             self.backend.delete(Bucket.ALARM, row)

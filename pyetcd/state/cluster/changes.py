@@ -25,7 +25,7 @@ ADDING: Final = (ConfChangeType.ADD_NODE, ConfChangeType.ADD_LEARNER_NODE)
 
 
 def addition(member: MemberInfo) -> ConfChange:
-    """Return the change that adds ``member``, as a learner if it is one."""
+    """Return the membership change that adds ``member``, as a learner if ``member.is_learner`` is set."""
     kind = ConfChangeType.ADD_LEARNER_NODE if member.is_learner else ConfChangeType.ADD_NODE
     return ConfChange(kind, member.id, member.to_json())
 
@@ -40,7 +40,7 @@ def update(member_id: int, peer_urls: tuple[str, ...]) -> ConfChange:
 
 
 def promotion(member_id: int) -> ConfChange:
-    """Return the change that promotes a learner. It has the type of an addition, with isPromote in its context."""
+    """Return the membership change that promotes a learner: an ADD_NODE change with isPromote in its context."""
     context = go_json({"id": member_id, "peerURLs": None, "isPromote": True})
     return ConfChange(ConfChangeType.ADD_NODE, member_id, context)
 

@@ -23,7 +23,10 @@ REMOVED: Final = b"removed"
 
 @dataclass(frozen=True, slots=True)
 class MemberInfo:
-    """One server of the cluster; ``name`` and ``client_urls`` are empty until it has started once."""
+    """A member of the cluster.
+
+    ``name`` and ``client_urls`` are empty until the member has started for the first time.
+    """
 
     id: int
     peer_urls: tuple[str, ...]
@@ -32,7 +35,10 @@ class MemberInfo:
     is_learner: bool = False
 
     def to_json(self) -> bytes:
-        """Encode the member as etcd's compact JSON, in etcd's field order. Only peerURLs is kept if empty, as null."""
+        """Encode the member as etcd's compact JSON, in etcd's field order.
+
+        Empty fields are omitted, except that an empty peerURLs is written as null.
+        """
         fields: dict[str, object] = {"id": self.id, "peerURLs": list(self.peer_urls) or None}
         if self.is_learner:
             fields["isLearner"] = True
@@ -44,7 +50,7 @@ class MemberInfo:
 
     @classmethod
     def from_json(cls, data: bytes) -> MemberInfo:
-        """Return the member that to_json() has written; raises ValueError on anything else."""
+        """Decode a member that to_json() has encoded. Raises ValueError for any other data."""
         fields = json.loads(data)
         return cls(
             id=fields["id"],
@@ -81,7 +87,7 @@ class Membership:
     downgrade: Downgrade = NO_DOWNGRADE
 
     def load(self) -> None:
-        """Rebuild from the backend after a restart."""
+        """Load the members, the removed IDs and the versions from the backend after a restart."""
         rows = self.backend.scan(Bucket.MEMBERS, b"", None)
         self.members = {m.id: m for m in [MemberInfo.from_json(value) for _, value in rows]}
         self.removed = {int(key, 16) for key, _ in self.backend.scan(Bucket.MEMBERS_REMOVED, b"", None)}
@@ -101,7 +107,7 @@ class Membership:
         self.backend.put(Bucket.MEMBERS_REMOVED, member_key(member_id), REMOVED)
 
     def promote(self, member_id: int) -> None:
-        """Make a learner a voter."""
+        """Promote a learner to a voting member."""
         self._save(replace(self.members[member_id], is_learner=False))
 
     def set_peer_urls(self, member_id: int, peer_urls: tuple[str, ...]) -> None:
@@ -109,7 +115,10 @@ class Membership:
         self._save(replace(self.members[member_id], peer_urls=peer_urls))
 
     def set_attributes(self, member_id: int, name: str, client_urls: Iterable[str]) -> None:
-        """Set the name and client URLs that a started member publishes; ids of removed members are ignored."""
+        """Set the name and the client URLs that a member publishes when it starts.
+
+        IDs of removed members are ignored.
+        """
         member = self.members.get(member_id)
         if member is not None:
             self._save(replace(member, name=name, client_urls=tuple(client_urls)))

@@ -27,7 +27,7 @@ def quorum(voters: int) -> int:
 
 
 def check_addition(membership: Membership, new: MemberInfo, active_for: ActiveFor) -> None:
-    """Raise NotEnoughStarted or UnhealthyCluster if the addition is unsafe.
+    """Raise NotEnoughStarted or UnhealthyCluster if adding the member ``new`` would put the quorum at risk.
 
     A cluster whose only voter has started may always add a member.
     """
@@ -41,7 +41,7 @@ def check_addition(membership: Membership, new: MemberInfo, active_for: ActiveFo
 
 
 def check_removal(membership: Membership, member_id: int, active_for: ActiveFor, *, strict: bool) -> None:
-    """Raise NotEnoughStarted or UnhealthyCluster if the removal is unsafe.
+    """Raise NotEnoughStarted or UnhealthyCluster if removing the member would put the quorum at risk.
 
     A learner can always be removed, and an unreachable member skips the health check. The last voter can never be
     removed.
@@ -58,7 +58,10 @@ def check_removal(membership: Membership, member_id: int, active_for: ActiveFor,
 
 
 def check_promotion(membership: Membership) -> None:
-    """Raise NotEnoughStarted unless enough voters have started. The learner counts as started."""
+    """Raise NotEnoughStarted unless a quorum of voters will have started after a learner is promoted.
+
+    The learner counts as started.
+    """
     voters = _voters(membership)
     if _started(voters) + 1 < quorum(len(voters) + 1):
         raise NotEnoughStarted

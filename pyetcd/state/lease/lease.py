@@ -57,7 +57,7 @@ class Lease:
 
     @property
     def full(self) -> int:
-        """The seconds that the lease lasts after a restart of its timer: the checkpoint if any, or else the TTL."""
+        """The lease's lifetime in seconds after a timer restart: the checkpointed TTL if any, or else the full TTL."""
         return self.checkpointed or self.ttl
 
     def restart(self, now: float, extend: float = 0.0) -> None:
@@ -77,7 +77,7 @@ class Lease:
         return ceil(left) - 1 if left > 0 else int(left)
 
     def settle(self) -> None:
-        """Wake the renewals that waited for the revoke (or for the leader to change)."""
+        """Wake the renewal requests that are waiting for this lease to be revoked or for the leader to change."""
         waiters, self.waiters = self.waiters, []
         for wake in waiters:
             wake()
@@ -88,7 +88,7 @@ class Lease:
 
 
 def record_key(id: int) -> bytes:
-    """Return the bucket key of a lease: eight bytes big-endian, negative ids as their two's complement."""
+    """Return the bucket key of a lease: its ID as eight big-endian bytes, in two's complement if the ID is negative."""
     return (id & _UINT64).to_bytes(8, "big")
 
 

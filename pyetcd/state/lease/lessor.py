@@ -20,7 +20,7 @@ EXPIRED_LIMIT: Final = 500
 RETRY_SECONDS: Final = 3.0
 """Seconds after which an expired lease is reported again if it has not been revoked."""
 CHECKPOINT_LIMIT: Final = 1000
-"""Checkpoints in one log entry."""
+"""The maximum number of lease checkpoints in one log entry."""
 
 
 class Lessor:
@@ -72,7 +72,10 @@ class Lessor:
     # -- applied from the log ---------------------------------------------------------------------------------
 
     def grant(self, id: int, ttl: int, now: float) -> int:
-        """Grant a lease; return its effective TTL.  Raises LeaseTTLTooLarge, LeaseExists, LeaseNotFound (id 0)."""
+        """Grant a lease and return its effective TTL.
+
+        Raises LeaseTTLTooLarge or LeaseExists, or LeaseNotFound if ``id`` is 0.
+        """
         if id == NO_LEASE:
             raise LeaseNotFound
         if ttl > MAX_TTL:
@@ -103,7 +106,7 @@ class Lessor:
         return sorted(lease.keys)
 
     def attach(self, id: int, key: bytes) -> None:
-        """Attach ``key`` to this lease and to no other; raises LeaseNotFound."""
+        """Attach ``key`` to the lease ``id``, and detach the key from any other lease. Raises LeaseNotFound."""
         lease = self._leases.get(id)
         if lease is None:
             raise LeaseNotFound
@@ -114,13 +117,16 @@ class Lessor:
         lease.keys[key] = None
 
     def detach(self, id: int, key: bytes) -> None:
-        """Detach ``key`` from this lease; nothing happens when it did not belong to it."""
+        """Detach ``key`` from the lease ``id``. Do nothing if the key is not attached to that lease."""
         if self._lease_of.get(key) == id:
             del self._lease_of[key]
             del self._leases[id].keys[key]
 
     def checkpoint(self, id: int, remaining: int, now: float) -> None:
-        """Store the remaining seconds, which take effect at the next promote(). 0 restores the full TTL."""
+        """Store a lease's remaining TTL in seconds, which takes effect at the next promote().
+
+        A value of 0 restores the full TTL.
+        """
         lease = self._leases.get(id)
         if lease is None:
             return
@@ -141,11 +147,11 @@ class Lessor:
     # -- queries ----------------------------------------------------------------------------------------------
 
     def lease_of_key(self, key: bytes) -> int:
-        """Return the ID of the lease that ``key`` is attached to, 0 for none."""
+        """Return the ID of the lease that ``key`` is attached to, or 0 if the key has no lease."""
         return self._lease_of.get(key, NO_LEASE)
 
     def attached(self, keys: Iterable[bytes]) -> list[tuple[bytes, int]]:
-        """Return those of ``keys`` that are attached to a lease, with its ID."""
+        """Return a ``(key, lease ID)`` pair for each key in ``keys`` that is attached to a lease."""
         lease_of = self._lease_of
         return [(key, lease_of[key]) for key in keys if key in lease_of] if lease_of else []
 
@@ -153,7 +159,7 @@ class Lessor:
         return id in self._leases
 
     def keys(self, id: int) -> list[bytes]:
-        """Return the attached keys in the order they were attached; none for an unknown lease."""
+        """Return the keys of a lease in the order in which they were attached. An unknown lease has no keys."""
         lease = self._leases.get(id)
         return list(lease.keys) if lease is not None else []
 
@@ -163,7 +169,10 @@ class Lessor:
         return lease.keys if lease is not None else ()
 
     def time_to_live(self, id: int, now: float) -> tuple[int, int, list[bytes]] | None:
-        """Return granted seconds, remaining seconds and keys, None for no such lease; raises NotPrimaryLessor."""
+        """Return a lease's granted TTL, remaining TTL and keys, or None if the lease does not exist.
+
+        Both TTLs are in seconds. Raises NotPrimaryLessor.
+        """
         lease = self._leases.get(id)
         if lease is None:
             return None
@@ -223,13 +232,16 @@ class Lessor:
         return self.primary and lease is not None and (lease.checkpointed > 0 or lease.proposed_checkpoint > 0)
 
     def checkpoints_overwritten(self, id: int, serial: int) -> None:
-        """Record that a reset was applied which was proposed when ``checkpoint_serial`` had the value ``serial``."""
+        """Record that a reset of the lease's checkpoint was applied.
+
+        ``serial`` is the value that ``checkpoint_serial`` had when the reset was proposed.
+        """
         lease = self._leases.get(id)
         if lease is not None and lease.proposed_checkpoint <= serial:
             lease.proposed_checkpoint = 0
 
     def when_settled(self, id: int, wake: Callable[[], object]) -> None:
-        """Call ``wake`` once when an expired lease was revoked, or when this member stopped being primary."""
+        """Call ``wake`` once, when the expired lease is revoked or when this member stops being the primary lessor."""
         self._leases[id].waiters.append(wake)
 
     def expired(self, now: float, limit: int = EXPIRED_LIMIT) -> list[int]:
@@ -246,7 +258,10 @@ class Lessor:
         return due
 
     def due_checkpoints(self, now: float, limit: int = CHECKPOINT_LIMIT) -> list[tuple[int, int]]:
-        """Return ID and remaining seconds, rounded up, of long leases to propose as one LeaseCheckpointRequest."""
+        """Return the ID and the remaining TTL of each lease that is due for a checkpoint.
+
+        The TTLs are in seconds, rounded up. The caller proposes the result as one LeaseCheckpointRequest.
+        """
         due: list[tuple[int, int]] = []
         while len(due) < limit and (id := self._checkpoints.take(now)) is not None:
             lease = self._leases[id]
@@ -258,7 +273,10 @@ class Lessor:
         return due
 
     def promote(self, now: float, extend: float) -> None:
-        """Become the primary. Restart every lease with ``extend`` extra seconds, and spread out the deadlines."""
+        """Become the primary lessor.
+
+        Restart every lease with ``extend`` extra seconds, and spread out the deadlines.
+        """
         self.primary = True
         self._expiries.clear()
         self._checkpoints.clear()
@@ -270,14 +288,17 @@ class Lessor:
             self._schedule_checkpoint(lease, now)
 
     def set_remaining(self, id: int, remaining: float, now: float) -> None:
-        """Make a lease expire in ``remaining`` seconds. Does nothing for an unknown lease or on a non-primary."""
+        """Make a lease expire in ``remaining`` seconds.
+
+        Do nothing if the lease is unknown or if this member is not the primary lessor.
+        """
         lease = self._leases.get(id)
         if lease is not None and self.primary:
             lease.deadline = now + remaining
             self._expiries.schedule(id, lease.deadline)
 
     def demote(self) -> None:
-        """Stop being the primary, which pauses all leases."""
+        """Stop being the primary lessor, which pauses the expiry of all leases."""
         self.primary = False
         self._expiries.clear()
         self._checkpoints.clear()
@@ -288,7 +309,7 @@ class Lessor:
     # -- restart ----------------------------------------------------------------------------------------------
 
     def load(self, attachments: Iterable[tuple[bytes, int]] = ()) -> None:
-        """Read all leases from the backend; ``attachments`` are key and lease ID of every live key that has a lease.
+        """Load all leases from the backend. ``attachments`` has a ``(key, lease ID)`` pair for each key with a lease.
 
         All leases are paused until promote().  An attachment to a lease that does not exist is ignored.
         """
@@ -320,7 +341,7 @@ class Lessor:
             self._checkpoints.schedule(lease.id, now + interval)
 
     def check(self) -> None:
-        """Assert every invariant; for tests."""
+        """Assert every invariant. Tests use this method."""
         self._expiries.check()
         self._checkpoints.check()
         attached = {key: lease.id for lease in self._leases.values() for key in lease.keys}

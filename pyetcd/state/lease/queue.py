@@ -47,7 +47,7 @@ class DueQueue:
         return len(self._due)
 
     def _compact(self) -> None:
-        """Drop the entries that were replaced or forgotten, so that the heap stays in proportion to the IDs."""
+        """Drop outdated heap entries, so that the size of the heap stays proportional to the number of IDs."""
         self._heap = sorted((due, id) for id, due in self._due.items())
 
     def check(self) -> None:

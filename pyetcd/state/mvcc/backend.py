@@ -14,7 +14,7 @@ Rows = tuple[Sequence[bytes], Sequence[bytes]]  # a column of keys, and one of t
 
 
 class Bucket(StrEnum):
-    """etcd's buckets; the value is the name in the file."""
+    """The buckets of etcd's database. Each value is the name of the bucket in the database file."""
 
     KEY = "key"  # revision key (17 or 18 bytes) -> mvccpb.KeyValue
     META = "meta"
@@ -29,16 +29,19 @@ class Bucket(StrEnum):
 
 
 class EarlyBatch(Protocol):
-    """Rows of the ``key`` bucket that are written before they become valid. See Backend.early_batch."""
+    """A batch of new revisions that is written in parts, before the commit that makes them visible.
+
+    The rows belong to the ``key`` bucket. See Backend.early_batch.
+    """
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
-        """Set one entry."""
+        """Set the value of ``key`` in ``bucket``."""
 
     def put_all(self, bucket: Bucket, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
         """Set each key to the corresponding value."""
 
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
-        """Return a value that is in the batch or in the backend, None when there is none."""
+        """Return a value that is in the batch or in the backend, or None if there is none."""
 
     def write(self) -> bool:
         """Write the rows added since the last call.
@@ -47,18 +50,18 @@ class EarlyBatch(Protocol):
         """
 
     def join(self) -> None:
-        """Make all rows valid as part of the next commit."""
+        """Add all rows of this batch to the backend's next commit, which makes them valid."""
 
 
 class Backend(Protocol):
-    """A set of ordered buckets.
+    """The storage under the MVCC store: a set of buckets, each of which maps ordered keys to values.
 
     Writes are immediately visible to ``get`` and ``scan``, and ``commit`` turns them into one atomic batch. After a
     crash, the state reflects a prefix of the commits. Each implementation defines how long that prefix is.
     """
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
-        """Set one entry."""
+        """Set the value of ``key`` in ``bucket``."""
 
     def put_all(self, bucket: Bucket, keys: Sequence[bytes], values: Sequence[bytes]) -> None:
         """Set each key to the corresponding value."""
@@ -67,7 +70,7 @@ class Backend(Protocol):
         """Remove one entry. A missing key is ignored. Pass the entry's ``value`` if it is already known."""
 
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
-        """Return the value of a key, None when there is none."""
+        """Return the value of a key, or None if there is none."""
 
     def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int = 0) -> list[tuple[bytes, bytes]]:
         """Return the entries of ``[start, end)`` in ascending byte order.
@@ -76,7 +79,7 @@ class Backend(Protocol):
         """
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
-        """Read an entire bucket in ascending order, as key and value columns of up to ``size`` rows.
+        """Read an entire bucket in ascending order, as lists of keys and of values with up to ``size`` rows each.
 
         The first result is the number of internal prefix bytes to skip in each key. Stripping them here would copy
         every key. The backend must not be written during the iteration.
@@ -86,14 +89,16 @@ class Backend(Protocol):
         """Make everything written since the last commit one atomic batch."""
 
     def early_batch(self, start: bytes) -> EarlyBatch:
-        """Begin a batch that is too large for one write. It holds new revisions from the unused key ``start`` on.
+        """Begin a batch of new revisions that is too large for one write.
+
+        The batch holds the rows from the unused key ``start`` on.
 
         Until ``join``, backend reads do not see these rows, even after other commits, and a crash discards all of them.
         """
 
 
 def scan_columns(backend: Backend, bucket: Bucket, size: int) -> Iterator[Rows]:
-    """Yield a bucket as ``columns`` does, read by means of ``scan``; no byte is to be skipped."""
+    """Implement ``Backend.columns`` with repeated calls to ``scan``. The keys have no prefix bytes to skip."""
     rows = backend.scan(bucket, b"", None, size)
     while rows:
         keys, values = zip(*rows, strict=True)

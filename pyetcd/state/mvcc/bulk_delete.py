@@ -1,4 +1,4 @@
-"""Deletes an interval or the keys of a lease in bulk, leaf by leaf. One request may delete a million keys.
+"""Deletes a key range or the keys of a lease in bulk, one tree leaf at a time. One request may delete a million keys.
 
 For 2,000 keys, a put and a bulk delete together take 4 µs per key, compared with 11 µs for individual deletes
 (`make micro`). The functions named ``..._steps`` yield between slices, and must run on a store that has no readers
@@ -20,13 +20,13 @@ from pyetcd.state.mvcc.record import encode_deleted, encode_tombstones, frame
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, tombstone_keys
 
 SLICE: Final = 500
-"""The number of keys deleted per slice, which takes about 2 ms."""
+"""The number of keys deleted per time slice, which takes about 2 ms."""
 SORTED: Final = 3000
-"""The number of keys assigned to leaves per slice."""
+"""The number of keys assigned to leaves per time slice."""
 
 
 class Deletions(Sequence[Change]):
-    """The changes of one delete. Each Change is created on demand, because few of the keys may be watched.
+    """The changes of one delete operation. Each Change is created on demand, because few of the keys may be watched.
 
     ``keys`` is sorted, and ``prevs`` has the previous framed KeyValue of each key.
     """
@@ -54,12 +54,12 @@ class Deletions(Sequence[Change]):
 
 
 def changed_keys(changes: Sequence[Change]) -> Sequence[bytes]:
-    """Return the key of each change, without creating the Change objects of a Deletions."""
+    """Return the key of each change. If ``changes`` is a Deletions sequence, no Change objects are created."""
     return changes.keys if type(changes) is Deletions else [change.key for change in changes]
 
 
 def erase(index: Index, key: bytes, end: bytes, main: int, sub: int) -> Deletions:
-    """Delete the live keys of an interval as changes ``sub``, ``sub`` + 1, … of revision ``main``."""
+    """Delete the existing keys in a range as part of revision ``main``, with sub-revisions that start at ``sub``."""
     deleted = Deletions(main)
     for _ in erase_steps(index, key, end, sub, deleted):
         pass
@@ -67,7 +67,7 @@ def erase(index: Index, key: bytes, end: bytes, main: int, sub: int) -> Deletion
 
 
 def erase_steps(index: Index, key: bytes, end: bytes, sub: int, deleted: Deletions) -> Iterator[None]:
-    """The sliced form of ``erase``. It appends to ``deleted``."""
+    """Delete a key range as ``erase`` does, but yield between time slices. The changes are appended to ``deleted``."""
     live = index.live
     start, stop = live.bounds(key, end or key + b"\0")
     mark = SLICE
@@ -84,7 +84,7 @@ def erase_steps(index: Index, key: bytes, end: bytes, sub: int, deleted: Deletio
 
 
 def erase_keys(index: Index, keys: Iterable[bytes], main: int) -> Deletions:
-    """Delete live keys, given in any order, as one revision; the result is ascending."""
+    """Delete existing keys, given in any order, as one revision. The changes are returned in ascending key order."""
     deleted = Deletions(main)
     for _ in erase_keys_steps(index, keys, deleted):
         pass
@@ -92,7 +92,7 @@ def erase_keys(index: Index, keys: Iterable[bytes], main: int) -> Deletions:
 
 
 def erase_keys_steps(index: Index, keys: Iterable[bytes], deleted: Deletions) -> Iterator[None]:
-    """The sliced form of ``erase_keys``.
+    """Delete keys as ``erase_keys`` does, but yield between time slices.
 
     The keys are sorted leaf by leaf, because sorting a million keys in one step would block the event loop.
     """
@@ -111,7 +111,7 @@ def erase_keys_steps(index: Index, keys: Iterable[bytes], deleted: Deletions) ->
 
 
 def _erase_names(index: Index, names: list[bytes], deleted: Deletions) -> None:
-    """Delete ascending keys of one leaf."""
+    """Delete the keys ``names``, which must be sorted and must all be in the same tree leaf."""
     live = index.live
     i, a = live.position(names[0])
     leaf, b = live.leaves[i], a + len(names)
@@ -129,7 +129,7 @@ def _erase_names(index: Index, names: list[bytes], deleted: Deletions) -> None:
 def _write_tombstones(
     index: Index, keys: list[bytes], revs: list[int], prevs: list[bytes], sub: int, deleted: Deletions
 ) -> None:
-    """Write the tombstones for ``keys`` of one leaf, whose live revisions were ``revs``."""
+    """Write the tombstones for ``keys``, which are all in one tree leaf. ``revs`` has the last revision of each key."""
     history, count, main = index.history, len(keys), deleted.main
     sub += len(deleted)
     first = main << MAIN_SHIFT | sub << 1 | TOMBSTONE

@@ -31,13 +31,13 @@ TRIM_SLICE: Final = 20_000  # each trim moves the rest of the list, so it should
 
 
 def read_meta(index: Index, name: bytes) -> int | None:
-    """Return a main revision from META, None when it was never written."""
+    """Return the main revision that the ``meta`` bucket stores under ``name``, or None if it was never written."""
     value = index.backend.get(Bucket.META, name)
     return None if value is None else from_key(value) >> 32
 
 
 def schedule(index: Index, cache: HashCache, revision: int, previous: Compaction | None) -> Compaction:
-    """Begin the compaction that Store.compact asks for; its pass comes after that of ``previous``."""
+    """Start a compaction at ``revision``. Its background work runs after the compaction ``previous`` has finished."""
     if revision <= index.compact_revision:
         raise Compacted
     if revision > index.revision:
@@ -49,7 +49,7 @@ def schedule(index: Index, cache: HashCache, revision: int, previous: Compaction
 
 
 class Compaction:
-    """The background pass of one compaction.
+    """The background work of one compaction, which removes old revisions from the index and then from the backend.
 
     Attributes:
         hash: The hash of the compacted store, which is set when the pass ends.
@@ -97,11 +97,14 @@ class Compaction:
 
     @property
     def in_backend(self) -> bool:
-        """True once the index phase is complete. Each later step is a backend batch."""
+        """True once the old revisions are removed from the index.
+
+        Each later step deletes one batch from the backend.
+        """
         return self._previous is None and self._hasher is not None
 
     def step(self, batch_limit: int = BATCH_LIMIT) -> bool:
-        """Run one bounded step, and return True when the pass is complete.
+        """Run one bounded step of the compaction, and return True when the compaction is complete.
 
         Earlier compactions and earlier reads finish first. The pass pauses while a draft is in progress, because the
         draft has already added its changes to the history.
@@ -123,7 +126,10 @@ class Compaction:
         return self.done
 
     def _index_step(self) -> None:
-        """Drop the old revisions of some keys. Every affected key has a listed change at or before ``revision``."""
+        """Remove the compacted revisions of the next batch of keys from the index.
+
+        Every affected key has a change at or before ``revision`` in the list of changes.
+        """
         history, live, revision = self._index.history, self._index.live, self.revision
         stop = history.position_after(revision)
         start = max(self._position, history.trimmed)
@@ -143,7 +149,10 @@ class Compaction:
                 self._hasher = Hasher(self.previous_revision, [self._drop] if found.value else [])
 
     def _keeps_anything(self) -> Generator[None, None, bool]:
-        """Return whether any revision is kept. If none is kept, etcd hashes what the previous compaction left."""
+        """Return whether the compaction keeps any revision.
+
+        If no revision is kept, etcd hashes what the previous compaction left.
+        """
         if (yield from live_at(self._index, self.revision)):
             return True
         history, bound = self._index.history, after(self.revision)

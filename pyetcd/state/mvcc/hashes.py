@@ -75,7 +75,7 @@ class Hasher:
         self._skip = skip
 
     def feed(self, entries: Entries) -> None:
-        """Add entries, which must not be newer than the hashed revision."""
+        """Add backend entries to the checksum. The entries must not be newer than the hashed revision."""
         if entries and entries[0][0] < self._lower:
             entries = [entry for entry in entries if self._counts(entry[0])]
         self.crc = google_crc32c.extend(self.crc, b"".join(chain.from_iterable(entries)))
@@ -87,7 +87,10 @@ class Hasher:
 
 
 def hash_steps(index: Index, cache: HashCache, request: int) -> Iterator[HashResult | None]:
-    """Yield None between slices, then the HashKV of revision ``request``, where 0 is the current one."""
+    """Compute the HashKV of revision ``request``, or of the current revision if ``request`` is 0.
+
+    Yield None between time slices, and then the result.
+    """
     compacted = index.compact_revision
     cached = cache.find(request)
     if cached is not None:
@@ -118,7 +121,9 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
-    """Return the backend keys with main <= ``compacted`` that a compaction at ``revision`` would drop.
+    """Return the backend keys that HashKV skips because a compaction at ``revision`` would drop them.
+
+    Only keys with a main revision of at most ``compacted`` are included.
 
     The result includes keys that a running compaction has removed from the index but not yet from the backend. Unlike
     in a compaction, a tombstone at ``revision`` is treated as dropped. If the compaction would keep nothing, nothing is
@@ -149,7 +154,9 @@ def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def kept(index: Index, key: bytes, revision: int) -> int:
-    """Return the packed revision of ``key`` that HashKV treats as kept by a compaction at ``revision``, or 0.
+    """Return the revision of ``key`` that HashKV treats as surviving a compaction at ``revision``.
+
+    The result is a packed revision (revision.py), or 0 if no revision survives.
 
     A key that is deleted in ``revision`` and put again in the same transaction is treated as deleted.
     """
@@ -164,7 +171,10 @@ def kept(index: Index, key: bytes, revision: int) -> int:
 
 
 def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
-    """Return whether kept() is nonzero for any key, whether or not the key has changed since ``revision``."""
+    """Return whether HashKV treats any key as surviving a compaction at ``revision`` (see ``kept``).
+
+    A key counts whether or not it has changed since ``revision``.
+    """
     if (yield from live_at(index, revision - 1)):
         return True
     history = index.history
@@ -178,7 +188,7 @@ def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
 
 
 def live_at(index: Index, revision: int) -> Generator[None, None, bool]:
-    """Return whether any live key has not changed since ``revision``."""
+    """Return whether any existing key was last modified at or before ``revision``."""
     bound, live, first = after(revision), index.live, b""
     while True:
         i, _ = live.position(first)
@@ -191,7 +201,7 @@ def live_at(index: Index, revision: int) -> Generator[None, None, bool]:
 
 
 def hash_buckets(open_rows: Callable[[], Rows]) -> Iterator[int | None]:
-    """Yield None between slices, and then the CRC-32C of all bucket names, keys and values, in bucket name order.
+    """Yield None between time slices, and then the CRC-32C of all bucket names, keys and values, in bucket name order.
 
     ``open_rows`` is called in the first step and returns a snapshot of all buckets.
     """

@@ -1,4 +1,4 @@
-"""The history that is not in the live tree: superseded revisions, deleted keys and changes since the compaction.
+"""The index of older data: superseded revisions, deleted keys and the list of changes since the last compaction.
 
 A live key that was written only once has no entry here, so a newly loaded or compacted store needs no memory per key.
 """
@@ -69,7 +69,7 @@ class Revs:
 
 
 class History:
-    """The revisions before the current revision.
+    """An in-memory index of the superseded revisions and the deleted keys.
 
     Short revision sequences are tuples, because the garbage collector stops tracking a tuple of integers. Half a
     million lists would add 44 ms to each collection (`make micro`).
@@ -93,7 +93,7 @@ class History:
     # -- writing
 
     def supersede(self, key: bytes, rev: int) -> None:
-        """Record that the live revision ``rev`` of ``key`` has been replaced."""
+        """Record that ``rev``, which was the current revision of ``key``, has been superseded."""
         part = self.revs.parts[hash(key) & MASK]
         revs = part.get(key)
         if revs is None:
@@ -120,7 +120,10 @@ class History:
                     self.supersede(key, rev)
 
     def draft(self) -> History:
-        """Return the history for a draft revision (pending_revision.py). This history's dead keys are not affected."""
+        """Return the history to use while the next revision is built in time slices (pending_revision.py).
+
+        Changes to the result do not affect the set of deleted keys in this history.
+        """
         draft = History.__new__(History)
         draft.revs, draft.changed_revs, draft.changed_keys = self.revs, self.changed_revs, self.changed_keys
         draft.dead, draft.trimmed = self.dead.draft(), self.trimmed
@@ -129,7 +132,9 @@ class History:
     # -- reading
 
     def at(self, key: bytes, revision: int) -> int:
-        """Return the packed revision that was live for ``key`` at main ``revision``, or 0 if there was none.
+        """Return the revision that ``key`` had at the main revision ``revision``, or 0 if the key did not exist then.
+
+        The result is a packed revision (revision.py).
 
         Only ``revs`` is searched, so the caller must check the live entry first.
         """
@@ -142,11 +147,17 @@ class History:
         return revs[i - 1]
 
     def position_after(self, revision: int) -> int:
-        """Return where the changes after main ``revision`` begin, counted with the trimmed ones."""
+        """Return the position in the list of changes of the first change after the main revision ``revision``.
+
+        Positions include the changes that compactions have trimmed from the list.
+        """
         return self.trimmed + bisect_left(self.changed_revs, after(revision))
 
     def changed_between(self, start: int, stop: int) -> list[bytes]:
-        """Return the keys changed between two positions; trimmed ones are left out."""
+        """Return the keys between two positions in the list of changes.
+
+        Changes that a compaction has trimmed are omitted.
+        """
         return self.changed_keys[max(start - self.trimmed, 0) : max(stop - self.trimmed, 0)]
 
     # -- compaction
@@ -178,7 +189,7 @@ class History:
         return dropped
 
     def trim_changes(self, revision: int, limit: int) -> bool:
-        """Remove up to ``limit`` changes before main ``revision``. Return True if none remain.
+        """Remove up to ``limit`` changes older than ``revision`` from the list of changes. Return True if none remain.
 
         The changes at ``revision`` are kept, because their tombstones are not dropped yet.
         """

@@ -59,7 +59,9 @@ class Index:
         self.generation += 1
 
     def restart_if_replaced(self, begin: Callable[[], Iterator[T | None]]) -> Iterator[T | None]:
-        """Yield the slices and the result of a read, and begin the read again if a snapshot arrives between slices.
+        """Run the time-sliced read that ``begin`` creates, and restart the read if a snapshot replaces the store.
+
+        Yield None between time slices, and then the result.
 
         The snapshot may be compacted further, so a read that continued could miss revisions without noticing.
         """
@@ -73,7 +75,7 @@ class Index:
                     break
 
     def resolve(self, revision: int, current: int) -> int:
-        """Return the revision to read at; raises FutureRevision or Compacted.
+        """Return the revision that a read of ``revision`` uses. Raises FutureRevision or Compacted.
 
         The rule is in docs/protocol/kv.md#revision-of-a-read.
         """
@@ -86,7 +88,10 @@ class Index:
         return revision
 
     def fetch(self, rev: int) -> bytes:
-        """Return the framed KeyValue of a packed revision from the backend; raises DamagedState when it is missing."""
+        """Read the KeyValue of revision ``rev`` from the backend, and return it as a length-delimited protobuf field.
+
+        ``rev`` is a packed revision (revision.py). Raises DamagedState if the revision is missing.
+        """
         body = self.backend.get(Bucket.KEY, to_key(rev))
         if body is None:
             raise DamagedState(f"revision {text(rev)} is in the key index, but is missing from the database")

@@ -1,4 +1,4 @@
-"""Invariants of an index, checked against its own backend: for property tests and offline checks."""
+"""Checks the invariants of an index against its backend, for property tests and offline checks."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def _check_history(index: Index) -> None:
 
 
 def _check_changes(index: Index) -> None:
-    """Assert that every revision from the compact revision on is among the changes, in order."""
+    """Assert that the list of changes has every revision from the compact revision on, in order."""
     history = index.history
     assert len(history.changed_keys) == len(history.changed_revs)
     assert all(a < b for a, b in zip(history.changed_revs, history.changed_revs[1:], strict=False))

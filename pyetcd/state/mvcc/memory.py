@@ -1,4 +1,4 @@
-"""The backend in memory: for tests and simulation, with crashes that lose the last commits."""
+"""An in-memory backend for tests and simulation. It can simulate a crash that loses the latest commits."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class _Table:
 
 
 class _EarlyBatch:
-    """An EarlyBatch that holds its rows until ``join``."""
+    """An in-memory EarlyBatch, which keeps its rows out of the backend until ``join`` is called."""
 
     def __init__(self, backend: MemoryBackend) -> None:
         self._backend = backend
@@ -79,7 +79,7 @@ class _EarlyBatch:
 
 
 class MemoryBackend:
-    """A Backend in memory.
+    """A Backend that keeps all buckets in memory.
 
     With ``crashable=True``, the backend keeps an undo log. ``crash(kept)`` then restores the state after the first
     ``kept`` commits since the last ``flush``, which simulates a power loss with unsynced writes.
@@ -135,7 +135,7 @@ class MemoryBackend:
         return len(self._unflushed)
 
     def crash(self, kept: int) -> None:
-        """Go back to the state after the first ``kept`` unflushed commits; uncommitted writes are lost."""
+        """Simulate a crash that preserves only the first ``kept`` unflushed commits. Uncommitted writes are lost."""
         assert self._crashable and 0 <= kept <= len(self._unflushed)
         self._undo(self._open)
         self._open = []

@@ -1,4 +1,4 @@
-"""Inserts a run of new keys in one step, if they are ascending and no existing key lies between them.
+"""A fast path that inserts many new keys in one step, if they are sorted and no existing key lies between them.
 
 Bulk loads write such keys, and a member that catches up applies them again.
 """
@@ -24,9 +24,10 @@ PutRow = tuple[bytes, bytes, int]
 
 
 def put_new(index: Index, rows: Sequence[PutRow], main: int, sub: int) -> list[Change] | None:
-    """Put ``rows`` as changes ``sub``, ``sub`` + 1, … of revision ``main``.
+    """Insert new keys in one step as part of revision ``main``, with sub-revisions that start at ``sub``.
 
-    Return None without changing anything if the keys are not such a run.
+    Return None without changing anything unless the keys are new, are in ascending order, and have no existing key
+    between them.
     """
     keys = [row[0] for row in rows]
     position = index.live.gap(keys[0], keys[-1])

@@ -32,7 +32,10 @@ SORT_KEYS: Final[dict[int, Callable[[bytes], Any]]] = {
 
 
 def filter_by_revision(q: Query, entries: list[bytes]) -> list[bytes]:
-    """Return the entries inside the query's inclusive revision bounds; 0 is no bound."""
+    """Return the entries that satisfy the query's minimum and maximum mod and create revisions.
+
+    The bounds are inclusive, and a bound of 0 is ignored.
+    """
     if q.max_mod:
         entries = [e for e in entries if mod_of(e) <= q.max_mod]
     if q.min_mod:
@@ -45,7 +48,7 @@ def filter_by_revision(q: Query, entries: list[bytes]) -> list[bytes]:
 
 
 def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[bytes]]:
-    """Sort ``entries``, which are in key order, by the query's target. Yield between slices.
+    """Sort ``entries``, which are in key order, by the query's target. Yield between time slices.
 
     The order NONE is treated as ASCEND.
     """
@@ -96,7 +99,7 @@ def _first_index(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -
 
 
 def _with_ties(keys: list[Any], entries: list[bytes], down: bool) -> Generator[None, None, list[bytes]]:
-    """Return the entries sorted, equal ones in the order that Go's sort leaves them in."""
+    """Sort the entries by ``keys``. Entries with equal keys end up in the same order as with Go's sort."""
     ranks = {key: rank for rank, key in enumerate(sorted(set(keys), reverse=down))}
     pairs = [(ranks[key], entry) for key, entry in zip(keys, entries, strict=True)]
     if len(ranks) < len(pairs):
@@ -107,7 +110,7 @@ def _with_ties(keys: list[Any], entries: list[bytes], down: bool) -> Generator[N
 
 
 def _draining(run: list[tuple[Any, bytes]]) -> Iterator[tuple[Any, bytes]]:
-    """Yield and release each pair, so that a million pairs are not all freed at the end."""
+    """Yield each pair of ``run`` and remove it from the list, so that a million pairs are not all freed at the end."""
     run.reverse()
     while run:
         yield run.pop()

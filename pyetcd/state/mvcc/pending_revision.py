@@ -1,4 +1,4 @@
-"""A draft of the next revision, which is written in slices while readers see the previous state.
+"""Builds the next revision as a draft, in time slices, while readers still see the previous state.
 
 ``store`` is a separate Store with copy-on-write live and dead keys. The changes that it adds to the shared history have
 the next revision, which no read can request yet. Compactions wait until the draft is accepted.
@@ -15,11 +15,14 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.state.mvcc.tree import LiveTree
 
 LEAVES: Final = 4
-"""The number of replaced leaves that one slice frees, which is at most 2,000 entries."""
+"""The number of replaced leaves that one time slice frees, which is at most 2,000 entries."""
 
 
 class RevisionDraft:
-    """The next revision of ``base``, which must not be written to until ``accept``."""
+    """A pending revision that readers of the store ``base`` cannot see yet.
+
+    Do not write to ``base`` until ``accept``.
+    """
 
     def __init__(self, base: Store) -> None:
         assert not base.drafting
@@ -48,7 +51,7 @@ class RevisionDraft:
 
 
 def free_tree(before: LiveTree) -> Iterator[None]:
-    """Free a replaced tree in slices. Freeing a million entries in one step takes 0.1 seconds."""
+    """Free a replaced tree in time slices. Freeing a million entries in one step takes 0.1 seconds."""
     while before.leaves:
         del before.leaves[-LEAVES:]
         yield

@@ -18,7 +18,7 @@ TARGET_VALUE: Final = 4
 
 
 class Query:
-    """A RangeRequest.
+    """The parameters of a RangeRequest, in the form that the store uses.
 
     ``end`` is b"" for a single key, b"\\0" for all keys from ``key`` on, or else the exclusive end of the interval.
     ``plain`` is true if the query uses the default order, has no filter and returns values.
@@ -70,7 +70,7 @@ class Query:
         self.plain = not (order or target or keys_only or min_mod or max_mod or min_create or max_create)
 
     def check(self) -> None:
-        """Raise InvalidSortOption for an order or target outside the enumeration."""
+        """Raise InvalidSortOption if the sort order or the sort target is unknown."""
         if not (0 <= self.order <= ORDER_DESCEND and 0 <= self.target <= TARGET_VALUE):
             raise InvalidSortOption
 
@@ -80,7 +80,10 @@ class Query:
 
     @property
     def explicit_order(self) -> bool:
-        """True when everything must be read before the order is known; the limit then applies to the sorted result."""
+        """True if the query requests an order other than ascending keys.
+
+        All entries must then be read before the order is known, and the limit applies to the sorted result.
+        """
         return self.order != ORDER_NONE and not (self.target == TARGET_KEY and self.order == ORDER_ASCEND)
 
 

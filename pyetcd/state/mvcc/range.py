@@ -1,8 +1,8 @@
-"""Executes range queries, in one step for plain queries of the current revision and otherwise in bounded slices.
+"""Executes range queries, in one step for plain queries of the current revision and otherwise in bounded time slices.
 
 At an older revision, the interval is read in pieces while writes continue. Each piece looks up its position by key, and
-every key is always either live or dead, so no key is missed. Only a compaction could remove the revision. To prevent
-that, a read that yields between pieces registers in the index's readers.
+every key is always either in the live tree or in the set of deleted keys, so no key is missed. Only a compaction could
+remove the revision. To prevent that, a read that yields between pieces registers in the index's readers.
 """
 
 from __future__ import annotations
@@ -29,7 +29,9 @@ Entry = bytes | int  # a framed KeyValue that is in memory, or the packed revisi
 
 
 def range_at(index: Index, q: Query, current: int) -> RangeResult:
-    """Return the result in one step. ``current`` is the current revision, or the next one inside a transaction.
+    """Execute a range query in one step.
+
+    ``current`` is the current revision, or the next revision inside a transaction.
 
     Raises Compacted, FutureRevision or InvalidSortOption. Reading directly from the live tree takes 1.2 µs for one key
     and 37 µs for 1,000 keys, compared with 6.4 µs and 87 µs through range_steps (`make micro`).
@@ -47,7 +49,7 @@ def range_at(index: Index, q: Query, current: int) -> RangeResult:
 
 
 def _interval(live: LiveTree, q: Query, current: int) -> RangeResult:
-    """Execute a plain interval query at the current revision, using only position arithmetic and list slices."""
+    """Execute an unfiltered range query in key order at the current revision, using only positions and list slicing."""
     start, stop = live.bounds(q.key, q.end)
     count = live.count(start, stop)
     if q.count_only or not count:
@@ -59,7 +61,9 @@ def _interval(live: LiveTree, q: Query, current: int) -> RangeResult:
 
 
 def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | None]:
-    """Yield None between slices, and then the result of the query as of the first slice.
+    """Execute a range query incrementally. Yield None between time slices, and then the result.
+
+    The result reflects the store at the first time slice.
 
     Writes between the slices do not affect the result.
     """
@@ -84,7 +88,7 @@ def _count(index: Index, q: Query, revision: int, current: int) -> Generator[Non
 
 
 def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[None, None, RangeResult]:
-    """Read, filter, sort, limit and strip the entries, in that order.
+    """Execute any range query: read, filter, sort and limit the entries, and then strip values for keys_only.
 
     Without a filter or an explicit order, only limit + 1 entries are read, even if they are then sorted by a target
     other than KEY. This reproduces a quirk of etcd.
@@ -116,7 +120,10 @@ def _pinned(live: LiveTree, key: bytes, end: bytes | None, n: int) -> Iterable[C
 
 
 def _gather(q: Query, source: Iterable[Chunk], wanted: int) -> Generator[None, None, tuple[list[bytes], int]]:
-    """Return the entries that pass the filters, and the number read. Stop after ``wanted`` entries unless it is 0."""
+    """Collect the entries of ``source`` that pass the query's filters, and return them with the number of entries read.
+
+    Stop after ``wanted`` entries, unless ``wanted`` is 0.
+    """
     entries: list[bytes] = []
     seen = work = 0
     for part in source:
@@ -132,7 +139,7 @@ def _gather(q: Query, source: Iterable[Chunk], wanted: int) -> Generator[None, N
 
 
 def _rope(q: Query, entries: list[bytes], n: int, *, keep_lease: bool) -> Generator[None, None, Rope]:
-    """Return the first ``n`` entries as a rope, without their values for a keys_only query.
+    """Return the first ``n`` entries as a Rope (a chunked byte sequence). A keys_only query omits the values.
 
     keys_only also omits the lease, because etcd 3.7 serves such a query from its index. When sorting by VALUE, etcd
     reads the full entries, so the lease is kept.
@@ -151,7 +158,7 @@ def _rope(q: Query, entries: list[bytes], n: int, *, keep_lease: bool) -> Genera
 
 
 def exclusive_end(key: bytes, end: bytes) -> bytes | None:
-    """Return the exclusive bound of a Query's interval, None for the end of the keyspace."""
+    """Convert a range_end to an exclusive upper bound. Return None if the range extends to the end of the keyspace."""
     if not end:
         return key + b"\0"
     return None if end == b"\0" else end
@@ -178,7 +185,10 @@ def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int 
 
 
 def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revision: int) -> list[Entry]:
-    """Return the entries of one run of live keys and of the dead ones between them."""
+    """Return the entries that existed at ``revision``, among keys ``a`` to ``b`` - 1 of leaf ``i`` and ``dead_keys``.
+
+    ``dead_keys`` are the deleted keys in the same part of the keyspace.
+    """
     leaf, bound, at = index.live.leaves[i], after(revision), index.history.at
     keys = leaf.keys[a:b]
     entries: list[Entry] = [
@@ -193,12 +203,12 @@ def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revisio
 
 
 def fetch_entries(index: Index, entries: list[Entry]) -> list[bytes]:
-    """Return the entries with every revision among them read from the backend."""
+    """Return ``entries`` with each revision number replaced by its encoded KeyValue from the backend."""
     return [entry if isinstance(entry, bytes) else index.fetch(entry) for entry in entries]
 
 
 def count_steps(index: Index, key: bytes, end: bytes | None, revision: int, current: int) -> Generator[None, None, int]:
-    """Return the number of keys that existed in [key, end) at ``revision``, yielding between slices.
+    """Return the number of keys that existed in [key, end) at ``revision``, yielding between time slices.
 
     ``current`` is the current revision. The function either scans the interval, or takes the current count and undoes
     the later changes, whichever is less work.
@@ -227,7 +237,7 @@ def _count_by_walk(index: Index, key: bytes, end: bytes | None, revision: int) -
 
 
 def count(index: Index, key: bytes, end: bytes | None, revision: int) -> int:
-    """Run ``count_steps`` to completion and return its result."""
+    """Return the number of keys that existed in [key, end) at ``revision``. This runs ``count_steps`` in one step."""
     steps = count_steps(index, key, end, revision, index.revision)
     while True:
         try:
@@ -262,7 +272,10 @@ class RangeStreamCursor:
         self.revision = index.resolve(q.revision, index.revision)
 
     def next(self, limit: int) -> tuple[list[bytes], bool]:
-        """Return the next ``limit`` framed entries (<= 0: all of them) and whether more follow; raises Compacted."""
+        """Return the next ``limit`` encoded KeyValues, and whether more follow.
+
+        A ``limit`` of 0 or less returns all remaining KeyValues. Raises Compacted.
+        """
         if self._index.compact_revision > self.revision:
             raise Compacted
         entries: list[bytes] = []
@@ -282,7 +295,7 @@ class RangeStreamCursor:
         return entries, more
 
     def remaining(self) -> int:
-        """Return how many entries ``next`` has not given yet; raises Compacted."""
+        """Return the number of entries that ``next`` has not returned yet. Raises Compacted."""
         if self._index.compact_revision > self.revision:
             raise Compacted
         return count(self._index, self._next, self._end, self.revision)

@@ -1,4 +1,4 @@
-"""Tracks sliced reads of old revisions, so that compactions do not remove the revisions that they need."""
+"""Tracks in-progress reads of old revisions, so that compactions do not remove the revisions that these reads need."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rebuilds the index from the backend after a restart, with one pass over all revisions and one sort.
+"""Rebuilds the index from the backend after a restart, with one scan of all revisions and one sort.
 
 Startup waits for this with up to a million keys, so the rows are processed in columns. All per-row work runs in C or in
 a single comprehension. While no key is repeated or deleted, the loader needs only a set of the keys. From the first
@@ -27,7 +27,7 @@ BATCH: Final = 2000  # rows per batch; few enough to fit the CPU cache and to le
 
 
 def load(index: Index, columns: tuple[int, Iterator[Rows]] | None = None) -> int | None:
-    """Fill a new index. Return the revision of an unfinished compaction, or None.
+    """Load all revisions from the backend into a new index. Return the revision of an unfinished compaction, or None.
 
     A caller that already has all revisions in the form of Backend.columns can pass them as ``columns``.
     """
@@ -62,7 +62,7 @@ class _Loader:
         self._skip = skip
 
     def feed(self, raws: Sequence[bytes], bodies: Sequence[bytes]) -> None:
-        """Add one batch: keys of the backend and their bodies."""
+        """Add one batch of backend rows. ``raws`` has the revision keys, and ``bodies`` has the encoded KeyValues."""
         revs = revisions(raws, self._skip)
         try:
             keys = _keys(bodies)
@@ -80,7 +80,9 @@ class _Loader:
             self._place(self._newest, start, keys, revs)
 
     def _feed_without_blanks(self, raws: Sequence[bytes], bodies: Sequence[bytes]) -> None:
-        """Add a batch, skipping the blank record that a restore with a revision bump leaves. No request can read it.
+        """Add a batch of rows, but skip the empty record that a restore with a revision bump leaves.
+
+        No request can read that record.
 
         See docs/protocol/files.md#restore-and-etcdutl.
         """
@@ -91,7 +93,7 @@ class _Loader:
             self.feed([raw for raw, _ in rows], [body for _, body in rows])
 
     def _all_new(self, keys: list[bytes], raws: Sequence[bytes]) -> bool:
-        """Return whether the batch has no tombstone and no key that was there before."""
+        """Return whether the batch has only new keys, which means no tombstones and no key that was loaded before."""
         if len(b"".join(raws)) > len(raws) * (self._skip + 17):
             return False
         seen = self._seen
@@ -136,7 +138,7 @@ class _Loader:
 
 
 def _keys(bodies: Sequence[bytes]) -> list[bytes]:
-    """Return the key of each body; raises IndexError when one is blank."""
+    """Return the key of each encoded KeyValue. Raises IndexError if a record is empty."""
     sizes = set(map(itemgetter(1), bodies))
     size = sizes.pop()
     if not sizes and size < 0x80:  # all keys have the same size, so one slice object works for all
@@ -153,7 +155,9 @@ def _framed(bodies: Sequence[bytes]) -> list[bytes]:
 
 
 def revisions(raws: Sequence[bytes], skip: int = 0) -> list[int]:
-    """Return the packed revisions of ascending backend keys that have ``skip`` prefix bytes. Raises ValueError.
+    """Convert sorted backend keys to packed revisions (one integer each).
+
+    The first ``skip`` bytes of each key are ignored. Raises ValueError for an invalid key.
 
     A batch of 2,000 keys takes 90 µs, compared with 840 µs with from_key (`make micro`).
     """
@@ -169,7 +173,7 @@ def revisions(raws: Sequence[bytes], skip: int = 0) -> list[int]:
 
 
 def _from_columns(count: int, column: list[bytes]) -> list[int]:
-    """Return the packed revisions, given the byte columns of all keys.
+    """Convert ``count`` backend keys to packed revisions (one integer each). ``column[i]`` has byte i of every key.
 
     Four bytes of each main revision and sub-revision are copied into 64-bit lanes. All sub-revisions are then shifted
     together, as one integer that spans the batch.

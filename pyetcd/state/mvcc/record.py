@@ -7,6 +7,8 @@ The store uses two forms:
 - A **framed** entry is ``0x12, length, body``. This is field 2 of RangeResponse, of PutResponse (prev_kv) and of watch
   events, so a response can be built by concatenating pre-encoded pieces.
 
+Other docstrings also call a framed entry a length-delimited KeyValue.
+
 The field numbers are: key 1, create_revision 2, mod_revision 3, version 4, value 5 and lease 6.
 """
 
@@ -18,7 +20,7 @@ from pyetcd.pb.varint import VARINTS, read_varint, varint
 
 
 class KeyValue(NamedTuple):
-    """One KeyValue, decoded."""
+    """A decoded mvccpb.KeyValue."""
 
     key: bytes
     create_revision: int
@@ -47,13 +49,13 @@ FRAMES: Final[tuple[bytes, ...]] = tuple([_FRAME + v for v in VARINTS[:_FRAMES]]
 
 
 def frame(body: bytes) -> bytes:
-    """Return ``body`` as field 2 of a message."""
+    """Wrap an encoded KeyValue as a length-delimited protobuf field with field number 2."""
     size = len(body)
     return (FRAMES[size] if size < _FRAMES else _FRAME + varint(size)) + body
 
 
 def body_of(framed: bytes) -> bytes:
-    """Return the encoded KeyValue inside a framed entry."""
+    """Return the encoded KeyValue in ``framed``, without its protobuf tag and length."""
     return framed[_body_start(framed) :]
 
 
@@ -65,7 +67,7 @@ def _body_start(framed: bytes) -> int:
 
 
 def _tail(value: bytes, lease: int) -> bytes:
-    """Return the fields value and lease."""
+    """Encode the ``value`` and ``lease`` fields of a KeyValue."""
     if lease:
         lease_field = _LEASE + varint(lease)
         return _VALUE + varint(len(value)) + value + lease_field if value else lease_field
@@ -73,7 +75,7 @@ def _tail(value: bytes, lease: int) -> bytes:
 
 
 def encode_tombstone(key: bytes) -> bytes:
-    """Return the record of a delete in the backend: only the key."""
+    """Encode the tombstone that the backend stores for a deleted key: a KeyValue that has only the key."""
     return _KEY + varint(len(key)) + key
 
 
@@ -87,12 +89,14 @@ def encode_tombstones(keys: list[bytes]) -> list[bytes]:
 
 
 def encode_deleted(key: bytes, mod: int) -> bytes:
-    """Return the body of the KeyValue in a DELETE event: key and mod_revision."""
+    """Encode the KeyValue of a DELETE event, which has only the key and the mod revision."""
     return _KEY + varint(len(key)) + key + _MOD + varint(mod)
 
 
 def encode_next_version(framed: bytes, key_size: int, main: int, value: bytes, lease: int) -> bytes:
-    """Return the body that replaces the live entry ``framed``, with the same key and create revision.
+    """Encode the KeyValue for an update of an existing key. ``framed`` is the key's current KeyValue.
+
+    The key and the create revision stay the same.
 
     The version is incremented. This is the hot path, so the key and the create revision are copied as bytes. That takes
     0.9 µs, compared with 4.2 µs to decode and encode them (`make micro`).
@@ -119,9 +123,9 @@ def encode_next_version(framed: bytes, key_size: int, main: int, value: bytes, l
 
 
 def encode_first_version(key: bytes, main: int, value: bytes, lease: int) -> bytes:
-    """Return the body of a key that did not exist: create and mod revision ``main``, version 1.
+    """Encode the KeyValue of a new key, with version 1 and with ``main`` as its create revision and mod revision.
 
-    It takes 0.5 µs, against 1.1 field by field (`make micro`).
+    This takes 0.5 µs, compared with 1.1 µs to encode the fields one at a time (`make micro`).
     """
     revision = varint(main)
     size = len(key)
@@ -136,7 +140,7 @@ def encode_first_version(key: bytes, main: int, value: bytes, lease: int) -> byt
 
 
 def key_of_body(body: bytes) -> bytes:
-    """Return the key of a body, where it is always the first field."""
+    """Return the key of an encoded KeyValue. The key is always the first field."""
     size = body[1]
     if size < 0x80:
         return body[2 : 2 + size]
@@ -145,14 +149,17 @@ def key_of_body(body: bytes) -> bytes:
 
 
 def key_of(framed: bytes) -> bytes:
-    """Return the key of a framed entry."""
+    """Return the key of a length-delimited KeyValue."""
     start = 2 if framed[1] < 0x80 else _body_start(framed)
     size, at = read_varint(framed, start + 1)
     return framed[at : at + size]
 
 
 def _numbers(framed: bytes) -> tuple[int, int, int, int]:
-    """Return create, mod and version of a live framed entry, and the index after them."""
+    """Return the create revision, mod revision and version of a length-delimited KeyValue, and the offset after them.
+
+    The KeyValue must not be a tombstone.
+    """
     start = 2 if framed[1] < 0x80 else _body_start(framed)
     size, at = read_varint(framed, start + 1)
     create, at = read_varint(framed, at + size + 1)
@@ -184,7 +191,10 @@ def value_of(framed: bytes) -> bytes:
 
 
 def lease_of(framed: bytes) -> int:
-    """Return the lease ID of a live framed entry (signed), 0 for none."""
+    """Return the signed lease ID of a length-delimited KeyValue, or 0 if the key has no lease.
+
+    The KeyValue must not be a tombstone.
+    """
     at = _numbers(framed)[3]
     if at < len(framed) and framed[at] == _VALUE_BYTE:
         size, at = read_varint(framed, at + 1)
@@ -210,6 +220,6 @@ def without_value(framed: bytes, *, keep_lease: bool) -> bytes:
 
 
 def decode(framed: bytes) -> KeyValue:
-    """Return all fields of a live framed entry."""
+    """Decode all fields of a length-delimited KeyValue, which must not be a tombstone."""
     create, mod, version, _ = _numbers(framed)
     return KeyValue(key_of(framed), create, mod, version, value_of(framed), lease_of(framed))

@@ -16,7 +16,7 @@ from pyetcd.state.mvcc.store import Store
 
 DELETE: Final = 1
 SLICE: Final = 200
-"""The number of events replayed per slice, which takes about 2 ms."""
+"""The number of events replayed per time slice, which takes about 2 ms."""
 
 
 def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[list[Change], list[bytes]]:
@@ -35,7 +35,9 @@ def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[l
 def replay_steps(
     store: Store, main: int, events: Iterable[Event], changes: list[Change], different: list[bytes]
 ) -> Iterator[None]:
-    """The sliced form of ``replay_revision``, for a draft. It appends to ``changes`` and ``different``.
+    """Replay a revision as ``replay_revision`` does, but yield between time slices.
+
+    ``store`` is a draft of the next revision. The results are appended to ``changes`` and ``different``.
 
     The ``prev`` of a change is the state before the transaction, even if the key changes twice in the transaction.
     """

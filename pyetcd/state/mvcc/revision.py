@@ -16,7 +16,7 @@ SUB_ZERO: Final = b"_" + bytes(8)
 
 
 def pack(main: int, sub: int, tombstone: bool = False) -> int:
-    """Return the packed form of one revision."""
+    """Pack a main revision, a sub-revision and the tombstone flag into one integer."""
     assert main >= 0 and 0 <= sub <= SUB_MASK
     return main << MAIN_SHIFT | sub << 1 | tombstone
 
@@ -30,30 +30,33 @@ def sub_revision(packed: int) -> int:
 
 
 def after(main: int) -> int:
-    """Return the smallest packed revision that is greater than every change of ``main``: a bound for bisection."""
+    """Return the smallest packed revision above every change of ``main``, as a bound for binary search."""
     return main + 1 << MAIN_SHIFT
 
 
 def to_key(packed: int) -> bytes:
-    """Return the key of the ``key`` bucket: 8 bytes main, ``_``, 8 bytes sub, and ``t`` for a tombstone."""
+    """Convert a packed revision to its key in the ``key`` bucket.
+
+    The key consists of the 8-byte main revision, ``_``, the 8-byte sub-revision, and ``t`` for a tombstone.
+    """
     main, sub = packed >> MAIN_SHIFT, packed >> 1 & SUB_MASK
     return main.to_bytes(8, "big") + b"_" + sub.to_bytes(8, "big") + (b"t" if packed & TOMBSTONE else b"")
 
 
 def put_keys(main: int, sub: int, count: int) -> list[bytes]:
-    """Return the keys of ``count`` puts of one revision, from ``sub`` on."""
+    """Return the backend keys for ``count`` puts in revision ``main``, with sub-revisions that start at ``sub``."""
     head = main.to_bytes(8, "big") + b"_"
     return [head + number.to_bytes(8, "big") for number in range(sub, sub + count)]
 
 
 def tombstone_keys(main: int, sub: int, count: int) -> list[bytes]:
-    """Return the keys of ``count`` tombstones of one revision, from ``sub`` on."""
+    """Return the backend keys for ``count`` tombstones in revision ``main``, starting at sub-revision ``sub``."""
     head = main.to_bytes(8, "big") + b"_"
     return [head + number.to_bytes(8, "big") + b"t" for number in range(sub, sub + count)]
 
 
 def from_key(key: bytes) -> int:
-    """Return the packed revision of a key of the ``key`` bucket; raises ValueError when it is none."""
+    """Convert a key of the ``key`` bucket to a packed revision. Raises ValueError if it is not a valid revision key."""
     if len(key) not in (17, 18) or key[8] != 0x5F or key[17:] not in (b"", b"t"):
         raise ValueError(f"not a revision key: {key.hex()}")
     from_bytes = int.from_bytes

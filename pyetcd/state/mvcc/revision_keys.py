@@ -40,7 +40,10 @@ class RevisionKeySet:
             yield from part
 
     def forget(self, keys: Iterable[bytes], last: bytes) -> None:
-        """Free the parts of ``keys`` that are before ``last``. All keys up to ``last`` must have been deleted."""
+        """Free the shards that contain ``keys`` and lie entirely before ``last``.
+
+        All keys up to ``last`` must have been deleted from the backend.
+        """
         for start in {key[:_SHARED_PREFIX_BYTES] for key in keys}:
             if start < last[:_SHARED_PREFIX_BYTES]:
                 self._parts.pop(start, None)

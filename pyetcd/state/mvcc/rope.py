@@ -1,4 +1,4 @@
-"""Ropes of pre-encoded pieces, which hold a response's entries without copying them until they are sent."""
+"""Rope, a byte sequence made of references to encoded entries, so that a response is not copied until it is sent."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Chunk = Sequence[bytes]  # entries; never changed once a Rope holds it (leaves c
 
 
 class Rope:
-    """A sequence of ``size`` bytes that is stored as ``chunks`` of entries.
+    """A sequence of ``size`` bytes that is stored as lists (``chunks``) of encoded entries instead of one bytes object.
 
     Later writes to the store do not change a rope.
     """
@@ -24,7 +24,7 @@ class Rope:
         self.chunks = chunks
 
     def pieces(self) -> Iterator[bytes]:
-        """Yield the bytes in pieces of at most 64 KiB; a larger entry is cut."""
+        """Yield the contents as byte strings of at most 64 KiB. A larger entry is split."""
         for chunk in self.chunks:
             yield from _chunk_pieces(chunk)
 
@@ -33,7 +33,7 @@ class Rope:
         return b"".join([b"".join(chunk) for chunk in self.chunks])
 
     def entries(self) -> list[bytes]:
-        """Return the framed entries one by one."""
+        """Return the encoded KeyValues as a flat list."""
         return [entry for chunk in self.chunks for entry in chunk]
 
 
@@ -41,7 +41,10 @@ EMPTY: Final = Rope(0, ())
 
 
 def _chunk_pieces(chunk: Chunk) -> Iterator[bytes]:
-    """Join entries into pieces, estimating from the first entry's size. Entries in a leaf have similar sizes."""
+    """Join the entries of a chunk into byte strings of at most 64 KiB.
+
+    The number of entries to join is estimated from the first entry, because entries in a leaf have similar sizes.
+    """
     at, target_size = 0, PIECE * 3 // 4
     while at < len(chunk):
         run = chunk[at : at + max(target_size // len(chunk[at]), 1)]
@@ -50,7 +53,10 @@ def _chunk_pieces(chunk: Chunk) -> Iterator[bytes]:
 
 
 def _run_pieces(run: Chunk) -> Iterator[bytes]:
-    """Yield a run as one piece if it fits, and otherwise split it in half. An oversized entry is split too."""
+    """Yield the entries of ``run`` as one byte string if they fit in 64 KiB, and otherwise split the list in half.
+
+    A single oversized entry is also split.
+    """
     if sum(map(len, run)) <= PIECE:
         yield b"".join(run)
     elif len(run) == 1:

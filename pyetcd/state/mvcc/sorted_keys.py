@@ -51,7 +51,7 @@ class SortedKeys:
         return j < len(chunk) and chunk[j] == key
 
     def add(self, key: bytes) -> None:
-        """Add a key that is not there."""
+        """Add a key that is not in the set yet."""
         i = bisect_right(self.firsts, key) - 1
         chunk = self.chunks[i] if self.borrowed is None else self._own(i)
         chunk.insert(bisect_left(chunk, key), key)
@@ -88,7 +88,7 @@ class SortedKeys:
         self.firsts.insert(i + 1, right[0])
 
     def discard(self, key: bytes) -> None:
-        """Remove a key; absent ones are ignored."""
+        """Remove a key. Do nothing if the key is not in the set."""
         i = bisect_right(self.firsts, key) - 1
         chunk = self.chunks[i]
         j = bisect_left(chunk, key)
@@ -99,13 +99,13 @@ class SortedKeys:
                 del self.chunks[i], self.firsts[i]
 
     def fill(self, keys: list[bytes]) -> None:
-        """Replace everything by sorted, distinct ``keys``."""
+        """Replace the contents of the set with ``keys``, which must be sorted and distinct."""
         starts = range(0, len(keys), FULL // 2) if keys else range(1)
         self.chunks = [keys[s : s + FULL // 2] for s in starts]
         self.firsts = [b"" if s == 0 else keys[s] for s in starts]
 
     def slice(self, start: bytes, stop: bytes | None, limit: int) -> list[bytes]:
-        """Return up to ``limit`` keys of [start, stop), ascending; without ``stop`` to the end of the keyspace."""
+        """Return up to ``limit`` keys of [start, stop) in ascending order. A ``stop`` of None means no upper bound."""
         found: list[bytes] = []
         i = bisect_right(self.firsts, start) - 1
         a = bisect_left(self.chunks[i], start)

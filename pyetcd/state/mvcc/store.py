@@ -28,7 +28,7 @@ _KEY: Final = Bucket.KEY
 
 
 class Store(Index):
-    """An Index with methods for all reads and writes."""
+    """The MVCC key-value store: an Index with methods for all reads and writes."""
 
     __slots__ = ("_compaction", "hashes")
 
@@ -38,7 +38,10 @@ class Store(Index):
         self._compaction: Compaction | None = None
 
     def load(self) -> None:
-        """Rebuild the store from the backend. The caller must step any unfinished ``compaction``."""
+        """Rebuild the store from the backend.
+
+        If ``compaction`` is set afterward, the caller must run it to completion.
+        """
         unfinished = rebuild.load(self)
         if unfinished is not None:
             self.compact(unfinished)
@@ -51,7 +54,7 @@ class Store(Index):
     # -- reading
 
     def get(self, key: bytes) -> bytes | None:
-        """Return the newest framed KeyValue of a live key, None when there is none."""
+        """Return the KeyValue of ``key`` as a length-delimited protobuf field, or None if the key does not exist."""
         return self.live.get(key)
 
     def range(self, q: Query) -> RangeResult:
@@ -59,13 +62,16 @@ class Store(Index):
         return range_at(self, q, self.revision)
 
     def range_steps(self, q: Query) -> Iterator[RangeResult | None]:
-        """Yield None between slices, and then the result of the query as of the first slice."""
+        """Execute a range query incrementally. Yield None between time slices, and then the result.
+
+        The result reflects the store at the first time slice.
+        """
         if 0 < q.revision < self.revision:
             return self.restart_if_replaced(lambda: range_steps(self, q, self.revision))
         return range_steps(self, q, self.revision)  # The first slice takes all entries that this read needs.
 
     def stream(self, q: Query) -> RangeStreamCursor:
-        """Return a cursor pinned to a revision, for RangeStream; raises Compacted or FutureRevision."""
+        """Return a cursor pinned to a revision, for RangeStream. Raises Compacted or FutureRevision."""
         return RangeStreamCursor(self, q)
 
     def changes(
@@ -81,7 +87,9 @@ class Store(Index):
     def changes_in_parts(
         self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, most: int
     ) -> tuple[list[tuple[int, list[Change]]], int]:
-        """Return up to ``most`` changes as ``changes`` does, and the sub-revision at which to resume.
+        """Return up to ``most`` changes, grouped by revision, and the sub-revision at which to resume.
+
+        The other arguments are the same as for ``changes``.
 
         The sub-revision is 0 unless the read stopped inside a revision. It cannot be derived by counting changes,
         because compaction leaves gaps between sub-revisions.
@@ -91,25 +99,25 @@ class Store(Index):
     # -- writing
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> Change:
-        """Put one key as one revision."""
+        """Put one key in a new revision."""
         main = self.revision + 1
         change = self.write(key, value, lease, main, 0)
         self.revision = main
         return change
 
     def delete_range(self, key: bytes, end: bytes) -> Deletions:
-        """Delete an interval as one revision, if anything matches; the changes are ascending."""
+        """Delete a key range in a new revision, if any key matches. The changes are returned in ascending key order."""
         changes = self.erase(key, end, self.revision + 1, 0)
         if changes:
             self.revision += 1
         return changes
 
     def begin(self) -> WriteTxn:
-        """Begin several changes in one revision."""
+        """Begin a write transaction, whose changes share one revision."""
         return WriteTxn(self)
 
     def write(self, key: bytes, value: bytes, lease: int, main: int, sub: int) -> Change:
-        """Put one key as change ``sub`` of revision ``main``.
+        """Put one key at the main revision ``main`` and the sub-revision ``sub``.
 
         This is the hot path, so its steps are deliberately inlined.
         """
@@ -146,7 +154,7 @@ class Store(Index):
         return change
 
     def erase(self, key: bytes, end: bytes, main: int, sub: int) -> Deletions:
-        """Delete the live keys of an interval as changes ``sub``, ``sub`` + 1, … of revision ``main``."""
+        """Delete the existing keys in a range as part of revision ``main``, starting at sub-revision ``sub``."""
         return bulk_delete.erase(self, key, end, main, sub)
 
     def erase_keys(self, keys: Iterable[bytes]) -> Deletions:
@@ -159,7 +167,9 @@ class Store(Index):
     # -- compaction and hashes
 
     def compact(self, revision: int) -> Compaction:
-        """Compact immediately for readers. Call ``step`` on the result to remove the old revisions in batches.
+        """Compact the store at ``revision``. Readers see the effect immediately.
+
+        Call ``step`` on the result to remove the old revisions in batches.
 
         Raises Compacted or FutureRevision. This writes scheduledCompactRev, so commit the backend before stepping.
         """
@@ -168,16 +178,22 @@ class Store(Index):
 
     @property
     def compaction(self) -> Compaction | None:
-        """The newest compaction while its background pass is unfinished, including a pass that ``load`` resumed."""
+        """The newest compaction if it is still removing old revisions, or else None.
+
+        This includes a compaction that ``load`` has resumed.
+        """
         newest = self._compaction
         return None if newest is None or newest.done else newest
 
     def hash_kv(self, revision: int) -> HashResult:
-        """Return the HashKV of a revision (docs/protocol/maintenance.md#hashkv); raises Compacted or FutureRevision."""
+        """Return the HashKV of a revision (docs/protocol/maintenance.md#hashkv). Raises Compacted or FutureRevision."""
         return next(result for result in self.hash_kv_steps(revision) if result is not None)
 
     def hash_kv_steps(self, revision: int) -> Iterator[HashResult | None]:
-        """Yield None between bounded slices, then the HashKV of a revision as it was at the first slice."""
+        """Compute the HashKV of a revision incrementally. Yield None between time slices, and then the result.
+
+        The result reflects the store at the first time slice.
+        """
         return self.restart_if_replaced(lambda: hash_steps(self, self.hashes, revision))
 
     # -- checking
@@ -188,12 +204,15 @@ class Store(Index):
         return f"{name} {self.history.describe(key, self.live.revision_of(key))}".rstrip()
 
     def check(self) -> None:
-        """Assert every invariant, against the backend too; slow, for tests and offline checks."""
+        """Assert every invariant, including consistency with the backend.
+
+        This is slow, and is for tests and offline checks.
+        """
         invariants.check(self)
 
 
 class WriteTxn:
-    """Several changes under one main revision (docs/protocol/kv.md#revisions).
+    """A write transaction, whose changes share one main revision (docs/protocol/kv.md#revisions).
 
     ``changes`` is in execution order, and each change's index is its sub-revision. Call ``end`` once to finish. Changes
     are written directly and are never rolled back. As in etcd, ``apply`` checks everything that can fail before the
@@ -210,11 +229,14 @@ class WriteTxn:
 
     @property
     def revision(self) -> int:
-        """The revision for nested responses: the starting revision, plus one after the first change."""
+        """The revision to report for each operation: the starting revision, plus one after the first change."""
         return self._begin + 1 if self.changes else self._begin
 
     def range(self, q: Query) -> RangeResult:
-        """Run a query that sees the changes so far. Raises Compacted, FutureRevision or InvalidSortOption."""
+        """Run a query that sees the transaction's changes so far.
+
+        Raises Compacted, FutureRevision or InvalidSortOption.
+        """
         return range_at(self._store, q, self.revision)
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> Change:
@@ -223,7 +245,7 @@ class WriteTxn:
         return change
 
     def put_all(self, rows: Sequence[PutRow]) -> None:
-        """Put every row."""
+        """Put each ``(key, value, lease)`` row."""
         store, main = self._store, self._begin + 1
         for at in range(0, len(rows), MAX_KEYS):
             part = rows[at : at + MAX_KEYS]
@@ -236,7 +258,7 @@ class WriteTxn:
                 self.changes += changes
 
     def delete_range(self, key: bytes, end: bytes) -> list[Change]:
-        """Delete an interval; return the changes of this operation alone."""
+        """Delete a key range, and return only the changes of this operation."""
         changes = list(self._store.erase(key, end, self._begin + 1, len(self.changes)))
         for change in changes:
             self._add(change)
@@ -252,7 +274,10 @@ class WriteTxn:
             self._add(change)
 
     def end(self) -> list[Change]:
-        """Make the revision current when anything changed; return all changes."""
+        """Finish the transaction and return all of its changes.
+
+        The store's revision advances if anything has changed.
+        """
         self._store.revision = self.revision
         return self.changes
 

@@ -1,4 +1,4 @@
-"""The live keys, in sorted leaves that hold each key's newest framed KeyValue.
+"""The in-memory tree of all existing keys, in sorted leaves that hold each key's current encoded KeyValue.
 
 A range read needs only a few list slices, and a count is a sum of leaf lengths. Four parallel lists hold each leaf's
 first key, the leaf itself, its key count and its size in bytes. ``sum`` over plain integers runs in C, so it covers
@@ -22,11 +22,11 @@ BY_ROPE: Final = 1
 BY_TREE: Final = 2
 
 Position = tuple[int, int]
-"""The number of a leaf and an index in it, which may be one past its last key."""
+"""A position in the tree: the index of a leaf and an index in that leaf, which may be one past its last key."""
 
 
 class Leaf:
-    """The keys, framed entries and revisions of adjacent keys, in three parallel lists.
+    """A leaf of the tree. Three parallel lists hold its sorted keys, their encoded KeyValues and their revisions.
 
     ``shared`` is nonzero if a Rope holds ``framed`` or another tree holds the leaf. LiveTree.own then copies the shared
     data before the next write.
@@ -42,7 +42,9 @@ class Leaf:
 
 
 class LiveTree:
-    """An ordered map from each live key to its framed entry and packed mod revision.
+    """An ordered map from each existing key to its encoded KeyValue and its mod revision.
+
+    The KeyValues are framed (record.py), and the revisions are packed (revision.py).
 
     There is always at least one leaf; the first begins at b"".
     """
@@ -61,7 +63,7 @@ class LiveTree:
         return sum(self.counts)
 
     def get(self, key: bytes) -> bytes | None:
-        """Return the framed entry of a key, None when it is not live."""
+        """Return the KeyValue of ``key`` as a length-delimited protobuf field, or None if the key does not exist."""
         leaf = self.leaves[bisect_right(self.firsts, key) - 1]
         keys = leaf.keys
         j = bisect_left(keys, key)
@@ -70,7 +72,7 @@ class LiveTree:
         return None
 
     def revision_of(self, key: bytes) -> int:
-        """Return the packed mod revision of a live key, 0 when it is not live."""
+        """Return the mod revision and sub-revision of ``key`` packed into one integer, or 0 if the key is missing."""
         leaf = self.leaves[bisect_right(self.firsts, key) - 1]
         j = bisect_left(leaf.keys, key)
         if j < len(leaf.keys) and leaf.keys[j] == key:
@@ -83,7 +85,10 @@ class LiveTree:
         return i, bisect_left(self.leaves[i].keys, key)
 
     def bounds(self, key: bytes, end: bytes) -> tuple[Position, Position]:
-        """Return the positions of both ends of an interval; ``end`` b"\\0" is the end of the keyspace."""
+        """Return the positions of both ends of a key range.
+
+        An ``end`` of one zero byte means the end of the keyspace.
+        """
         start = self.position(key)
         if end == b"\0":
             return start, (len(self.leaves) - 1, self.counts[-1])
@@ -94,14 +99,14 @@ class LiveTree:
         return sum(self.counts[start[0] : stop[0]]) - start[1] + stop[1]
 
     def count_between(self, key: bytes, end: bytes | None) -> int:
-        """Return the number of keys in [key, end); without ``end`` to the end of the keyspace."""
+        """Return the number of keys in [key, end). An ``end`` of None means the end of the keyspace."""
         start = self.position(key)
         if end is None:
             return sum(self.counts[start[0] :]) - start[1]
         return self.count(start, self.position(end)) if key < end else 0
 
     def advance(self, start: Position, n: int) -> Position:
-        """Return the position ``n`` keys further; there must be that many."""
+        """Return the position that is ``n`` keys after ``start``. At least ``n`` keys must follow ``start``."""
         leaf, at = start
         n += at
         counts = self.counts
@@ -128,11 +133,14 @@ class LiveTree:
         return Rope(sum(map(len, head)) + sum(self.sizes[first + 1 : last]) + sum(map(len, tail)), chunks)
 
     def items(self) -> Iterator[tuple[bytes, bytes, int]]:
-        """Yield key, framed entry and packed revision, ascending: for checks and dumps, not while the tree changes."""
+        """Yield each key with its encoded KeyValue and its packed revision, in ascending key order.
+
+        This is for checks and dumps. The tree must not change during the iteration.
+        """
         for leaf in self.leaves:
             yield from zip(leaf.keys, leaf.framed, leaf.revs, strict=True)
 
-    # -- writing (Store.put does the replacement of an entry in place itself)
+    # -- writing (Store.write replaces an existing entry in place, without these methods)
 
     def draft(self) -> LiveTree:
         """Return a copy-on-write copy. The original must not be modified while the copy is in use."""
@@ -144,7 +152,10 @@ class LiveTree:
         return draft
 
     def own(self, i: int) -> Leaf:
-        """Return a writable copy of a shared leaf. The other tree or Rope keeps the original data."""
+        """Make leaf ``i`` writable by copying its shared data, and return the leaf.
+
+        The other tree or Rope that shared the leaf keeps the original data.
+        """
         leaf = self.leaves[i]
         if leaf.shared & BY_TREE:
             leaf = self.leaves[i] = Leaf(leaf.keys.copy(), leaf.framed.copy(), leaf.revs.copy())
@@ -154,7 +165,7 @@ class LiveTree:
         return leaf
 
     def insert(self, i: int, j: int, key: bytes, framed: bytes, rev: int) -> None:
-        """Insert a new key at position (i, j)."""
+        """Insert a new key at index ``j`` of leaf ``i``."""
         leaf = self.leaves[i]
         if leaf.shared:
             leaf = self.own(i)
@@ -167,7 +178,7 @@ class LiveTree:
             self._split(i, j)
 
     def gap(self, first: bytes, last: bytes) -> Position | None:
-        """Return the position at which both keys would be inserted.
+        """Return the position at which new keys from ``first`` to ``last`` can be inserted together.
 
         Return None if any key from ``first`` to ``last`` exists, or if a leaf boundary lies between them.
         """
@@ -176,7 +187,7 @@ class LiveTree:
         return place if self.position(last) == place and (j == len(keys) or keys[j] != last) else None
 
     def insert_all(self, place: Position, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
-        """Insert ascending new keys at one position. They must fit in half a leaf."""
+        """Insert sorted new keys at one position. The keys must fit in half a leaf."""
         i, j = place
         leaf = self.leaves[i]
         if leaf.shared:
@@ -202,7 +213,7 @@ class LiveTree:
         self.sizes[i : i + 1] = [self.sizes[i] - right_size, right_size]
 
     def delete(self, i: int, j: int) -> None:
-        """Remove one key."""
+        """Remove the key at index ``j`` of leaf ``i``."""
         self.cut((i, j), (i, j + 1))
 
     def cut(self, start: Position, stop: Position) -> None:
@@ -257,7 +268,10 @@ class LiveTree:
         self.sizes[i : i + 2] = [self.sizes[i] + self.sizes[i + 1]]
 
     def fill(self, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
-        """Replace everything by parallel lists in key order, for a load."""
+        """Replace the contents of the tree with the given parallel lists, which must be in key order.
+
+        Used at load time.
+        """
         starts = range(0, len(keys), LOADED) if keys else range(1)
         self.leaves = [Leaf(keys[s : s + LOADED], framed[s : s + LOADED], revs[s : s + LOADED]) for s in starts]
         self.firsts = [b"" if s == 0 else keys[s] for s in starts]

@@ -1,4 +1,4 @@
-"""History for watchers: earlier changes, read back from the backend (docs/protocol/watch.md#start-revision)."""
+"""Reads past changes from the backend for watchers that are catching up (docs/protocol/watch.md#start-revision)."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ BATCH: Final = 1000
 def changes(
     index: Index, start: int, end: int, limit: int, with_prev: bool, sub: int = 0, max_changes: int = 0
 ) -> tuple[list[tuple[int, list[Change]]], int]:
-    """Implement Store.changes_in_parts."""
+    """Return past changes grouped by revision, and the sub-revision at which to resume. See Store.changes_in_parts."""
     if start < index.compact_revision:
         raise Compacted
     found: list[tuple[int, list[Change]]] = []
@@ -53,7 +53,10 @@ def _change(index: Index, rev: int, body: bytes, with_prev: bool) -> Change:
 
 
 def before(index: Index, key: bytes, main: int) -> bytes | None:
-    """Return the framed KeyValue of ``key`` just before revision ``main``, None when it was absent or is compacted."""
+    """Return the encoded KeyValue that ``key`` had just before revision ``main``.
+
+    The result is framed (record.py). Return None if the key did not exist or that revision is compacted.
+    """
     if main - 1 < index.compact_revision:
         return None
     rev = index.live.revision_of(key)

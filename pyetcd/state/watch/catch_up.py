@@ -1,9 +1,9 @@
 """Lets unsynced watchers catch up by reading the store's history.
 
-A pass reads the history once for up to 512 watchers, in slices that keep the event loop responsive. Watchers that are
-nearly current and watchers that are far behind use separate passes, whose slices alternate. A nearly current watcher
-therefore never waits for a watcher that started at revision 1. The last slice of a pass ends at the store's current
-revision, so its watchers become synced without a gap.
+A pass is one scan of the history for up to 512 watchers, in slices that keep the event loop responsive. Watchers that
+are nearly current and watchers that are far behind use separate passes, whose slices alternate. A nearly current
+watcher therefore never waits for a watcher that started at revision 1. The last slice of a pass ends at the store's
+current revision, so its watchers become synced without a gap.
 """
 
 from __future__ import annotations
@@ -18,15 +18,19 @@ from pyetcd.state.watch.watcher import Watcher, WatcherState
 
 PASS_WATCHERS: Final = 512
 PERIOD: Final = 0.1
-"""Seconds between the starts of passes, so that new watchers share a pass. The first pass starts immediately."""
+"""Seconds between the starts of history scans, so that new watchers share a scan. The first scan starts immediately."""
 URGENT_PERIOD: Final = 0.01
-"""Seconds between passes after a full stream has drained, because its client is then waiting only for the server."""
+"""Seconds between history scans after a full stream has drained, because its client then waits only for the server."""
 NEAR: Final = 1000
-"""The maximum number of revisions by which a watcher in a near pass is behind."""
+"""The maximum number of revisions by which a watcher may lag and still count as nearly caught up."""
 
 
 class CatchUp:
-    """The watchers that wait for a pass, and the running passes. At most one near and one far pass run at a time."""
+    """Schedules the history scans (passes) through which unsynced watchers catch up.
+
+    At most two scans run at a time: one for watchers that are nearly caught up, and one for watchers that are far
+    behind.
+    """
 
     __slots__ = ("_last_start", "_period", "_registry", "passes", "waiting")
 
@@ -38,7 +42,7 @@ class CatchUp:
         self._period = PERIOD
 
     def add(self, watcher: Watcher, *, urgent: bool = False) -> None:
-        """Queue a watcher for the next pass. With ``urgent``, the pass starts sooner."""
+        """Queue a watcher for the next history scan. With ``urgent``, the scan starts sooner."""
         watcher.state = WatcherState.UNSYNCED
         sooner = urgent and self._period > URGENT_PERIOD
         needs_wakeup = sooner or not self.waiting
@@ -57,7 +61,7 @@ class CatchUp:
                 each.remove(watcher)
 
     def step(self, now: float) -> float | None:
-        """Implement WatchHub.sync_step."""
+        """Run one step of a history scan, and return the seconds until the next step. See WatchHub.sync_step."""
         if self.waiting and now >= self._last_start + self._period:
             self._start(now)
         if self.passes:
@@ -72,7 +76,7 @@ class CatchUp:
         return max(0.0, self._last_start + self._period - now) if self.waiting else None
 
     def _fail_pass(self, failed: HistoryPass, error: Exception) -> None:
-        """Close the streams of a failed pass, which removes their watchers from the pass."""
+        """Close the watch streams of a failed history scan, which removes their watchers from the scan."""
         self.passes.append(failed)
         self._registry.failed({watcher.stream for watcher in failed}, error)
         if not len(failed):

@@ -1,4 +1,4 @@
-"""One pass over the history for a set of unsynced watchers.
+"""A history pass, which is one scan of the revision history for a set of unsynced watchers.
 
 Each watcher's events accumulate in a response until it has 1000 revisions, the pass holds too many bytes, or the pass
 reaches the current revision. A revision is never split across responses. A revision with very many changes is read in
@@ -19,15 +19,15 @@ from pyetcd.state.watch.watcher import BACKLOGGED_HIGH_WATER, LargeResponse, Wat
 from pyetcd.state.watch.watcher_group import WatcherGroup
 
 BATCH_REVISIONS: Final = 1000
-"""Revisions in one response, counted before filters."""
+"""The maximum number of revisions in one response, counted before the watcher's filters are applied."""
 BATCH_BYTES: Final = 16 << 20
 """The maximum event bytes in all responses of a pass. Shared events count once per watcher."""
 SLICE_REVISIONS: Final = 200
-"""Revisions read in one step at most: about two milliseconds."""
+"""The normal maximum number of revisions read in one step, which takes about two milliseconds."""
 MAX_REVISIONS: Final = 2000
-"""The maximum revisions per step when writes are so fast that the normal slice would never catch up."""
+"""The maximum revisions per step when writes are so fast that steps of the normal size would never catch up."""
 SLICE_CHANGES: Final = 500
-"""Changes read in one step, when revisions have more than one."""
+"""The number of changes read in one step, if revisions have more than one change."""
 FIRST_SLICE: Final = 25
 """The revisions read in the first step, before the value sizes and the number of matching watchers are known."""
 SLICE_WORK: Final = 2000
@@ -35,7 +35,10 @@ SLICE_WORK: Final = 2000
 
 
 class _Batch:
-    """Encoded events from revision ``first`` on; ``revisions`` counts those that concern the watcher."""
+    """The encoded events that are collected for one watcher, starting at revision ``first``.
+
+    ``revisions`` counts the revisions that match the watcher.
+    """
 
     __slots__ = ("events", "first", "revisions", "size")
 
@@ -81,7 +84,7 @@ class HistoryPass:
         self.near = near
 
     def step(self) -> bool:
-        """Read one slice. Return True when the pass is finished and has no watchers left."""
+        """Read the next batch of revisions. Return True when the scan is finished and has no watchers left."""
         store = self._registry.store
         if self._cursor < store.compact_revision:
             self._cancel_compacted(store.compact_revision)
@@ -121,7 +124,10 @@ class HistoryPass:
         return not self._batches
 
     def _adapt(self, work: int) -> None:
-        """Read fewer revisions in the next slice if the values are large or there are many watchers."""
+        """Adjust the number of revisions per step.
+
+        Fewer are read if the values are large or there are many watchers.
+        """
         if work > SLICE_WORK:
             self._slice = max(1, self._slice // 2)
         elif work < SLICE_WORK // 4:
@@ -130,7 +136,10 @@ class HistoryPass:
     # -- a revision in parts ------------------------------------------------------------------------------------
 
     def _read_on(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
-        """Take the next part of the cursor's revision from ``history``. Send the revision after its last part."""
+        """Continue a large revision that is being read in parts, with its next part from ``history``.
+
+        The revision is sent after its last part.
+        """
         if history and history[0][0] == self._cursor:
             revision, changes = history.pop(0)
             self._add_to_large(revision, changes)
@@ -174,7 +183,7 @@ class HistoryPass:
         return len(wanted)
 
     def _wanted(self, revision: int, changes: Sequence[Change]) -> dict[Watcher, list[SharedEvent]]:
-        """Return the events of a revision, or of a part of it, by the watcher they concern."""
+        """Return the events of a revision, or of a part of a revision, grouped by the watchers that they match."""
         wanted: dict[Watcher, list[SharedEvent]] = {}
         watching = self._group.watching
         for change in changes:
@@ -211,7 +220,10 @@ class HistoryPass:
             self._send(watcher)
 
     def _send(self, watcher: Watcher) -> None:
-        """Send the events that a watcher has gathered; a watcher whose stream is full leaves the pass instead."""
+        """Send the events that were collected for a watcher.
+
+        If its stream is full, remove the watcher from the scan instead.
+        """
         batch = self._batches.get(watcher)
         if batch is None or not batch.revisions:
             return
@@ -228,7 +240,7 @@ class HistoryPass:
             stream.flush()
 
     def _finish(self) -> None:
-        """Mark the remaining watchers as synced, because the pass has reached the current revision."""
+        """Mark the remaining watchers as synced, because the scan has reached the current revision."""
         for watcher in list(self._batches):
             self._send(watcher)
             if watcher in self._batches:
@@ -247,7 +259,7 @@ class HistoryPass:
         self._cursor = compact_revision
 
     def _cancel_unreadable(self, error: DamagedState) -> None:
-        """Cancel the watchers that need an unreadable revision. The pass resumes for watchers that start later."""
+        """Cancel the watchers that need an unreadable revision. The scan continues for watchers that start after it."""
         self._forget_part()
         for watcher in list(self._batches):
             self._send(watcher)

@@ -24,7 +24,7 @@ GATHER_LIMIT: Final = 4 << 20
 
 
 class WatchHub(Registry):
-    """All watchers of a member.
+    """Tracks all watchers of a member and delivers the store's changes to them.
 
     ``notifying`` is true while a revision is being delivered in slices. No watcher counts as up to date during that
     time.
@@ -62,7 +62,7 @@ class WatchHub(Registry):
             self._deliver(revision, change, (exact,))
 
     def notify_steps(self, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-        """Deliver a revision with very many changes in slices. The store must not change in the meantime."""
+        """Deliver a revision with very many changes in time slices. The store must not change in the meantime."""
         if len(self.synced):
             self.notifying = True
             yield from notify_in_slices(self, revision, changes)
@@ -124,7 +124,7 @@ class WatchHub(Registry):
             self._offer(watcher, revision, head, events)
 
     def _notify_many(self, revision: int, changes: Sequence[Change]) -> None:
-        """Gather the changes of one revision: one response per watcher, its events in their order."""
+        """Queue the changes of one revision as one response per watcher, with the events in their original order."""
         wanted: dict[Watcher, list[SharedEvent]] = {}
         watching = self.synced.watching
         for at, key in enumerate(changed_keys(changes) if len(self.synced) else ()):
@@ -140,7 +140,10 @@ class WatchHub(Registry):
                 self._offer(watcher, revision, head, events)
 
     def _offer(self, watcher: Watcher, revision: int, head: bytes, events: Sequence[SharedEvent]) -> None:
-        """Queue a revision's events for a synced watcher, subject to its filters. A full stream makes it a victim."""
+        """Queue a revision's events for a synced watcher, subject to its filters.
+
+        If the watcher's stream is full, the watcher becomes a victim, which catches up after the stream has drained.
+        """
         if revision < watcher.next_revision or watcher.state is not WatcherState.SYNCED:
             return
         watcher.fast_path = not watcher.has_options
@@ -171,7 +174,9 @@ class WatchHub(Registry):
             self.catch_up.add(watcher)
 
     def replaced(self, known: int) -> None:
-        """Continue with another store, which has replaced a store at revision ``known`` of the same history.
+        """Update the watchers after a snapshot has replaced the store, which was at revision ``known``.
+
+        The new store must continue the same history.
 
         Watchers read the newer revisions from the history.  Watchers of future revisions stay as they are.  The caller
         must not continue an unfinished ``notify_steps``.
@@ -189,7 +194,7 @@ class WatchHub(Registry):
         return known if self.notifying else known + 1
 
     def remove(self, watcher: Watcher) -> None:
-        """Cancel a watcher, whatever state it is in."""
+        """Cancel a watcher in any state."""
         if watcher.state is WatcherState.SYNCED:
             self.synced.remove(watcher)
         elif watcher.state is WatcherState.UNSYNCED:
@@ -214,7 +219,7 @@ class WatchHub(Registry):
         return self.watcher_count - len(self.synced)
 
     def check(self) -> None:
-        """Assert every invariant; for tests."""
+        """Assert every invariant. Tests use this method."""
         self.synced.check()
         self.catch_up.check()
         assert all(watcher.state is WatcherState.SYNCED for watcher in self.synced)

@@ -1,4 +1,4 @@
-"""Delivers a revision with very many changes in slices. Each watcher still receives one response.
+"""Delivers a revision with very many changes in time slices. Each watcher still receives one response.
 
 Between slices, the same streams may send requests, and watchers may be added or canceled. A new synced watcher wants
 only later revisions.
@@ -16,11 +16,11 @@ from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.watcher import LargeResponse, Watcher, WatcherState
 
 SLICE_WORK: Final = 1000
-"""The work budget of one slice, about 2 ms. One unit is a key lookup, an event for a watcher, or 512 bytes."""
+"""The work budget of one time slice, about 2 ms. One unit is a key lookup, an event for a watcher, or 512 bytes."""
 
 
 def notify_in_slices(registry: Registry, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-    """Implement WatchHub.notify_steps for a hub that has watchers."""
+    """Deliver a large revision to the synced watchers, and yield between time slices. See WatchHub.notify_steps."""
     large: dict[Watcher, LargeResponse] = {}
     for wanted in _wanted(registry, changes):
         for watcher, events in wanted.items():
@@ -40,7 +40,7 @@ def notify_in_slices(registry: Registry, revision: int, changes: Sequence[Change
 
 
 def _send_response(registry: Registry, watcher: Watcher, revision: int, head: bytes, response: LargeResponse) -> None:
-    """Send a response that was put together in slices to one watcher, as WatchHub._offer does."""
+    """Send the response for a large revision to one watcher, with the same rules as WatchHub._offer."""
     watcher.fast_path = not watcher.has_options
     watcher.next_revision = revision + 1  # so that WatchHub.replaced does not repeat the revision
     stream = watcher.stream
@@ -58,7 +58,7 @@ def _send_response(registry: Registry, watcher: Watcher, revision: int, head: by
 
 
 def _wanted(registry: Registry, changes: Sequence[Change]) -> Iterator[dict[Watcher, list[SharedEvent]]]:
-    """Yield each watcher's events, slice by slice."""
+    """Yield the matching events of ``changes``, grouped by watcher. Each result covers one time slice."""
     wanted: dict[Watcher, list[SharedEvent]] = {}
     watching, work = registry.synced.watching, 0
     keys: Sequence[bytes] | None = changes.keys if type(changes) is Deletions else None

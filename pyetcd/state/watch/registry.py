@@ -16,7 +16,7 @@ from pyetcd.state.watch.watcher import Failed, ResponseStream, Watcher, WatcherS
 from pyetcd.state.watch.watcher_group import WatcherGroup
 
 FRAGMENT_LIMIT: Final = 1572864 + 512 * 1024
-"""The default of --max-request-bytes, and the bytes that gRPC may add to it."""
+"""The default size limit for a response fragment: the default of --max-request-bytes, plus gRPC's overhead."""
 
 
 class WatchedStore(Protocol):
@@ -36,7 +36,7 @@ class WatchedStore(Protocol):
 
 
 def revision_header(revision: int) -> bytes:
-    """Return a header with nothing but the revision, for a hub that belongs to no member."""
+    """Encode a response header that has only the revision. This is the default for a hub without a member."""
     body = b"\x18" + varint(revision) if revision else b""
     return b"\x0a" + varint(len(body)) + body
 
@@ -46,7 +46,7 @@ def _raise(_streams: Collection[ResponseStream], error: Exception) -> None:
 
 
 def _ignore() -> None:
-    """Do nothing: there is no listener."""
+    """Do nothing. This is the default ``wake`` callback."""
 
 
 class Registry:
@@ -110,7 +110,7 @@ class Registry:
         watcher.stream.victims[watcher] = None
 
     def cancel_with_reason(self, watcher: Watcher, reason: str) -> None:
-        """Cancel a watcher that is not in any group, and send ``reason`` to its client."""
+        """Cancel a watcher that is not in any WatcherGroup, and send ``reason`` to its client."""
         del watcher.stream.watchers[watcher.id]
         watcher.state = WatcherState.CANCELED
         self.watcher_count -= 1

@@ -32,12 +32,15 @@ def _int_field(tag: bytes, number: int) -> bytes:
 
 
 def id_field(watch_id: int) -> bytes:
-    """Return the field watch_id; nothing for ID 0, as proto3 leaves zeros out."""
+    """Encode the ``watch_id`` field. The result is empty for ID 0, because proto3 omits zero values."""
     return _int_field(_WATCH_ID, watch_id)
 
 
 def event(change: Change) -> bytes:
-    """Return a change as field 11, without prev_kv; ``change.kv`` is already framed as field 2 of an Event."""
+    """Encode a change as an item of WatchResponse.events (field 11), without prev_kv.
+
+    ``change.kv`` is already encoded as field 2 of an Event.
+    """
     kv = change.kv
     size = len(kv)
     if change.deleted:
@@ -46,7 +49,10 @@ def event(change: Change) -> bytes:
 
 
 def event_with_prev(change: Change) -> bytes:
-    """Return a change as field 11 with prev_kv, where etcd sends one: not for a put that creates the key."""
+    """Encode a change as an item of WatchResponse.events (field 11), with prev_kv.
+
+    As in etcd, a put that creates the key has no prev_kv.
+    """
     prev = change.prev
     if prev is None or (change.created and not change.deleted):
         return event(change)
@@ -65,13 +71,16 @@ def canceled(header: bytes, watch_id: int, reason: str = "") -> bytes:
 
 
 def rejected(header: bytes, reason: str) -> bytes:
-    """Return the response to a failed create request. It is both created and canceled, with the stream-wide ID."""
+    """Encode the response to a rejected create request, with both ``created`` and ``canceled`` set and watch ID -1."""
     text = reason.encode()
     return header + id_field(STREAM_WIDE) + _CREATED + _CANCELED + _CANCEL_REASON + varint(len(text)) + text
 
 
 def compacted(header: bytes, watch_id: int, compact_revision: int) -> bytes:
-    """Return the response that cancels a compacted watcher. It has no reason, and ``header`` is for revision 0."""
+    """Encode the response that cancels a watcher whose revision is compacted.
+
+    The response has no cancel reason, and ``header`` must be for revision 0.
+    """
     return header + id_field(watch_id) + _CANCELED + _int_field(_COMPACT_REVISION, compact_revision)
 
 

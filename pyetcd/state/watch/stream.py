@@ -15,7 +15,7 @@ COMPACTED: Final = "etcdserver: mvcc: required revision has been compacted"
 
 
 class WatchStream(ResponseStream):
-    """A Watch stream that responds through ``sink``. Call close() when the client disconnects."""
+    """One stream of the Watch RPC, which sends its responses to ``sink``. Call close() when the client disconnects."""
 
     __slots__ = ("_hub", "_next_id")
 
@@ -84,7 +84,7 @@ class WatchStream(ResponseStream):
             self.send(responses.progress(self._hub.header(current), responses.STREAM_WIDE))
 
     def send_periodic_progress(self) -> None:
-        """Send progress to each watcher that asked for it and had no events since the last time."""
+        """Send a progress notification to each watcher that requested them and had no events since the last call."""
         current = self._hub.store.revision
         for watcher in list(self.watchers.values()):
             if watcher.progress:
@@ -102,7 +102,10 @@ class WatchStream(ResponseStream):
         self._hub.stream_count -= 1
 
     def drained(self) -> None:
-        """Let the victims catch up from the history, because the client has drained the stream."""
+        """Resume the watchers that this stream blocked while it was full, because the client has drained the stream.
+
+        These watchers (the victims) catch up from the history.
+        """
         self.full = False
         self.unread_replies = 0
         victims, self.victims = self.victims, {}
@@ -110,7 +113,7 @@ class WatchStream(ResponseStream):
             self._hub.catch_up.add(watcher, urgent=True)
 
     def _free_id(self) -> int:
-        """Return the next automatic ID. IDs only increase, and IDs that are in use are skipped."""
+        """Return the next automatically assigned watch ID. IDs only increase, and IDs that are in use are skipped."""
         while self._next_id in self.watchers:
             self._next_id += 1
         self._next_id += 1

@@ -42,7 +42,7 @@ class WatcherState(Enum):
 
 
 class ResponseSink(Protocol):
-    """The destination of responses: an http2.call.Call or an in-process watcher."""
+    """The destination of watch responses: a gRPC call (http2.call.Call) or an in-process watcher."""
 
     @property
     def pending(self) -> int:
@@ -57,7 +57,7 @@ class ResponseSink(Protocol):
     def send_many(self, bodies: list[bytes]) -> None: ...
 
     def send_pieces(self, pieces: list[bytes]) -> None:
-        """Send one response that is too large to join in one step."""
+        """Send one response that is given as a list of byte strings, because it is too large to join in one step."""
 
     def abandon(self, code: int, text: str) -> None:
         """Close the stream from the server side with this gRPC status."""
@@ -98,7 +98,7 @@ class ResponseStream:
             self.unread_replies += 1
 
     def queue_events(self, watcher: Watcher, head: bytes, events: Sequence[bytes]) -> int:
-        """Queue one response with events, or its fragments, for flush(); return its bytes."""
+        """Queue a response with events, or its fragments, for the next flush(). Return its size in bytes."""
         watcher.progress_due = False
         head += watcher.id_field
         if watcher.fragment:
@@ -140,7 +140,7 @@ Failed = Callable[[Collection[ResponseStream], Exception], object]
 
 
 class Watcher:
-    """One watcher.
+    """A watcher, with its key range, its options and its progress.
 
     Attributes:
         end: None for a single key, b"" for all keys from ``key`` on, or else the exclusive end of the range.
@@ -220,7 +220,10 @@ class Watcher:
 
 
 class LargeResponse:
-    """One watcher's events of one revision. They are joined per slice, or kept separate for fragmentation."""
+    """One watcher's events for a revision with very many changes.
+
+    The events of each time slice are joined, unless they must stay separate for fragmentation.
+    """
 
     __slots__ = ("count", "pieces")
 

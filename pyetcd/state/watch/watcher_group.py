@@ -24,7 +24,7 @@ CACHED_LIMIT: Final = 1 << 20
 
 
 class _Interval:
-    """The watchers of one [start, end), without an upper bound when ``end`` is None."""
+    """The watchers of one key range [start, end). The range has no upper bound if ``end`` is None."""
 
     __slots__ = ("end", "members", "start")
 
@@ -38,7 +38,10 @@ _IntervalSet = dict[_Interval, None]
 
 
 class Intervals:
-    """Intervals and their watchers, cut into segments [bounds[i], bounds[i + 1])."""
+    """An index of watched key ranges.
+
+    The keyspace is split into segments [bounds[i], bounds[i + 1]) at the range ends.
+    """
 
     __slots__ = ("_answers", "_by_end", "_by_start", "_cached", "_intervals", "bounds")
 
@@ -103,7 +106,10 @@ class Intervals:
             del table[bound]
 
     def _cut(self, bound: bytes) -> None:
-        """Make ``bound`` a boundary. The new segment inherits the cached result of the segment that was split."""
+        """Split the segment that contains ``bound``.
+
+        The new segment inherits the cached result of the original segment.
+        """
         bounds = self.bounds
         at = bisect_left(bounds, bound)
         if at < len(bounds) and bounds[at] == bound:
@@ -114,7 +120,7 @@ class Intervals:
         self._cached += len(answer or ())
 
     def _join(self, bound: bytes) -> None:
-        """Remove a boundary if no interval starts or ends there."""
+        """Remove the segment boundary ``bound`` if no watched range starts or ends at it."""
         if bound not in self._by_start and bound not in self._by_end:
             at = bisect_left(self.bounds, bound)
             del self.bounds[at]
@@ -131,7 +137,10 @@ class Intervals:
     # -- lookup -----------------------------------------------------------------------------------------------
 
     def _answer(self, at: int) -> tuple[_Interval, ...]:
-        """Compute a segment's result from the nearest cached result to its left."""
+        """Compute and cache the watched ranges that cover segment ``at``.
+
+        The computation starts from the nearest cached segment before ``at``.
+        """
         known = at
         while known >= 0 and self._answers[known] is None:
             known -= 1
@@ -190,7 +199,7 @@ class WatcherGroup:
         self._size -= 1
 
     def watching(self, key: bytes) -> list[Members]:
-        """Return the sets of watchers of ``key``; a watcher is in one of them at most."""
+        """Return the sets of watchers whose key or range matches ``key``. Each watcher is in at most one set."""
         exact = self.keys.get(key)
         sets = [] if exact is None else [exact]
         if self.intervals.bounds:
