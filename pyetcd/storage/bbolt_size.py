@@ -29,7 +29,10 @@ SMALL: Final = _FILL - _HEADER - _ENTRY + 1  # SHARES has the precomputed share 
 
 
 def share(size: int) -> int:
-    """Return the leaf bytes charged for ``size`` bytes of key and value. A page counts as ``_FILL`` bytes."""
+    """Return the bytes of leaf page space that an entry uses, if its key and value have ``size`` bytes in total.
+
+    A page counts as ``_FILL`` bytes.
+    """
     need = _ENTRY + size
     entries = max((_FILL - _HEADER) // need, _MIN_ENTRIES)
     pages = -(-(_HEADER + entries * need) // PAGE)
@@ -41,13 +44,16 @@ SHARES: Final = tuple(share(size) for size in range(SMALL))
 
 
 def shares(keys: Sequence[bytes], values: Sequence[bytes]) -> int:
-    """Return the bytes that all these entries take together."""
+    """Return the total bytes of leaf page space that these entries use."""
     sizes = Counter(map(add, map(len, keys), map(len, values)))
     return sum(share(size) * count for size, count in sizes.items())
 
 
 class PageAccount:
-    """Converts the shares of the counted buckets to pages. Like the file, ``high_water`` does not shrink on deletes."""
+    """Estimates the size of the equivalent bbolt file from the leaf page space that keys and leases use.
+
+    Like the size of a bbolt file, ``high_water`` does not shrink when entries are deleted.
+    """
 
     __slots__ = ("bytes", "high_water")
 
@@ -57,12 +63,15 @@ class PageAccount:
 
     @property
     def in_use(self) -> int:
-        """Bytes of pages that hold data."""
+        """The total size in bytes of the pages that hold data."""
         leaves = -(-self.bytes // _FILL)
         return PAGE * (_FIXED + leaves + (-(-leaves // _LEAVES) if leaves > 1 else 0))
 
     def grow(self) -> None:
-        """Raise the high-water mark to the pages in use plus one for copy-on-write. A new etcd uses 4 of 5 pages."""
+        """Raise the estimated file size to the pages in use, plus one page for copy-on-write.
+
+        For example, a new etcd database uses 4 of its 5 pages.
+        """
         self.high_water = max(self.high_water, self.in_use + PAGE)
 
     def shrink(self) -> None:
@@ -70,10 +79,10 @@ class PageAccount:
         self.high_water = self.in_use + PAGE
 
     def encode(self) -> bytes:
-        """Return sixteen bytes for decode()."""
+        """Encode the size estimate as sixteen bytes, which decode() reads."""
         return self.bytes.to_bytes(8, "big") + self.high_water.to_bytes(8, "big")
 
     @classmethod
     def decode(cls, data: bytes) -> PageAccount:
-        """Return the account that encode() has written, an empty one for no bytes."""
+        """Decode a size estimate that encode() has written. Empty data gives the estimate for an empty database."""
         return cls(int.from_bytes(data[:8], "big"), int.from_bytes(data[8:], "big"))

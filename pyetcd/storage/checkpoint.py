@@ -33,10 +33,10 @@ WAL_BYTES: Final = 32 << 20
 
 
 class Flushable(Protocol):
-    """The state that the log is applied to."""
+    """The database to which log entries are applied, as far as a checkpoint needs it."""
 
     def flush(self) -> None:
-        """Return when every commit before this call is on disk.  Blocks; may be called on any thread."""
+        """Block until all earlier commits are on disk. This method may be called on any thread."""
 
 
 class Checkpointer:
@@ -88,7 +88,10 @@ class Checkpointer:
             self.start(SnapshotRecord(index, term, members()))
 
     def restart(self, index: int) -> None:
-        """Continue with a replaced state. The WAL records that this state is on disk up to ``index``."""
+        """Reset the checkpoint counters after a snapshot has replaced the database.
+
+        The WAL records that the new database is on disk up to ``index``.
+        """
         self.last_index = index
         self._bytes_at_last = self._wal.bytes_written
         self._wal.release(index)

@@ -38,7 +38,10 @@ class DataDirectory:
     """
 
     def __init__(self, path: str, wal_dir: str = "", member: str = "") -> None:
-        """If ``member`` is set, use that directory instead of member/ (server/datadir/import_etcd.py)."""
+        """Open and lock the data directory ``path``.
+
+        If ``member`` is set, use that directory instead of member/ (server/datadir/import_etcd.py).
+        """
         self.path = path
         self._name = member or os.path.join(path, "member")
         _make(path)
@@ -79,7 +82,10 @@ class DataDirectory:
 
     @property
     def is_in_place(self) -> bool:
-        """True while the lock file is in place. Otherwise, writes would be lost or would affect another server."""
+        """True while the lock file has not been removed or replaced.
+
+        Otherwise, writes would be lost or would affect another server.
+        """
         return refers_to(os.path.join(self.member, "lock"), self._lock)
 
     @property
@@ -152,7 +158,7 @@ def lock_directory(path: str) -> int:
             os.close(fd)
             by = f"process {process}" if process else "another process"
             raise DirectoryInUse(f"data directory {path} is in use by {by}")
-        if not _is_at(fd, path):  # moved or removed by its last holder
+        if not _is_at(fd, path):  # the previous lock holder moved or removed the directory
             os.close(fd)
             fd = None
     return fd

@@ -52,13 +52,13 @@ class Files:
         self.sync(fd)
 
     def sync(self, fd: int) -> None:
-        """Return when everything written to ``fd``, and the size needed to read it, is on disk."""
+        """Block until the data written to ``fd``, and the file size needed to read that data, are on disk."""
         if self.durable:
             with _naming(fd):
                 _sync(fd, getattr(os, "fdatasync", os.fsync))
 
     def sync_directory(self, path: str) -> None:
-        """Return when names created, renamed and removed in ``path`` are on disk."""
+        """Block until all file creations, renames and removals in the directory ``path`` are on disk."""
         if not self.durable:
             return
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
@@ -68,7 +68,7 @@ class Files:
             os.close(fd)
 
     def allocate(self, fd: int, size: int) -> None:
-        """Reserve ``size`` zero bytes from the start of the file; bytes that are there already stay."""
+        """Preallocate the first ``size`` bytes of the file. Existing data is kept, and new space reads as zeros."""
         if hasattr(os, "posix_fallocate"):
             try:
                 os.posix_fallocate(fd, 0, size)
@@ -95,7 +95,7 @@ class Files:
             os.unlink(path)
 
     def write_file(self, path: str, data: bytes, mode: int = 0o600) -> None:
-        """Write a whole small file, synced."""
+        """Write a small file in full, and sync it."""
         self.may_change()
         fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
         try:
@@ -104,7 +104,7 @@ class Files:
             os.close(fd)
 
     def copy(self, source: str, target: str) -> None:
-        """Copy a file as it is; not synced."""
+        """Copy a file without syncing the copy."""
         with open(source, "rb") as old, naming(target), open(target, "wb", opener=_private) as new:
             while chunk := old.read(_CHUNK):
                 new.write(chunk)

@@ -1,4 +1,4 @@
-"""Directories of links to the files of a RocksDB: symbolic links for a reader, and hard links for a transfer."""
+"""Creates directories of links to RocksDB's files: symbolic links for reading, and hard links for a transfer."""
 
 from __future__ import annotations
 

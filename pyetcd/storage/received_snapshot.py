@@ -20,7 +20,10 @@ def database_name(index: int) -> str:
 
 
 class Target(Protocol):
-    """The destination of the blocks. The complete data ends up at ``path``. Every method may block."""
+    """The destination on disk for the blocks of a received snapshot.
+
+    The complete data ends up at ``path``. Every method may block.
+    """
 
     path: str
 
@@ -72,10 +75,13 @@ class DatabaseFile:
 
 
 class ReceivedSnapshot:
-    """Hands blocks to a target on the worker's thread; ``size`` counts the bytes that were written."""
+    """Writes the blocks of an incoming snapshot to disk on a worker thread. ``size`` counts the bytes written."""
 
     def __init__(self, directory: str, index: int, files: Files, worker: Worker, target: Target | None = None) -> None:
-        """If ``target`` is None, the blocks are written to a DatabaseFile."""
+        """Start receiving the snapshot at ``index``.
+
+        If ``target`` is None, the blocks are written to a DatabaseFile.
+        """
         self._target = target or DatabaseFile(directory, index, files)
         self.path = self._target.path
         self._worker = worker
@@ -85,7 +91,7 @@ class ReceivedSnapshot:
         self._submit(self._target.open)
 
     def write(self, block: bytes) -> None:
-        """Queue a block for the disk."""
+        """Queue a block to be written to disk."""
         self._pending += len(block)
         self._submit(partial(self._write, block), partial(self._wrote, len(block)))
 
@@ -101,7 +107,7 @@ class ReceivedSnapshot:
         self._submit(self._target.keep, done)
 
     def abort(self) -> None:
-        """Remove what was received."""
+        """Remove the data that was received so far."""
         self._worker.submit(self._target.drop, lambda _: None)
 
     def _submit(self, job: Callable[[], object], done: Done = lambda _: None) -> None:

@@ -1,4 +1,4 @@
-"""Crash recovery: matches the WAL to the state after any kind of stop.
+"""Crash recovery, which reconciles the WAL with the database after a crash or a clean shutdown.
 
 1. The state is opened as the crash left it.  It contains the result of all entries up to some index A, and A itself,
    which is written in the same atomic batch.  A clean shutdown flushes the state, so A is then the last applied entry.
@@ -26,9 +26,10 @@ from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, read_wa
 def recover(
     directory: str, applied: int, files: Files, repaired: Callable[[TornTail], object] = lambda torn: None
 ) -> WalContents:
-    """Read the WAL for a state at index ``applied``, and repair a torn tail once.
+    """Read the WAL for a database whose last applied entry is ``applied``. A torn tail is repaired at most once.
 
-    Raises CorruptWal in the cases of rule 4, or WalLocked if another process is writing the WAL.
+    Raises CorruptWal in the cases of rule 4 in the module docstring, or WalLocked if another process is writing the
+    WAL.
     """
     try:
         contents = read_wal(directory, applied)
@@ -78,7 +79,7 @@ def check_nothing_committed_after(path: str, offset: int, last_index: int) -> No
 def _commit(state: bytes) -> int:
     try:
         return decode_hard_state(state).commit
-    except ValueError:  # a part of a value that looks like a record
+    except ValueError:  # the bytes are part of a value and only look like a record
         return 0
 
 

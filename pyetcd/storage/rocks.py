@@ -42,7 +42,7 @@ _BUSY: Final = 2  # memtables being flushed; with one more, a write would block 
 
 
 class RocksBackend:
-    """An mvcc.backend.Backend in the directory ``path``, which is created if it is missing.
+    """An MVCC Backend that stores its data in RocksDB, in the directory ``path``. A missing directory is created.
 
     commit() writes a batch atomically, but not durably. flush() makes all earlier commits durable, and may run on
     another thread. If RocksDB cannot write, these methods raise DiskFailure, and no later commit reaches the disk. All
@@ -148,7 +148,7 @@ class RocksBackend:
         return found[:limit] if limit else found
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
-        """Return the bucket as key and value columns for bulk loading. The keys include their prefix byte."""
+        """Return a bucket as batches of keys and values for bulk loading. The keys include the bucket's prefix byte."""
         if self._pending:
             return 0, scan_columns(self, bucket, size)
         return 1, self._tables.columns(_PREFIX[bucket], self._end(bucket), size)
@@ -180,7 +180,7 @@ class RocksBackend:
         return RocksSnapshot(self._tables, self._end, self._in_use)
 
     def checkpoint(self, directory: str) -> None:
-        """Link the tables, with every commit so far, into a new directory on the same file system.
+        """Flush all commits, and hard-link the RocksDB table files into a new directory on the same file system.
 
         This blocks, and may run on any thread.  RocksDB's own checkpoint is not used, because rocksdict holds the GIL
         while that checkpoint syncs its files.  The result is not synced and is only meant to be read.
@@ -193,7 +193,7 @@ class RocksBackend:
             raise DiskFailure(readable(f"cannot copy the database: {error}")) from error
 
     def table_names(self) -> set[str]:
-        """Return the file names of the tables that belong to the state."""
+        """Return the file names of the RocksDB tables that are part of the current database."""
         return {os.path.basename(table["name"]) for table in self._db.live_files()}
 
     def take_over(self, other: RocksBackend) -> RocksBackend:
@@ -213,7 +213,10 @@ class RocksBackend:
         return RocksEarlyBatch(_PREFIX[Bucket.KEY], self.get, self.write_early, self._join_early)
 
     def write_early(self, rows: dict[bytes, bytes]) -> bool:
-        """Write some rows of the early batch. Return False without writing if too many flushes are pending."""
+        """Write some rows of a large batch ahead of its commit.
+
+        Return False without writing if too many flushes are pending.
+        """
         number = self._db.property_int_value
         if (number("rocksdb.num-immutable-mem-table") or 0) >= _BUSY and not number("rocksdb.background-errors"):
             return False
@@ -225,18 +228,24 @@ class RocksBackend:
         return True
 
     def _join_early(self, rows: dict[bytes, bytes], size: int) -> None:
-        """Add the early batch's last rows, which make the batch valid, and charge ``size`` bytes to the account."""
+        """Add the last rows of a batch that was written ahead of its commit. The next commit makes the batch valid.
+
+        ``size`` bytes are added to the estimated database size.
+        """
         self._pending.update(rows)
         self._pending[_UNFINISHED] = None
         self._account.bytes += size
         self._unfinished = None
 
     def _end(self, bucket: Bucket) -> bytes:
-        """Return the exclusive upper bound of a bucket's valid rows."""
+        """Return the exclusive upper bound of a bucket's keys, excluding rows written ahead of their commit."""
         return self._unfinished if bucket is Bucket.KEY and self._unfinished else _AFTER[bucket]
 
     def _forget_unfinished(self, start: bytes) -> None:
-        """Remove an early batch that a previous process did not finish. The WAL still has its entry."""
+        """Remove the rows of a large batch that a previous process wrote but never committed.
+
+        The WAL still has the entry that produces these rows.
+        """
         batch = WriteBatch(raw_mode=True)
         batch.delete_range(start, _AFTER[Bucket.KEY])
         batch.delete(_UNFINISHED)
@@ -263,20 +272,20 @@ class RocksBackend:
         self._account.shrink()
 
     def size(self) -> int:
-        """Return the bytes that etcd's database file would take."""
+        """Return the estimated size in bytes that etcd's bbolt file would have with the same data."""
         return self._account.high_water
 
     def size_in_use(self) -> int:
-        """Return the bytes of that file that would hold data."""
+        """Return the estimated number of bytes that would be in use in etcd's bbolt file."""
         return self._account.in_use
 
     def size_on_disk(self) -> int:
-        """Return the bytes that the tables really take."""
+        """Return the actual size of the RocksDB table files in bytes."""
         size: int | None = self._db.property_int_value("rocksdb.total-sst-files-size")
         return size or 0
 
     def close(self) -> None:
-        """Commit and flush, so that a restart replays nothing; then close the files.  Raises DiskFailure."""
+        """Commit, flush and close the database, so that a restart has nothing to replay. Raises DiskFailure."""
         try:
             self.commit()
             self.flush()
@@ -284,7 +293,7 @@ class RocksBackend:
             self._close_files()
 
     def abandon(self) -> None:
-        """Close the files as a crash would: for tests, and for a start that failed."""
+        """Close the database without committing, as a crash would. This is for tests and for a failed startup."""
         self._pending = {}
         self._close_files()
 
@@ -315,7 +324,10 @@ class RocksBackend:
 
 
 def _open(path: str, read_only: bool) -> Rdict:
-    """Open the database. The column family is named explicitly, because it would otherwise keep its first options."""
+    """Open the database.
+
+    The column family is named explicitly, because it would otherwise keep the options with which it was created.
+    """
     os.makedirs(path, 0o700, exist_ok=True)
     access = AccessType.read_only(False) if read_only else AccessType.read_write()
     return Rdict(path, options(), column_families={"default": options()}, access_type=access)

@@ -40,7 +40,7 @@ class RocksReader:
         self._damaged = damaged
 
     def get(self, key: bytes) -> bytes | None:
-        """Return the value of a key, None when there is none."""
+        """Return the value of a key, or None if there is none."""
         try:
             found: bytes | None = self._db.get(key)
         except Exception as error:
@@ -48,7 +48,7 @@ class RocksReader:
         return found
 
     def scan(self, low: bytes, high: bytes, limit: int) -> list[Row]:
-        """Return the rows of ``[low, high)`` ascending, at most ``limit`` of them, where 0 is no limit."""
+        """Return up to ``limit`` rows of ``[low, high)`` in ascending order. A ``limit`` of 0 means no limit."""
         items: Any = self._db.items(from_key=low, read_opt=_below(high))
         rows: list[Row] = list(islice(items, limit or None))
         if not limit or len(rows) < limit:
@@ -71,7 +71,9 @@ class RocksReader:
         self._check_exhausted(low, high)
 
     def opened(self, low: bytes, high: bytes, skip: int) -> Callable[[], Iterator[Row]]:
-        """Return a function that iterates over the current rows of ``[low, high)``, without ``skip`` key prefix bytes.
+        """Return a function that iterates over the rows that are in ``[low, high)`` now.
+
+        The first ``skip`` bytes of each key are removed.
 
         The function can be called later and repeatedly, for one iteration at a time. It uses a raw iterator, because
         rocksdict's own snapshots show later writes. Until the function is released, RocksDB keeps the current files and

@@ -31,7 +31,7 @@ def read_segment(path: str) -> Bytes:
 
 
 def read_from_offset(path: str, offset: int) -> bytes:
-    """Return the bytes of a file from ``offset`` on, without the space reserved at its end; raises OSError."""
+    """Return the bytes of a file from ``offset`` on, without the preallocated space at its end. Raises OSError."""
     with open(path, "rb", buffering=0) as file:
         end = end_of_data(file.fileno(), os.fstat(file.fileno()).st_size)
         return os.pread(file.fileno(), max(0, end - offset), offset)

@@ -1,4 +1,4 @@
-"""The writer thread's operations on WAL segments: write, cut, preallocate and remove."""
+"""The writer thread's operations on WAL segments: writing, rotating, preallocating and removing."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ class WalLocked(Exception):
 
 
 def open_locked(path: str, flags: int = os.O_RDWR) -> int:
-    """Return a descriptor with an exclusive flock, as etcd has on its segments; raises WalLocked."""
+    """Open a file with an exclusive flock, as etcd does for WAL segments, and return the descriptor.
+
+    Raises WalLocked.
+    """
     fd = os.open(path, flags, 0o600)
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -80,7 +83,7 @@ class SegmentWriter:
         return self._open[-1][0]
 
     def continue_at(self, offset: int) -> None:
-        """Zero the segment from ``offset`` on, and restore its full size.
+        """Prepare to append at ``offset``: zero the rest of the segment, and restore its preallocated size.
 
         Sectors of a torn write may follow the last readable record, and must not mix with new records. The records that
         were read may exist only in the page cache, if the process was killed before it synced them. A synced write
@@ -109,7 +112,10 @@ class SegmentWriter:
             raise
 
     def prepare(self) -> None:
-        """Reserve the next segment's space under a temporary name, as etcd does: 0.tmp, 1.tmp, 0.tmp, ..."""
+        """Preallocate the next segment under a temporary name.
+
+        As in etcd, the names alternate between 0.tmp and 1.tmp.
+        """
         if self._prepared is not None:
             return
         self.files.may_change()
@@ -157,7 +163,7 @@ class SegmentWriter:
         return removed
 
     def close(self) -> None:
-        """Close all files and remove the prepared one."""
+        """Close all segments, and remove the preallocated file for the next segment."""
         try:
             if self._prepared is not None:
                 path, fd = self._prepared

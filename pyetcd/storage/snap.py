@@ -27,7 +27,10 @@ def snap_name(snapshot: SnapshotRecord) -> str:
 
 
 def encode_snap(snapshot: SnapshotRecord, data: bytes = b"") -> bytes:
-    """Return the file: {crc=1, data=2} around raftpb.Snapshot {data=1, metadata=2 {conf_state, index, term}}."""
+    """Encode a .snap file, which is a raftpb.Snapshot inside a wrapper message with a checksum.
+
+    The wrapper is {crc=1, data=2}. The snapshot is {data=1, metadata=2 {conf_state, index, term}}.
+    """
     members = encode_conf_state(snapshot.conf_state or ConfState())
     metadata = _field(b"\x0a", members)
     metadata += b"\x10" + varint(snapshot.index) + b"\x18" + varint(snapshot.term)
@@ -36,7 +39,10 @@ def encode_snap(snapshot: SnapshotRecord, data: bytes = b"") -> bytes:
 
 
 def decode_snap(file: bytes, name: str) -> tuple[SnapshotRecord, bytes]:
-    """Return record and data of a file; raises CorruptWal naming it when checksum or structure are wrong."""
+    """Decode a .snap file into its snapshot record and its data.
+
+    Raises CorruptWal with the file's ``name`` if the checksum or the structure is invalid.
+    """
     try:
         wrapper = dict(fields(file))
         body = _bytes(wrapper.get(2))
@@ -65,7 +71,7 @@ def write_encoded(directory: str, snapshot: SnapshotRecord, files: Files, file: 
 
 
 def purge_snaps(directory: str, keep: int, files: Files | None = None) -> None:
-    """Remove all but the newest ``keep`` files (--max-snapshots; 0 removes none)."""
+    """Remove all .snap files except the newest ``keep`` files (--max-snapshots). A ``keep`` of 0 removes nothing."""
     names = sorted(name for name in os.listdir(directory) if _NAME.fullmatch(name))
     for name in names[:-keep] if keep else []:
         (files or Files()).remove(os.path.join(directory, name))

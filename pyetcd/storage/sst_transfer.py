@@ -30,7 +30,10 @@ _UNUSED: Final = ("LOG", "LOCK", "IDENTITY")
 
 
 class SentTables:
-    """Streams the files of a directory that nothing else modifies. Every method may block and may run on any thread."""
+    """Reads a directory of RocksDB table files as one byte stream, for sending as a snapshot.
+
+    Nothing else may modify the directory. Every method may block and may run on any thread.
+    """
 
     def __init__(self, directory: str) -> None:
         self._directory = directory
@@ -74,7 +77,7 @@ class SentTables:
 
 
 class TableDirectory:
-    """A received_snapshot.Target that stores the sender's files in the directory ``path``.
+    """Stores the RocksDB table files of an incoming snapshot in the directory ``path`` (a received_snapshot.Target).
 
     OSError is raised for disk failures, and also if the file list is invalid or the data does not match the list.
     """
@@ -169,7 +172,7 @@ def remove_leftovers(directory: str) -> None:
 
 
 def _listed(data: bytes) -> list[tuple[str, int]]:
-    """Return the file names and sizes in a list. Names that are paths are rejected."""
+    """Parse the JSON file list of a transfer into ``(name, size)`` pairs. Names that are paths are rejected."""
     try:
         listed = [(str(name), int(size)) for name, size in json.loads(data)]
     except (ValueError, TypeError) as error:

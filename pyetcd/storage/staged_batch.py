@@ -13,7 +13,7 @@ from pyetcd.storage.bbolt_size import share, shares
 
 
 class RocksEarlyBatch:
-    """An mvcc.backend.EarlyBatch in RocksDB.
+    """A large batch of revisions that is written to RocksDB in parts before its commit (an mvcc.backend.EarlyBatch).
 
     Rows that cannot be written early are kept in memory. The final commit either writes them or reports the error.
 

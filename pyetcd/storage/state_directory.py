@@ -1,4 +1,4 @@
-"""The directory of the state, and how a snapshot from another member replaces it.
+"""Replaces the database directory with a snapshot from another member, in a way that survives a crash.
 
     rocks.partial   is the received state while it is being loaded
     rocks.received  is the received state once it is complete and the WAL has its snapshot record
@@ -23,7 +23,10 @@ REPLACED: Final = "rocks.replaced"
 
 
 def settle(directory: str, files: Files) -> None:
-    """Finish an interrupted replacement and remove its leftovers. Call this before opening the database."""
+    """Finish an interrupted replacement of the database, and remove its leftovers.
+
+    Call this before opening the database.
+    """
     if os.path.isdir(os.path.join(directory, RECEIVED)):
         _replace(directory, files)
     for name in (PARTIAL, REPLACED):
@@ -32,13 +35,13 @@ def settle(directory: str, files: Files) -> None:
 
 
 def current_state(directory: str) -> str:
-    """Return the directory of the state that the next start will use, without changing anything."""
+    """Return the database directory that the next start will use, without changing anything."""
     received = os.path.join(directory, RECEIVED)
     return received if os.path.isdir(received) else os.path.join(directory, STATE)
 
 
 def accept(directory: str, files: Files) -> None:
-    """Replace the state, which may still be open, with the loaded state.  This blocks."""
+    """Replace the current database, which may still be open, with the loaded snapshot. This function blocks."""
     files.sync_directory(os.path.join(directory, PARTIAL))
     files.rename(os.path.join(directory, PARTIAL), os.path.join(directory, RECEIVED))
     files.sync_directory(directory)
@@ -46,7 +49,7 @@ def accept(directory: str, files: Files) -> None:
 
 
 def remove_replaced(directory: str) -> None:
-    """Remove the previous state.  This blocks."""
+    """Remove the database that a snapshot has replaced. This function blocks."""
     shutil.rmtree(os.path.join(directory, REPLACED), ignore_errors=True)
 
 

@@ -149,7 +149,7 @@ class WriteAheadLog:
         self._write_pending(done, False, before)
 
     def release(self, index: int) -> None:
-        """Remove the segments before ``index``, the earliest point of a restart. --max-wals files are retained."""
+        """Remove the segments that a restart from entry ``index`` does not need, but retain --max-wals files."""
         segments, keep = list(self._segments), self._max_files
         removed: list[Segment] = []
 
@@ -159,7 +159,10 @@ class WriteAheadLog:
         self._worker.submit(lambda: removed.extend(self._tail.release(index, keep, segments)), forget)
 
     def close(self) -> None:
-        """Write everything that waits and close the files.  Blocks; call it only after every ``done`` was called."""
+        """Write all buffered records and close the files.
+
+        This method blocks. Call it only after every ``done`` callback has run.
+        """
         data, self._pending = b"".join(self._pending), []
         try:
             if data and self.failure is None:
@@ -169,13 +172,13 @@ class WriteAheadLog:
 
     @property
     def size(self) -> int:
-        """Bytes of all segments, without the space reserved in the last one."""
+        """The total size of all segments in bytes, excluding the preallocated space in the last segment."""
         return self._offset + sum(os.path.getsize(segment.path) for segment in self._segments[:-1])
 
     # -- internals ------------------------------------------------------------------------------------------------
 
     def _note_state(self, entries: Sequence[Entry]) -> None:
-        """Add the hard state after the ``entries`` of the same write.
+        """Queue a hard state record to follow ``entries`` in the same write.
 
         A write never marks its own entries as committed, which check_nothing_committed_after relies on.  The only
         exception is a commit index of 1.  The engine reports each commit index once, so the next synced write adds it.
@@ -218,7 +221,7 @@ class WriteAheadLog:
         return lambda: self._tail.cut(size, segment, header)
 
     def _write(self, data: bytes, offset: int, before: Job | None, cut: Job | None) -> None:
-        """Write, on the writer thread (or inline)."""
+        """Write and sync ``data``. This runs on the writer thread, or on the event loop for a small write."""
         if self.failure is not None:
             raise self.failure
         try:
@@ -256,11 +259,14 @@ class WriteAheadLog:
         done(error)
 
     def _ignore_prepare_error(self, error: BaseException | None) -> None:
-        """Ignore the error. A full disk is reported when the segment is needed, and space may be free by then."""
+        """Ignore an error from preallocating the next segment.
+
+        A full disk is reported when the segment is needed, and space may be free by then.
+        """
 
 
 def _ignore_error(error: BaseException | None) -> None:
-    """Ignore the error, because the next write also fails and reports it."""
+    """Ignore a write error, because the next write also fails and reports the error."""
 
 
 def encode_snapshot_record(snapshot: SnapshotRecord) -> bytes:

@@ -35,7 +35,7 @@ class RecordType(IntEnum):
 
 
 class LogRecord(NamedTuple):
-    """One record and where it ends: ``end`` is the offset of the next one."""
+    """A decoded WAL record. ``end`` is the offset of the next record."""
 
     type: int
     crc: int
@@ -44,7 +44,7 @@ class LogRecord(NamedTuple):
 
 
 def length_field(size: int) -> bytes:
-    """Return the eight bytes before a message of ``size`` bytes."""
+    """Encode the eight-byte length field that precedes a record of ``size`` bytes."""
     pad = -size & 7
     return (size | (0x80 | pad) << 56 if pad else size).to_bytes(8, "little")
 
@@ -57,7 +57,7 @@ _PADS: Final = [bytes(-size & 7) for size in range(8)]
 
 
 class RecordEncoder:
-    """Turns records into bytes; its only state is the rolling checksum."""
+    """Encodes WAL records. The only state of the encoder is the rolling checksum."""
 
     __slots__ = ("crc",)
 
@@ -65,7 +65,7 @@ class RecordEncoder:
         self.crc = crc
 
     def record(self, kind: RecordType, data: bytes = b"") -> bytes:
-        """Return one record, framed."""
+        """Encode one record, including its length field and its padding."""
         self.crc = crc = extend(self.crc, data)
         message = b"\x08" + varint(kind) + b"\x10" + varint(crc)
         if data:
@@ -73,7 +73,10 @@ class RecordEncoder:
         return length_field(len(message)) + message + _PADS[len(message) & 7]
 
     def entries(self, entries: Iterable[Entry], out: list[bytes]) -> None:
-        """Append the pieces of one record per entry to ``out``; joined they are the result of record()."""
+        """Encode one record per entry, and append the resulting byte strings to ``out``.
+
+        Joined together, the byte strings equal the results of record().
+        """
         crc = self.crc
         heads, pads, low, small = _ENTRY_HEADS, _PADS, LOW14, VARINTS
         term, head = -1, b""
@@ -213,7 +216,7 @@ class RecordDecoder:
 
 
 def framed_records(data: Bytes, start: int, limit: int, kind: RecordType) -> Iterator[LogRecord]:
-    """Yield every correctly framed record of this kind that begins in ``data[start:limit]``.
+    """Yield every record of type ``kind`` that begins in ``data[start:limit]`` and has a valid length and structure.
 
     Records begin at multiples of eight. Their contents are not verified, because the preceding checksum is unknown.
     """

@@ -62,7 +62,7 @@ class Segment:
 
 @dataclass(frozen=True, slots=True)
 class SnapshotRecord:
-    """A record that says that the state up to entry ``index`` is on disk outside the WAL."""
+    """A WAL record which states that the data up to entry ``index`` is on disk outside the WAL."""
 
     index: int
     term: int
@@ -106,7 +106,7 @@ def segment_name(sequence: int, index: int) -> str:
 
 
 def list_segments(directory: str) -> list[Segment]:
-    """Return all segments in order; other files are ignored, and a missing directory has none."""
+    """Return all WAL segments in order. Other files are ignored, and a missing directory has no segments."""
     try:
         names = sorted(os.listdir(directory))
     except FileNotFoundError:
@@ -116,7 +116,10 @@ def list_segments(directory: str) -> list[Segment]:
 
 
 def select_segments(directory: str, after: int) -> list[Segment]:
-    """Return the segments that have every entry from ``after + 1`` on; raises CorruptWal when some are missing."""
+    """Return the segments that contain the entries after index ``after``.
+
+    Raises CorruptWal if any segment is missing.
+    """
     segments = list_segments(directory)
     if not segments:
         raise CorruptWal(f"{directory}: no WAL segment found")
@@ -168,7 +171,7 @@ def _read_segment(decoder: RecordDecoder, segment: Segment, last: bool, replay: 
 
 
 class LogReplay:
-    """Builds ``contents`` from WAL records, for a state at entry ``applied``."""
+    """Reconstructs the Raft log in ``contents`` from WAL records. ``applied`` is the database's last applied entry."""
 
     def __init__(self, contents: WalContents, applied: int) -> None:
         self.contents = contents
@@ -196,7 +199,7 @@ class LogReplay:
             raise ValueError(f"unknown record type {kind}")
 
     def finish(self) -> None:
-        """Apply the rules that need all records.  Raises CorruptWal."""
+        """Run the repairs and checks that are possible only after all records have been read. Raises CorruptWal."""
         contents = self.contents
         for snapshot in contents.snapshots:
             if self._precedes_imported_leftovers(snapshot):
@@ -219,7 +222,10 @@ class LogReplay:
         )
 
     def _add_entry(self, data: bytes) -> None:
-        """Add an entry.  Nearly every entry has the next index and the same term, which two comparisons decode."""
+        """Decode an entry record and add the entry to the log.
+
+        Nearly every entry has the next index and the same term. A fast path decodes such an entry with two comparisons.
+        """
         contents = self.contents
         term, index = contents.last_term, contents.last_index + 1
         head = b"\x10" + varint(term) + b"\x18" + varint(index) + b'"'

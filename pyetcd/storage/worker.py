@@ -24,7 +24,7 @@ Done = Callable[[BaseException | None], object]
 
 
 class Worker(Protocol):
-    """Runs jobs in order."""
+    """Runs blocking jobs in order, off the event loop."""
 
     def submit(self, job: Job, done: Done) -> None:
         """Run ``job`` off the event loop. ``done`` then runs on the event loop."""
@@ -34,7 +34,7 @@ class Worker(Protocol):
 
 
 class ThreadWorker:
-    """A Worker with a thread, which begins with the first job.
+    """A Worker that runs its jobs on a thread. The thread starts when the first job is submitted.
 
     ``call_from_thread(function, *args)`` queues a call on the loop and may be called on any thread
     (call_soon_threadsafe).
@@ -47,14 +47,14 @@ class ThreadWorker:
         self._thread: threading.Thread | None = None
 
     def submit(self, job: Job, done: Done) -> None:
-        """Queue ``job``; never blocks."""
+        """Queue ``job`` without blocking."""
         self._jobs.put((job, done))
         if self._thread is None:
             self._thread = threading.Thread(target=self._run, name=self._name, daemon=True)
             self._thread.start()
 
     def close(self) -> None:
-        """Return when the last job is finished."""
+        """Block until all submitted jobs have finished."""
         if self._thread is not None:
             self._jobs.put(None)
             self._thread.join()
@@ -72,13 +72,13 @@ class ThreadWorker:
 
 
 class SteppedWorker:
-    """A Worker without a thread: a test or a simulation decides when each job happens."""
+    """A Worker without a thread. A test or a simulation calls ``step`` to run each job."""
 
     def __init__(self) -> None:
         self.jobs: deque[tuple[Job, Done]] = deque()
 
     def submit(self, job: Job, done: Done) -> None:
-        """Keep ``job`` for a later step."""
+        """Queue ``job`` until ``step`` runs it."""
         self.jobs.append((job, done))
 
     def step(self) -> bool:

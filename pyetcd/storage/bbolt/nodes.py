@@ -10,7 +10,10 @@ class BadNode(Exception):
 
 
 def leaf_rows(data: bytes, count: int, flags: int) -> list[Row]:
-    """Return the rows of a leaf; ``data`` follows its header, ``flags`` are those that every element must carry."""
+    """Decode the rows of a leaf page.
+
+    ``data`` is the page without its header. Every element must have exactly the flags ``flags``.
+    """
     _check_count(data, count)
     rows = []
     size, elements_end = len(data), count * ELEMENT_BYTES
@@ -27,7 +30,7 @@ def leaf_rows(data: bytes, count: int, flags: int) -> list[Row]:
 
 
 def branch_children(data: bytes, count: int) -> list[tuple[bytes, int]]:
-    """Return first key and page of every child of a branch."""
+    """Return the first key and the page ID of every child of a branch page."""
     _check_count(data, count)
     if not count:
         raise BadNode("the branch has no children")

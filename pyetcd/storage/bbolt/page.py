@@ -35,7 +35,7 @@ Row = tuple[bytes, bytes]
 
 
 class Meta(NamedTuple):
-    """The fields of a meta page: where the root bucket is and how many pages there are."""
+    """The fields of a meta page, including the location of the root bucket and the number of pages."""
 
     page_size: int
     root: int
@@ -54,7 +54,7 @@ def fnv1a(data: bytes) -> int:
 
 
 def encode_meta(page: int, meta: Meta) -> bytes:
-    """Return meta page ``page`` (0 or 1), padded."""
+    """Encode the meta page with the ID ``page`` (0 or 1), padded to the page size."""
     fields = _META.pack(
         MAGIC, VERSION, meta.page_size, 0, meta.root, meta.sequence, meta.freelist, meta.pages, meta.txid
     )
@@ -79,7 +79,7 @@ def decode_meta(data: bytes) -> Meta:
 
 
 def encode_leaf(page: int, rows: Sequence[Row], flags: int = 0) -> bytes:
-    """Return a leaf of rows in key order, padded to whole pages; ``flags`` are those of every element."""
+    """Encode a leaf node from rows in key order, padded to whole pages. Every element gets the flags ``flags``."""
     count = len(rows)
     elements: list[int] = []
     at = count * ELEMENT_BYTES
@@ -102,14 +102,14 @@ def encode_branch(page: int, children: Sequence[tuple[bytes, int]]) -> bytes:
 
 
 def encode_inline(rows: Sequence[Row]) -> bytes:
-    """Return a small bucket as a value in its parent's leaf: bucket header, then a page without padding."""
+    """Encode a small bucket inline, as a value in its parent's leaf: the bucket header and then an unpadded page."""
     page = encode_leaf(0, rows)
     used = HEADER.size + sum(ELEMENT_BYTES + len(key) + len(value) for key, value in rows)
     return BUCKET.pack(0, 0) + page[:used]
 
 
 def page_count(used: int) -> int:
-    """Return the pages that ``used`` bytes take, header included."""
+    """Return the number of pages needed for ``used`` bytes. ``used`` includes the page header."""
     return -(-used // PAGE_SIZE)
 
 

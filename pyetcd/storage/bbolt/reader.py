@@ -64,16 +64,19 @@ class BboltReader:
 
     @property
     def buckets(self) -> list[str]:
-        """The names of the buckets, ascending."""
+        """The names of the buckets in ascending order."""
         return [name.decode("utf-8", "backslashreplace") for name in self._buckets]
 
     def rows(self, bucket: str, *, backwards: bool = False) -> Iterator[Row]:
-        """Yield all rows of a bucket, ascending or backwards; none when there is no such bucket."""
+        """Yield all rows of a bucket in ascending order, or in descending order with ``backwards``.
+
+        A missing bucket has no rows.
+        """
         self._seen = bytearray(self.meta.pages)
         return chain.from_iterable(self._row_lists(bucket.encode(), backwards))
 
     def rows_from(self, bucket: str, key: bytes) -> Iterator[Row]:
-        """Yield the rows of a bucket from a key on, ascending, without reading the pages before."""
+        """Yield the rows of a bucket in ascending order, starting at ``key``. Earlier pages are not read."""
         self._seen = bytearray(self.meta.pages)
         rows = chain.from_iterable(self._row_lists(bucket.encode(), since=key))
         return dropwhile(lambda row: row[0] < key, rows)
@@ -104,7 +107,7 @@ class BboltReader:
         return found
 
     def _row_lists(self, name: bytes, backwards: bool = False, since: bytes = b"") -> Iterator[list[Row]]:
-        """Yield the rows of a bucket, a leaf at a time; leaves that end before ``since`` are left out."""
+        """Yield the rows of a bucket, one leaf at a time. Leaves that end before the key ``since`` are skipped."""
         bucket = self._buckets.get(name)
         if bucket is None:
             return
@@ -187,7 +190,7 @@ class BboltReader:
     # -- free pages -------------------------------------------------------------------------------------------------
 
     def _check_free_pages(self) -> None:
-        """Check that every page is either in use or free, if the file has a freelist. etcd's files have none."""
+        """Check that every page is either in use or free, if the file has a freelist. etcd's files have no freelist."""
         if self.meta.freelist == NO_FREELIST:
             return
         try:

@@ -19,7 +19,7 @@ Child = tuple[bytes, int]  # first key, page
 
 
 class LeafNode(NamedTuple):
-    """A node of rows, in ``pages`` pages from ``page`` on."""
+    """A leaf node with its rows. The node occupies ``pages`` pages, starting at the page ID ``page``."""
 
     page: int
     pages: int
@@ -27,7 +27,7 @@ class LeafNode(NamedTuple):
 
 
 class BranchNode(NamedTuple):
-    """A node of children, in ``pages`` pages from ``page`` on."""
+    """A branch node with its children. The node occupies ``pages`` pages, starting at the page ID ``page``."""
 
     page: int
     pages: int
@@ -38,7 +38,10 @@ Node = LeafNode | BranchNode
 
 
 class Tree:
-    """The nodes of one tree, from page ``next_page`` on; iterate once, then ``root`` and ``next_page`` are known."""
+    """Yields the nodes of one B+tree, and allocates their pages starting at the page ID ``next_page``.
+
+    Iterate only once. Afterward, ``root`` and ``next_page`` have their final values.
+    """
 
     def __init__(self, rows: Iterable[Row], next_page: int) -> None:
         self.rows = rows
@@ -86,9 +89,9 @@ class Tree:
 
 
 class _Level:
-    """The branch being filled at one height.
+    """The branch node that is being filled at one level of the tree.
 
-    A full branch waits until its successor has two children, so that the last one can borrow from it.
+    A full branch is held back until its successor has two children, so that the last branch can borrow a child from it.
     """
 
     __slots__ = ("_children", "_full", "_used")
@@ -99,7 +102,7 @@ class _Level:
         self._used = HEADER.size
 
     def add(self, child: Child) -> list[Child] | None:
-        """Add a child. Return a branch if the addition finishes one."""
+        """Add a child. Return the children of a branch that is now finished, or None."""
         need = ELEMENT_BYTES + len(child[0])
         finished = None
         if self._used + need > FILL_BYTES and len(self._children) >= MIN_KEYS:
@@ -110,7 +113,7 @@ class _Level:
         return finished
 
     def rest(self) -> list[list[Child]]:
-        """Return the branches left at the end, one or two."""
+        """Return the one or two branches that are still unfinished after the last child was added."""
         if self._full is None:
             return [self._children]
         if len(self._children) >= MIN_KEYS:

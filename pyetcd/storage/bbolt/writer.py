@@ -38,7 +38,10 @@ Rows = Callable[[str], Iterable[Row]]
 
 
 class Image:
-    """A bbolt file with ``buckets``, whose contents ``rows`` returns. Exhaust measure() before calling pages()."""
+    """A bbolt file that is generated on demand from ``buckets``. The function ``rows`` returns each bucket's rows.
+
+    Exhaust measure() before calling pages().
+    """
 
     def __init__(self, buckets: Iterable[str], rows: Rows) -> None:
         self._names = sorted(name.encode() for name in buckets)
@@ -48,18 +51,24 @@ class Image:
 
     @property
     def size(self) -> int:
-        """Bytes of the file."""
+        """The size of the file in bytes."""
         return self._pages * PAGE_SIZE
 
     def measure(self) -> Iterator[int]:
-        """Count the pages. Yield the page count of each node, so that the caller can split the work into slices."""
+        """Count the pages of the file.
+
+        Yield the page count of each node, so that the caller can pause between nodes.
+        """
         walk = _Walk(self._names, self._rows)
         for node, _ in walk:
             yield node.pages
         self._root, self._pages = walk.root, walk.next_page
 
     def pages(self) -> Iterator[bytes]:
-        """Yield the file in pieces of whole pages; raises ValueError when the rows are not those that were measured."""
+        """Yield the contents of the file in blocks of whole pages.
+
+        Raises ValueError if the rows changed after measure().
+        """
         for page in (0, 1):
             yield encode_meta(page, Meta(PAGE_SIZE, self._root, 0, NO_FREELIST, self._pages, _TXID - page))
         walk = _Walk(self._names, self._rows)
@@ -99,7 +108,7 @@ class _Walk:
 
 
 def small(rows: Iterable[Row]) -> tuple[bytes | None, Iterable[Row]]:
-    """Return the inline form of a bucket, or None and all its rows when it is too large for that."""
+    """Encode a bucket inline if it is small enough. Otherwise, return None and an iterable of all its rows."""
     source = iter(rows)
     head: list[Row] = []
     used = HEADER.size
