@@ -15,9 +15,10 @@ LONGEST_TIMEOUT: Final = (2**63 - 1) / 1e9
 
 
 def decode_binary(value: bytes) -> bytes:
-    """Decode a ``-bin`` header, which is padded when its length is a multiple of four, else unpadded.
+    """Decode the base64 value of a ``-bin`` header. Raises ValueError with Go's error message.
 
-    Raises ValueError with Go's text."""
+    The value is treated as padded if its length is a multiple of four, and otherwise as unpadded.
+    """
     padded = len(value) % 4 == 0
     wrong = _first_error(value, padded)
     if wrong is not None:
@@ -52,7 +53,10 @@ def _padding_error(value: bytes, offset: int) -> int | None:
 
 
 def decode_timeout(value: bytes) -> float:
-    """Return a grpc-timeout, one to eight digits and a unit, in seconds.  Raises ValueError with gRPC-Go's text."""
+    """Parse a grpc-timeout value, which is one to eight digits and a unit, and return it in seconds.
+
+    Raises ValueError with gRPC-Go's error message.
+    """
     if len(value) < 2:
         raise ValueError(f"transport: timeout string is too short: {quoted(value)}")
     if len(value) > 9:

@@ -1,4 +1,7 @@
-"""The interface of an RPC for its handler, over HTTP/2 (GrpcCall) or through the JSON gateway (GatewayCall)."""
+"""The interface that a handler uses for an RPC, whether it arrived over HTTP/2 or through the JSON gateway.
+
+GrpcCall and GatewayCall are the two implementations.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,10 @@ BACKLOG_BYTES: Final = 16 * 1024 * 1024
 
 
 class Observed(Protocol):
-    """The observer of a call (transport/http2/observed_call.py). ``count`` is the number of keys that a range found."""
+    """An observer that is notified when a call ends (transport/http2/observed_call.py).
+
+    ``count`` is the number of keys that a range request found.
+    """
 
     count: int
 
@@ -52,7 +58,7 @@ class Call(Protocol):
 
     @property
     def peer(self) -> str:
-        """``host:port`` of the client."""
+        """The client's address as ``host:port``."""
         raise NotImplementedError
 
     @property
@@ -70,26 +76,26 @@ class Call(Protocol):
         raise NotImplementedError
 
     def reply_rope(self, size: int, pieces: Iterator[bytes]) -> None:
-        """Respond with a large body, whose pieces are consumed as the client reads them.
+        """Respond with a large body from the iterator ``pieces``, which is consumed as the client reads the response.
 
         The sizes of ``pieces`` must add up to ``size``. If the iterator ends early or raises, the call is aborted.
         """
         raise NotImplementedError
 
     def send(self, body: bytes) -> None:
-        """Send one message of a stream; the response headers go first when they were not sent yet."""
+        """Send one message of a stream. The response headers are sent first if they have not been sent yet."""
         raise NotImplementedError
 
     def send_many(self, bodies: list[bytes]) -> None:
-        """Send messages of a stream, in as few pieces as possible."""
+        """Send several messages of a stream, and join the messages where possible."""
         raise NotImplementedError
 
     def send_pieces(self, pieces: list[bytes]) -> None:
-        """Send one message of a stream that is too large to join in one step."""
+        """Send one stream message as a list of byte strings, because the message is too large to join in one step."""
         raise NotImplementedError
 
     def send_headers(self) -> None:
-        """Send the response headers alone, when there is nothing else to send yet."""
+        """Send only the response headers, for a call that has no message to send yet."""
         raise NotImplementedError
 
     def finish(self) -> None:
@@ -97,7 +103,7 @@ class Call(Protocol):
         raise NotImplementedError
 
     def fail(self, code: int, text: str) -> None:
-        """End the call with a status."""
+        """End the call with the gRPC status ``code`` and the message ``text``."""
         raise NotImplementedError
 
     def abandon(self, code: int, text: str) -> None:

@@ -141,14 +141,20 @@ class Connection:
             self.output.put(window_frame(0, settings.connection_window - DEFAULT_WINDOW))
 
     def take(self) -> bytes | list[Piece]:
-        """Remove and return the pending output. Large bodies are returned in pieces, one burst per call."""
+        """Remove and return the bytes to write to the socket.
+
+        Large bodies are returned as a list of byte strings, with at most one burst (output.BURST) per call.
+        """
         data = take(self.output)
         if self.state.draining:
             lifetime.finish_drain(self.state)
         return data
 
     def transport_writable(self, yes: bool) -> None:
-        """Apply the socket's backpressure. While ``yes`` is False, no data is sent and ``pending`` grows."""
+        """Pause or resume sending, depending on whether the socket is writable.
+
+        While ``yes`` is False, no data is sent and ``pending`` grows.
+        """
         self.output.transport_writable(yes)
 
     def tick(self, now: float) -> None:
@@ -191,7 +197,7 @@ class Connection:
 
 
 def _parse(state: ConnectionState, buffer: bytes) -> bytes:
-    """Handle every whole frame of the buffer, and return the rest."""
+    """Handle every complete frame in the buffer, and return the remaining bytes."""
     if not state.greeted:
         if not _read_preface(state, buffer):
             return buffer
@@ -285,7 +291,7 @@ def _read_preface(state: ConnectionState, buffer: bytes) -> bool:
 
 
 def _replenish_window(state: ConnectionState) -> None:
-    """Return the connection's receive window to the client, because half of it is used (RFC 9113 §6.9)."""
+    """Restore the connection's receive window with a WINDOW_UPDATE, because half of it is used (RFC 9113 §6.9)."""
     whole = state.settings.connection_window
     if state.window < 0:
         raise HTTP2ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, "connection window exceeded")
@@ -294,7 +300,7 @@ def _replenish_window(state: ConnectionState) -> None:
 
 
 def _acknowledge(state: ConnectionState) -> None:
-    """Acknowledge PINGs now, or together with the response if a request is about to get one."""
+    """Acknowledge received PINGs now, or later in the same write as a response that is about to be sent."""
     call = state.streams.get(state.last_stream)
     if call is None or call.phase is not _MESSAGE_COMPLETE:
         state.output.acknowledge()
@@ -303,7 +309,9 @@ def _acknowledge(state: ConnectionState) -> None:
 
 
 def _start_complete(state: ConnectionState) -> None:
-    """Start complete unary calls and reject unknown methods, even if their streams are still open.
+    """Start the unary calls whose request message has arrived, and reject calls to unknown methods.
+
+    Both happen even if the client has not ended the stream yet.
 
     This runs after the buffer is parsed, so that an immediately following END_STREAM takes effect first, as in gRPC-Go.
     """

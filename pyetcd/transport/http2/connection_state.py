@@ -24,7 +24,7 @@ NEVER: Final = inf
 
 
 class ConnectionState:
-    """The fields of a connection, except for the sending half in ``output``.
+    """The state of an HTTP/2 connection, except for the sending state, which is in ``output``.
 
     These invariants hold between frames:
 
@@ -64,7 +64,7 @@ class ConnectionState:
         self.rest = b""
         """The beginning of a frame whose end has not arrived."""
         self.greeted = False
-        """The client's preface is complete."""
+        """True once the client's connection preface has arrived."""
         self.window = settings.connection_window
         """Bytes of DATA the client may send before it gets a WINDOW_UPDATE."""
         self.assembly: BlockAssembly | None = None
@@ -73,7 +73,7 @@ class ConnectionState:
         # streams
         self.streams: dict[int, Stream] = output.streams
         self.last_stream = -1
-        """The highest stream the client opened; -1 before the first."""
+        """The highest stream ID that the client has opened, or -1 before the first stream."""
         self.skipped: list[range] = []
         self.complete_calls: list[Stream] = []
         """The calls to start or reject once the current buffer has been parsed."""
@@ -87,9 +87,9 @@ class ConnectionState:
         """Whether new calls need a limit check, because of too many streams, too much buffered data, or draining."""
         self.max_streams = min(settings.max_concurrent_streams, MAX_WINDOW)
         self.lasting = self.recent = -1
-        """Open streams up to ``lasting`` are long-lived (limits.LONG_LIVED_SECONDS).
+        """Open streams with an ID up to ``lasting`` are long-lived (limits.LONG_LIVED_SECONDS).
 
-        Streams up to ``recent`` will be at ``aging_at``.
+        Streams with an ID up to ``recent`` become long-lived at the time ``aging_at``.
         """
         self.aging_at = now + LONG_LIVED_SECONDS
         self.resets = TokenBucket("resets", RESETS, now)
@@ -100,7 +100,7 @@ class ConnectionState:
         self.now = self.last_read = self.silent_since = now
         """Times on the caller's clock. ``silent_since`` is the value of ``last_read`` at the last keepalive check."""
         self.pinged = False
-        """The server has sent a PING, and nothing has come since."""
+        """True if the server has sent a PING and has received nothing since."""
         self.ping_at = now + settings.ping_idle
         """The time at which to ping an idle client or, once ``pinged`` is set, to disconnect it."""
         self.preface_at = now + settings.preface_timeout

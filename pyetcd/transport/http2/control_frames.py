@@ -70,7 +70,7 @@ def on_unknown(state: ConnectionState, _stream: int, _flags: int, _payload: byte
 
 
 def on_priority(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
-    """Reset a stream that depends on itself; priorities are ignored."""
+    """Handle a PRIORITY frame. Priorities are ignored, but a stream that depends on itself is reset."""
     charge(state)
     if not stream:
         raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "PRIORITY on stream 0")
@@ -163,7 +163,10 @@ def on_ping(state: ConnectionState, stream: int, flags: int, payload: bytes) -> 
 
 
 def on_goaway(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
-    """Let the in-flight streams continue. The client opens no new streams. gRPC-Go also ignores this frame."""
+    """Handle a GOAWAY frame from the client by letting the in-flight streams continue, as gRPC-Go does.
+
+    The client opens no new streams, so the frame needs no action.
+    """
     charge(state)
     if stream:
         raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "GOAWAY on a stream")

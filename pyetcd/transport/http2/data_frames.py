@@ -50,7 +50,10 @@ def on_data(state: ConnectionState, stream: int, flags: int, payload: bytes) -> 
 
 
 def on_stream_data(state: ConnectionState, call: Stream, flags: int, payload: bytes) -> None:
-    """Handle DATA for a STREAM_IDLE call, with fast paths for exactly one message and for an empty END_STREAM."""
+    """Handle a DATA frame for a bidirectional call that has no partial message (CallPhase.STREAM_IDLE).
+
+    There are fast paths for exactly one message and for an empty END_STREAM frame.
+    """
     size = len(payload)
     if flags == END_STREAM and not size:
         call.state = StreamState.HALF_CLOSED
@@ -68,7 +71,10 @@ def on_stream_data(state: ConnectionState, call: Stream, flags: int, payload: by
 
 
 def _charge_frame(state: ConnectionState, call: Stream, size: int, data_size: int, ended: bool) -> bool:
-    """Charge a frame to the stream's window and content-length. Return False if the stream had to be reset."""
+    """Count a DATA frame against the stream's receive window and content-length.
+
+    Return False if the stream was reset.
+    """
     call.received += size
     window = state.settings.stream_window
     if call.received > window:
@@ -87,7 +93,7 @@ def _charge_frame(state: ConnectionState, call: Stream, size: int, data_size: in
 
 
 def _read(state: ConnectionState, call: Stream, data: bytes) -> None:
-    """Split data into messages and deliver them."""
+    """Split the data of a DATA frame into gRPC messages, and deliver the complete messages to the call."""
     reader = call.reader
     if reader is None:
         reader = call.reader = call.head.new_reader()

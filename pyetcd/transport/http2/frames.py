@@ -95,7 +95,7 @@ def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
 
 
 def header_frames(stream: int, block: bytes, end_stream: bool, max_frame: int = MIN_MAX_FRAME) -> bytes:
-    """Return a header block as HEADERS and as many CONTINUATION frames as ``max_frame`` demands."""
+    """Encode a header block as a HEADERS frame, followed by CONTINUATION frames if the block exceeds ``max_frame``."""
     flags = END_STREAM if end_stream else 0
     if len(block) <= max_frame:
         return frame(HEADERS, flags | END_HEADERS, stream, block)

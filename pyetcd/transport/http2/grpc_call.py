@@ -28,7 +28,7 @@ _CLOSED: Final = StreamState.CLOSED
 
 
 class GrpcCall(Stream):
-    """One stream of the connection, as its handler sees it."""
+    """A gRPC call on one HTTP/2 stream, with the methods through which its handler responds."""
 
     __slots__ = ("output",)
 
@@ -111,7 +111,10 @@ class GrpcCall(Stream):
         return size > MAX_SEND
 
     def reply_rope(self, size: int, pieces: Iterator[bytes]) -> None:
-        """Reply piece by piece; a source that ends early or raises resets the stream (INTERNAL_ERROR)."""
+        """Respond with a large body from the iterator ``pieces``.
+
+        If the iterator ends early or raises an exception, the stream is reset with INTERNAL_ERROR.
+        """
         if self.observed is not None:
             self.observed.ended(Code.OK, size)
         if self.open and not self._too_large(size):

@@ -1,4 +1,4 @@
-"""Caches the RequestHead of each header block, so that a repeated block is not validated again."""
+"""Caches the parsed form (RequestHead) of each header block, so that a repeated block is not validated again."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ _LONG_BLOCK: Final = 64 * 1024
 
 
 class HeadCache:
-    """The resolved header blocks of one connection.
+    """A cache of the decoded and validated request header blocks of one connection.
 
     Equal blocks contain equal fields only while HPACK's dynamic table is unchanged.
     """
 
     def __init__(self, resolver: RequestResolver) -> None:
         self.blocks: dict[bytes, RequestHead] = {}
-        """Read by the hot path."""
+        """The RequestHead of each encoded header block. The hot path reads this dict directly."""
         self._heads: dict[tuple[Field, ...], RequestHead] = {}
         self.decoder = HeaderDecoder()
         self._resolver = resolver
 
     def decode(self, block: bytes) -> tuple[Field, ...]:
-        """Return the fields of a block that opens no stream."""
+        """Decode a header block that does not open a stream, such as trailers, and return its fields."""
         changes = self.decoder.changes
         fields = self.decoder.decode(block)
         if self.decoder.changes != changes:
@@ -38,7 +38,7 @@ class HeadCache:
         return fields
 
     def resolve_block(self, block: bytes) -> tuple[RequestHead, float | None]:
-        """Return the RequestHead of a block, and its timeout in seconds."""
+        """Decode and validate a request's header block. Return its RequestHead and its grpc-timeout in seconds."""
         head = self.blocks.get(block)
         if head is not None:
             return head, head.timeout

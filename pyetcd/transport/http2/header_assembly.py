@@ -89,7 +89,10 @@ class BlockAssembly:
         self._rest = block[at:]
 
     def _field(self, block: bytes, at: int) -> int:
-        """Read the start of a field. Return the offset of its strings, or of the next field if it has none."""
+        """Read the start of an HPACK field.
+
+        Return the offset of its strings, or of the next field if it has no strings.
+        """
         byte = block[at]
         literal = byte & 0xE0 != 0x20 and byte < 0x80
         index, at = _number(block, at, 7 if byte & 0x80 else 6 if byte & 0x40 else 5 if byte & 0x20 else 4)
@@ -100,7 +103,10 @@ class BlockAssembly:
         return at
 
     def _begin(self, block: bytes, at: int, size: int, body: int) -> int:
-        """Start a long string whose length is at ``at``. Return the offset at which its part in this block ends."""
+        """Start reading a long HPACK string whose length prefix is at offset ``at``.
+
+        Return the offset at which the string's data in this block ends.
+        """
         if block[at] & 0x80:
             self._long = HuffmanString()
         else:
@@ -124,7 +130,10 @@ class BlockAssembly:
 
 
 def _number(block: bytes, at: int, prefix: int) -> tuple[int, int]:
-    """Return an integer and where it ends (RFC 7541 §5.1).  Raises IndexError when that has not arrived."""
+    """Decode an HPACK integer (RFC 7541 §5.1), and return it with its end offset.
+
+    Raises IndexError if the integer is incomplete.
+    """
     full = (1 << prefix) - 1
     value = block[at] & full
     if value < full:

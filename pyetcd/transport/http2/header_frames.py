@@ -1,4 +1,4 @@
-"""The general path for request headers, which assembles and validates header blocks and opens calls."""
+"""Handles request headers that miss the fast path: assembles and validates header blocks, and opens calls."""
 
 from __future__ import annotations
 
@@ -99,7 +99,10 @@ def _remember(state: ConnectionState, stream: int) -> None:
 
 
 def _must_refuse(state: ConnectionState) -> bool:
-    """Recheck the limits after ``refusing`` was set, and return whether to refuse the stream."""
+    """Return whether to refuse a new stream because the connection has too many streams or too much buffered data.
+
+    This rechecks the limits after ``state.refusing`` was set.
+    """
     state.refusing = len(state.streams) >= state.max_streams or state.output.held > state.settings.max_held
     return state.refusing
 
@@ -147,7 +150,10 @@ def _record_content_length(state: ConnectionState, stream: int, length: int) -> 
 
 
 def _on_late_block(state: ConnectionState, stream: int, ended: bool, block: bytes) -> None:
-    """Handle a header block on an existing stream: as trailers if it is open, or else by the state table."""
+    """Handle a header block on a stream that was opened earlier.
+
+    On an open stream, the block contains trailers. Otherwise, the stream state table determines the result.
+    """
     fields = state.heads.decode(block)
     if not apply_input(state, stream, StreamInput.RECV_HEADERS_END if ended else StreamInput.RECV_HEADERS):
         return

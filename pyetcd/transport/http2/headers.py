@@ -21,14 +21,14 @@ from pyetcd.transport.http2.frames import ErrorCode, HTTP2ConnectionError
 Field = tuple[bytes, bytes]
 
 TABLE_SIZE: Final = 4096
-"""SETTINGS_HEADER_TABLE_SIZE in bytes (the default), hence the largest table a client may ask for."""
+"""The default SETTINGS_HEADER_TABLE_SIZE in bytes, and therefore the largest table that a client may request."""
 
 _STATIC: Final[tuple[Field, ...]] = tuple(HeaderTable.STATIC_TABLE)
 _MAX_INTEGER_BYTES: Final = 6
 
 
 class _HuffmanSteps(dict[int, tuple[int, bytes, bool]]):
-    """A byte-wise version of the library's nibble-wise Huffman state machine.
+    """A Huffman decoding table that consumes one byte per lookup, built from the hpack library's four-bit table.
 
     It maps ``state << 8 | byte`` to (next state << 8, output, whether the string may end here). The table is filled on
     demand and has at most 257 × 256 entries.
@@ -52,7 +52,7 @@ _STEPS: Final = _HuffmanSteps()
 
 
 def unhuffman(data: bytes) -> bytes:
-    """Decode a Huffman-coded string; COMPRESSION_ERROR when the code or its padding is wrong."""
+    """Decode a Huffman-coded string. Invalid codes or padding cause the connection error COMPRESSION_ERROR."""
     steps = _STEPS
     state = 0
     complete = True
@@ -85,14 +85,14 @@ class HuffmanString:
         self._state, self._complete = state, complete
 
     def end(self) -> bytes:
-        """Return the whole string; COMPRESSION_ERROR when the code or its padding is wrong."""
+        """Return the decoded string. Invalid codes or padding cause the connection error COMPRESSION_ERROR."""
         if not self._complete:
             raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "invalid Huffman padding")
         return b"".join(self._out)
 
 
 def _integer(block: bytes, position: int, prefix: int) -> tuple[int, int]:
-    """Return an integer whose prefix is full, and where it ends."""
+    """Decode a multi-byte HPACK integer, whose prefix bits are all set, and return it with its end offset."""
     window = block[position : position + _MAX_INTEGER_BYTES]
     try:
         number, consumed = decode_integer(window, prefix)
@@ -117,7 +117,7 @@ def _string(block: bytes, position: int) -> tuple[bytes, int]:
 
 
 class HeaderDecoder:
-    """The dynamic table of one connection's requests."""
+    """The HPACK decoder for the requests of one connection, including its dynamic table."""
 
     __slots__ = ("_entries", "_max_size", "_size", "changes", "timeout")
 
@@ -131,9 +131,12 @@ class HeaderDecoder:
         """The literal grpc-timeout of the last block. It is excluded from the fields, so that they can be cached."""
 
     def decode(self, block: bytes) -> tuple[Field, ...]:
-        """Return the fields of a block in order, without a literal grpc-timeout.
+        """Decode a header block and return its fields in order.
 
-        COMPRESSION_ERROR when it is malformed."""
+        A literal grpc-timeout is stored in ``timeout`` instead.
+
+        A malformed block causes the connection error COMPRESSION_ERROR.
+        """
         self.timeout = None
         try:
             return self._decode(block)
@@ -191,7 +194,10 @@ class HeaderDecoder:
         return position
 
     def _insert(self, field: Field) -> None:
-        """Add an entry, and evict others until it fits; one larger than the table empties it (RFC 7541 §4.4)."""
+        """Add a field to the dynamic table, and evict the oldest fields until the new field fits.
+
+        A field that is larger than the table empties the table (RFC 7541 §4.4).
+        """
         self.changes += 1
         entries = self._entries
         size = len(field[0]) + len(field[1]) + 32

@@ -34,7 +34,10 @@ def deadline(state: ConnectionState, timeout: float) -> float:
 
 
 def age(state: ConnectionState) -> None:
-    """Mark the streams that were open at the last call as long-lived, or all streams if that call was long ago."""
+    """Update which streams count as long-lived, and can therefore be reset without counting against the rate limit.
+
+    The streams that were open at the previous update become long-lived. If that update was long ago, all streams do.
+    """
     state.lasting = state.last_stream if state.now >= state.aging_at + LONG_LIVED_SECONDS else state.recent
     state.recent = state.last_stream
     state.aging_at = state.now + LONG_LIVED_SECONDS
@@ -148,6 +151,9 @@ def _last_goaway(state: ConnectionState) -> None:
 
 
 def finish_drain(state: ConnectionState) -> None:
-    """Close the connection once the last call has ended. Pending output is sent before the transport closes."""
+    """Finish a graceful stop by closing the connection once its last call has ended.
+
+    Pending output is sent before the transport closes.
+    """
     if not state.streams:
         state.closing = True

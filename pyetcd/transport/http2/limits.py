@@ -17,7 +17,7 @@ from pyetcd.transport.http2.frames import ErrorCode, HTTP2ConnectionError
 
 UNLIMITED_STREAMS: Final = 0xFFFF_FFFF
 LARGEST_HEADER_LIST: Final = 16 * 1024 * 1024
-"""gRPC-Go's default, which it does not advertise."""
+"""gRPC-Go's default limit on the size of a header list. gRPC-Go does not advertise this limit."""
 
 RESETS: Final = (20_000, 2_000.0)
 """The limit on streams that a client resets right after opening them, as (burst, rate per second).
@@ -71,7 +71,7 @@ class ConnectionSettings:
     """The maximum size of a request message. It is checked against the prefix, before the body arrives."""
 
     max_concurrent_streams: int = UNLIMITED_STREAMS
-    """--max-concurrent-streams; advertised only when it is a limit, as gRPC-Go does."""
+    """--max-concurrent-streams. As in gRPC-Go, the value is advertised only if it is not unlimited."""
 
     stream_window: int = 1024 * 1024
     """Receive window of a stream (SETTINGS_INITIAL_WINDOW_SIZE)."""
@@ -80,7 +80,10 @@ class ConnectionSettings:
     """Receive window of the connection."""
 
     max_header_list: int = LARGEST_HEADER_LIST
-    """Largest decoded header list (sum of name + value + 32, RFC 9113 §10.5.1); a call with a larger one is reset."""
+    """The maximum size of a decoded header list. A call with a larger list is reset.
+
+    Each field counts as the size of its name and its value, plus 32 (RFC 9113 §10.5.1).
+    """
 
     max_held: int = 1 << 30
     """The limit on request and response bytes that one connection may buffer.
@@ -91,7 +94,7 @@ class ConnectionSettings:
     """
 
     ping_min_time: float = 5.0
-    """--grpc-keepalive-min-time: a client that pings more often collects strikes."""
+    """--grpc-keepalive-min-time: each PING that a client sends sooner than this counts as a strike (MAX_STRIKES)."""
 
     ping_without_stream: bool = False
 
@@ -102,7 +105,7 @@ class ConnectionSettings:
     """--grpc-keepalive-timeout: the server closes the connection if nothing arrives this long after its ping."""
 
     preface_timeout: float = 120.0
-    """From the first byte to the client's SETTINGS frame (gRPC-Go's ConnectionTimeout)."""
+    """The maximum time from the first byte to the client's SETTINGS frame (gRPC-Go's ConnectionTimeout)."""
 
 
 class TokenBucket:
@@ -118,7 +121,10 @@ class TokenBucket:
         self._worked = 0
 
     def spend(self, now: float, work: int = 0, cost: int = 1) -> None:
-        """Charge for one frame, or raise HTTP2ConnectionError. ``work`` is the connection's total legitimate work."""
+        """Take ``cost`` tokens for a frame. Raises HTTP2ConnectionError if the bucket is empty.
+
+        ``work`` is the connection's total legitimate work, which earns tokens.
+        """
         self._tokens -= cost
         if self._tokens >= 0:
             return
@@ -145,9 +151,11 @@ class PingPolicy:
         self._strikes = 0
 
     def allows(self, now: float, streams: int, wrote: bool) -> bool:
-        """Count a PING, and return False when it is one too many.
+        """Count a PING, and return False if the client has sent too many PINGs.
 
-        ``streams``: calls in flight.  ``wrote``: headers or data were sent since the last PING."""
+        ``streams`` is the number of calls in flight. ``wrote`` is true if the server has sent headers or data since the
+        last PING.
+        """
         last, self._last = self._last, now
         if wrote:
             self._strikes = 0

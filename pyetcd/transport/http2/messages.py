@@ -1,4 +1,6 @@
-"""gRPC message framing on the general path: messages split over DATA frames, several in one, compressed ones.
+"""gRPC message framing for the cases that the fast path does not handle.
+
+A message may span several DATA frames, share a frame with other messages, or be compressed.
 
 A message is a flag byte (1: compressed), four bytes of length and the body.
 """
@@ -38,7 +40,7 @@ class MessageReader:
 
     @property
     def held(self) -> int:
-        """Bytes of a message that is not complete yet."""
+        """The number of buffered bytes of an incomplete message."""
         return len(self._buffer)
 
     @property
@@ -49,7 +51,7 @@ class MessageReader:
         self._buffer += data
 
     def next(self) -> bytes | None:
-        """Return the next whole message, None when more bytes are needed.  Raises GrpcStatusError."""
+        """Return the next complete message, or None if more bytes are needed. Raises GrpcStatusError."""
         buffer = self._buffer
         if len(buffer) < self._need:
             return None
@@ -126,13 +128,13 @@ def _go_text(problem: zlib.error) -> str:
 
 
 def gzip(body: bytes) -> bytes:
-    """Compress a message; the time stamp is zero, so equal messages give equal bytes."""
+    """Compress a message with gzip. The timestamp is zero, so equal messages produce equal bytes."""
     engine = zlib.compressobj(wbits=31)
     return engine.compress(body) + engine.flush()
 
 
 def framed(body: bytes, compress: bool) -> bytes:
-    """Return a message with its prefix; an empty one is never compressed, as in gRPC-Go."""
+    """Return a message with its five-byte gRPC prefix. As in gRPC-Go, an empty message is never compressed."""
     if compress and body:
         body = gzip(body)
         return PREFIX.pack(1, len(body)) + body

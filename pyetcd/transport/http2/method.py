@@ -30,7 +30,7 @@ class Code(IntEnum):
 
 
 class Kind(Enum):
-    """The kinds of methods, by how many messages each side sends."""
+    """The kinds of RPC methods: unary, server streaming and bidirectional streaming."""
 
     UNARY = "unary"
     SERVER_STREAM = "server_stream"
@@ -46,7 +46,10 @@ class Inbound(Protocol):
 
 
 Start = Callable[..., Inbound | None]
-"""``start(call, message)`` of a UNARY or SERVER_STREAM method, ``start(call) -> Inbound`` of a BIDI one."""
+"""The function that starts a call.
+
+It is ``start(call, message)`` for a UNARY or SERVER_STREAM method, and ``start(call) -> Inbound`` for a BIDI method.
+"""
 
 _NONE_HANDLED: Final = {int(code): 0 for code in Code}
 
@@ -71,7 +74,7 @@ Interceptor = Callable[[Method, Start], Start]
 
 
 class Metadata:
-    """The headers of a request; one object per distinct header block, shared by its calls, immutable."""
+    """The immutable headers of a request. All calls with the same header block share one object."""
 
     __slots__ = ("_fields", "authority", "has_leader", "path")
 
@@ -82,14 +85,14 @@ class Metadata:
         self.has_leader = self.get(b"hasleader") == b"true"
 
     def get(self, name: bytes) -> bytes | None:
-        """Return the first value of a header, None when there is none."""
+        """Return the first value of a header, or None if there is none."""
         for known, value in self._fields:
             if known == name:
                 return value
         return None
 
     def items(self) -> list[tuple[bytes, bytes]]:
-        """Return the headers that gRPC shows to a handler, ``-bin`` values decoded, in the order they came."""
+        """Return the headers that a gRPC handler sees, in order of arrival and with ``-bin`` values decoded."""
         return list(self._fields)
 
 
@@ -105,4 +108,4 @@ class Router(Protocol):
         """
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the method to count a call under."""
+        """Return the Method whose metrics counters record a call with this metadata."""

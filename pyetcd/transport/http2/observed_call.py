@@ -15,10 +15,13 @@ from pyetcd.transport.http2.method import Kind, Method, Start
 
 
 class CallListener(Protocol):
-    """Is notified when a call ends."""
+    """A listener that is notified when an observed call ends."""
 
     def ended(self, seen: ObservedCall, seconds: float, code: int, size: int, body: bytes | None) -> None:
-        """Record the end of a call. ``size`` is -1 without a response, and ``body`` is None if it is sent in pieces."""
+        """Record the end of a call.
+
+        ``size`` is -1 if there is no response. ``body`` is None if the response is sent incrementally.
+        """
 
 
 class ObservedCall:
@@ -41,7 +44,7 @@ class ObservedCall:
         self.count = -1
 
     def ended(self, code: int, size: int = -1, body: bytes | None = None) -> None:
-        """Notify all sinks that the call has ended, and detach from the call so that it is reported only once."""
+        """Notify all listeners that the call has ended, and detach from the call so that it is reported only once."""
         self.call.observed = None
         seconds = self._observer.now() - self.began
         for sink in self._observer.sinks:
@@ -49,7 +52,7 @@ class ObservedCall:
 
 
 class CallObserver:
-    """Observes calls and reports them to its sinks. A read is slow after ``slow_threshold`` seconds."""
+    """Observes calls and reports their end to its listeners. A read counts as slow after ``slow_threshold`` seconds."""
 
     def __init__(self, now: Callable[[], float], slow_threshold: float = 0.3) -> None:
         self.now = now
@@ -68,7 +71,7 @@ class CallObserver:
         return start(call, *message)
 
     def adopt(self, call: Call, seconds: float, message: Any) -> None:
-        """Observe a call that began ``seconds`` ago; nothing changes when it is observed already."""
+        """Start observing a call that began ``seconds`` ago. Do nothing if the call is already observed."""
         if call.observed is None:
             call.observed = ObservedCall(self, call, self.now() - seconds, message)
 

@@ -28,7 +28,7 @@ from pyetcd.transport.http2.status import OK_BLOCK, OK_LEAD
 from pyetcd.transport.http2.stream_states import StreamState
 
 BURST: Final = 512 * 1024
-"""The maximum DATA bytes per take, so that one connection cannot block an event loop iteration."""
+"""The maximum DATA bytes per write (a burst), so that one connection cannot block an event loop iteration."""
 
 REMEMBERED: Final = 1024
 """The number of server-reset streams for which late frames are still dropped."""
@@ -106,7 +106,7 @@ class Output:
         self.on_error = on_error
         self._announce = announce
         self.must_announce = False
-        """Whether new output must be announced, because no take is scheduled."""
+        """Whether new output must trigger the output callback, because no write is scheduled yet."""
         self.streams: dict[int, Stream] = {}
         """Calls whose stream has not ended."""
         self.recently_reset: dict[int, None] = {}
@@ -114,18 +114,18 @@ class Output:
         self.acks = b""
         """Pending PING acknowledgments. They are sent ahead of the next frames."""
         self.data_frames = 0
-        """DATA frames sent so far."""
+        """The number of DATA frames sent so far."""
         self.held = 0
         """The request and response bytes that are buffered for the client."""
         self.wrote = False
-        """Headers or data were sent since the last PING of the client."""
+        """True if headers or data were sent since the client's last PING."""
         self.waiting: dict[Stream, None] = {}
         """The calls with data to send, in round-robin order."""
         self.stalled: dict[Stream, None] = {}
         self.max_frame = MIN_MAX_FRAME
         self.initial_window = DEFAULT_WINDOW
         self.small = MIN_MAX_FRAME
-        """Bytes that fit one frame and the window of a new stream."""
+        """The largest DATA size in bytes that fits both in one frame and in the window of a new stream."""
         self._most_credit = 0
         """An upper bound of the credit of all calls."""
         self.writable = True
@@ -151,7 +151,7 @@ class Output:
             self.announce()
 
     def new_burst(self) -> None:
-        """Start the next burst, because the pending output has been taken."""
+        """Reset the limit on DATA bytes per write (BURST), because the pending output has been passed to the socket."""
         self._window -= self._granted - self.room
         self._burst = BURST
         self._grant()
@@ -166,7 +166,7 @@ class Output:
         self._grant()
 
     def stream_window_update(self, call: Stream, increment: int) -> bool:
-        """Apply the peer's WINDOW_UPDATE for one stream; False when the window would exceed 2^31-1."""
+        """Apply the peer's WINDOW_UPDATE for one stream. Return False if the window would exceed 2^31-1."""
         if self.initial_window + call.credit + increment > MAX_WINDOW:
             return False
         call.credit += increment
@@ -237,7 +237,10 @@ class Output:
             self.close(call, block)
 
     def close(self, call: Stream, block: bytes) -> None:
-        """Send trailers; a client that has not ended its side is told to stop (gRPC-Go does the same)."""
+        """Send the trailers and close the stream.
+
+        As in gRPC-Go, a client that is still sending also gets RST_STREAM.
+        """
         self.waiting.pop(call, None)
         self.streams.pop(call.stream, None)
         call.inbound = None  # break the reference cycle between the call and its handler
@@ -250,7 +253,7 @@ class Output:
         self.abort(call.stream, block, ended)
 
     def abort(self, stream: int, block: bytes, ended: bool) -> None:
-        """End a stream with a header block, followed by RST_STREAM(NO_ERROR) unless the client has ended its side.
+        """End a stream with a header block, followed by RST_STREAM(NO_ERROR) unless the client has sent END_STREAM.
 
         An empty block marks the end of a plain HTTP response and is sent as an empty DATA frame.
         """

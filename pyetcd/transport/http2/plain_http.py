@@ -32,7 +32,7 @@ class Receiver(Protocol):
 
 
 class PlainStream:
-    """A plain HTTP request. It acts as the call's reader and inbound, and sends the response."""
+    """A plain HTTP request on an HTTP/2 stream. This object receives the request body and sends the response."""
 
     def __init__(self, call: GrpcCall, answer: Callable[[PlainStream], Receiver]) -> None:
         self.call = call

@@ -1,4 +1,4 @@
-"""The resolved form of a header block, which all calls with that block share."""
+"""RequestHead, the parsed and routed form of a request header block. All calls with that block share it."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class BodyReader(Protocol):
 
 
 class RequestHead:
-    """The result of resolving a header block.
+    """A parsed request header block, with the method that it selects or the reason for rejecting the request.
 
     ``reset`` (an error code) and ``abort`` (a header block that ends the stream) reject the request immediately.
     ``refusal`` (a status code and message) rejects it after the current buffer has been parsed. Otherwise,
@@ -85,9 +85,9 @@ class RequestHead:
         self.phase = CallPhase.GENERAL
         self.compress = False
         self.expected: int | None = None
-        """content-length, when the request has one."""
+        """The value of the content-length header, or None if the request has no such header."""
         self.timeout: float | None = None
-        """grpc-timeout in seconds, when it is part of the block's repeated fields."""
+        """The grpc-timeout in seconds, if it is one of the fields that repeat with the block."""
         self.answer_with(CONTENT_TYPE, None)
 
     def answer_with(self, content_type: bytes, encoding: bytes | None) -> None:

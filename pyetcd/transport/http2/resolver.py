@@ -38,7 +38,7 @@ _HIDDEN: Final = frozenset(
 
 
 class Malformed(Exception):
-    """A request that HTTP/2 forbids: its stream is reset with ``code``."""
+    """A request that violates HTTP/2. Its stream is reset with ``code``."""
 
     def __init__(self, code: ErrorCode = ErrorCode.PROTOCOL_ERROR) -> None:
         super().__init__(code.name)
@@ -51,7 +51,7 @@ def rejection_block(http_status: int, code: int, text: str, content_type: bytes 
 
 
 def parse_pseudo_headers(fields: tuple[Field, ...]) -> dict[bytes, bytes]:
-    """Return the pseudo-header fields of a request; raises Malformed for what RFC 9113 §8.2, §8.3 forbid."""
+    """Return the pseudo-header fields of a request. Raises Malformed if a field violates RFC 9113 §8.2 or §8.3."""
     pseudo: dict[bytes, bytes] = {}
     regular = False
     for name, value in fields:
@@ -83,7 +83,7 @@ def check_trailers(fields: tuple[Field, ...], max_header_list: int) -> None:
 
 
 class RequestResolver:
-    """Converts header fields to a RequestHead, for one router."""
+    """Validates request header fields and looks up their method in the router, producing a RequestHead."""
 
     def __init__(self, router: Router, settings: ConnectionSettings) -> None:
         self._router = router
@@ -93,7 +93,10 @@ class RequestResolver:
         self._services = {path[1 : path.rindex(b"/")] for path in router.methods}
 
     def resolve(self, fields: tuple[Field, ...], timeout: bytes | None = None) -> RequestHead:
-        """Resolve a header block. ``timeout`` is a literal grpc-timeout, which is passed only if it is malformed."""
+        """Validate and route the fields of a header block.
+
+        ``timeout`` is a literal grpc-timeout, which is passed only if it is malformed.
+        """
         head = RequestHead()
         try:
             check_size(fields, self._settings.max_header_list)
@@ -116,7 +119,7 @@ class RequestResolver:
     def route_request(
         self, head: RequestHead, pseudo: dict[bytes, bytes], fields: tuple[Field, ...], timeout: bytes | None
     ) -> None:
-        """Fills ``head`` for a well-formed request."""
+        """Check the gRPC headers of a well-formed HTTP/2 request, and store its method or its rejection in ``head``."""
         hosts = [value for name, value in fields if name == b"host"]
         if len(hosts) > 1:
             count = f"num values of :authority: {int(b':authority' in pseudo)}, num values of host: {len(hosts)}"
@@ -140,7 +143,10 @@ class RequestResolver:
 
     @staticmethod
     def _values(head: RequestHead, fields: tuple[Field, ...]) -> tuple[Field, ...]:
-        """Return the fields a handler sees, binary ones decoded; raises ValueError for the last bad value."""
+        """Return the fields that are visible to a handler, with ``-bin`` values decoded.
+
+        Raises ValueError for the last invalid value.
+        """
         visible: list[Field] = []
         error: ValueError | None = None
         for name, value in fields:
@@ -189,7 +195,7 @@ class RequestResolver:
         head.direct = usual and (method.kind is not Kind.BIDI or head.phase is CallPhase.STREAM_IDLE)
 
     def _start_admitted(self, metadata: Metadata, method: Method, call: Call, *message: bytes) -> Inbound | None:
-        """Check each call with the router before starting it, because the result can change between calls."""
+        """Start a call if the router admits it. Each call is checked, because the result can change between calls."""
         refusal = self._router.admit(metadata, method)
         if refusal is None:
             return method.start(call, *message)
@@ -235,7 +241,7 @@ def _content_length(fields: tuple[Field, ...]) -> int | None:
 
 
 def _answer_type(fields: tuple[Field, ...]) -> bytes | str:
-    """Return the response's content-type as bytes, or an error message if the request's is not a gRPC type."""
+    """Return the response's content-type as bytes, or an error message if the request's content-type is not gRPC."""
     good: bytes | None = None
     bad = b""
     for name, value in fields:
@@ -250,7 +256,7 @@ def _answer_type(fields: tuple[Field, ...]) -> bytes | str:
 
 
 def _encoding(fields: tuple[Field, ...]) -> bytes | None:
-    """Return the last grpc-encoding; identity and empty mean none."""
+    """Return the value of the last grpc-encoding header, or None if it is missing, empty or ``identity``."""
     encoding: bytes | None = None
     for name, value in fields:
         if name == b"grpc-encoding":

@@ -20,7 +20,7 @@ COMPRESSION_SLICE: Final = 32 * 1024
 
 
 class Traffic:
-    """Bytes of gRPC messages in and out (etcd_network_client_grpc_{received,sent}_bytes_total count these)."""
+    """Counts the bytes of received and sent gRPC messages, for etcd_network_client_grpc_{received,sent}_bytes_total."""
 
     __slots__ = ("received", "sent")
 
@@ -55,11 +55,11 @@ class Compressor:
         self.held += len(body)
 
     def add_rope(self, pieces: Iterator[bytes]) -> None:
-        """Add a message whose pieces are read lazily."""
+        """Add a message whose body is read lazily from the iterator ``pieces``."""
         self._messages.append((pieces, False))
 
     def step(self) -> None:
-        """Compress one slice of the first message."""
+        """Compress up to COMPRESSION_SLICE more bytes of the first queued message."""
         pieces, counted = self._messages[0]
         left = COMPRESSION_SLICE
         while left > 0:
@@ -83,7 +83,7 @@ class Compressor:
             self.held += len(packed)
 
     def _finish(self) -> None:
-        """End the first message.  An empty one is never compressed, as in gRPC-Go."""
+        """Finish the first queued message. As in gRPC-Go, an empty message is never compressed."""
         self._messages.popleft()
         if not self._empty:
             self._pack(self._engine.flush())
@@ -95,7 +95,10 @@ class Compressor:
 
 
 class SendBuffer:
-    """The unsent part of a response: chunks, then a lazy source or messages to compress, and then the trailers."""
+    """The part of a response that has not been sent yet.
+
+    Buffered chunks are sent first, then a lazy source or the messages to compress, and finally the trailers.
+    """
 
     __slots__ = ("chunks", "compressor", "held", "offset", "source", "source_left", "trailers")
 
@@ -120,7 +123,7 @@ class SendBuffer:
         return self.compressor
 
     def compress(self) -> int:
-        """Compress one slice, and return how many bytes more are held now."""
+        """Compress up to COMPRESSION_SLICE more bytes, and return the change in the number of buffered bytes."""
         compressor = self.compressor
         assert compressor is not None
         before = compressor.held
@@ -134,9 +137,11 @@ class SendBuffer:
         return more
 
     def take(self, limit: int) -> list[Piece]:
-        """Remove up to ``limit`` bytes from the front; parts of large chunks are views, not copies.
+        """Remove and return up to ``limit`` bytes from the front of the buffer.
 
-        Raises ValueError when the source is not as long as promised."""
+        Parts of large chunks are returned as views, not copies. Raises ValueError if the lazy source does not have its
+        declared length.
+        """
         parts: list[Piece] = []
         chunks = self.chunks
         while limit:
@@ -156,7 +161,7 @@ class SendBuffer:
         return parts
 
     def _pull(self) -> bool:
-        """Move the source's next piece to ``chunks``. Return False if there is no piece."""
+        """Move the next byte string from the lazy iterator ``source`` to ``chunks``. Return False if there is none."""
         if self.source is None:
             return False
         piece = next(self.source, None)

@@ -16,10 +16,13 @@ from pyetcd.transport.http2.request_head import CallPhase
 from pyetcd.transport.http2.send_buffer import COMPRESSION_SLICE, Piece, SendBuffer
 
 SLICE: Final = 64 * 1024
-"""Bytes a waiting call may send before the next one has its turn."""
+"""The bytes that a waiting call may send before the next call may send."""
 
 HELD_WHOLE: Final = 512 * 1024
-"""A smaller rope counts in full against the memory limit, because many small ropes can hold a lot of memory."""
+"""A lazily read body below this size counts in full against the memory limit.
+
+Many small bodies can hold a lot of memory.
+"""
 
 LOW_WATER: Final = 32 * 1024
 """``on_drain`` is called when a call's pending bytes fall below this."""
@@ -56,7 +59,7 @@ def send_messages(output: Output, call: Stream, bodies: Sequence[bytes]) -> None
 
 
 def _count(output: Output, call: Stream, messages: int, size: int) -> None:
-    """Count messages that are about to be sent; the response headers go first."""
+    """Count messages that are about to be sent, and send the response headers if they have not been sent yet."""
     call.head.method.sent += messages
     output.traffic.sent += size
     if not call.headers_sent:
@@ -76,7 +79,7 @@ def _send_compressed(output: Output, call: Stream, bodies: Sequence[bytes], tota
 
 
 def send_pieces(output: Output, call: Stream, pieces: Sequence[bytes]) -> None:
-    """Send one message whose body is in memory as several pieces."""
+    """Send one message whose body is in memory as a list of byte strings."""
     size = sum(map(len, pieces))
     if call.head.compress or size <= SLICE:
         send_messages(output, call, (b"".join(pieces),))
@@ -145,7 +148,7 @@ def _enqueue(output: Output, call: Stream) -> None:
 
 
 def take(output: Output) -> bytes | list[Piece]:
-    """Remove and return the queued frames and one burst of buffered data.
+    """Remove and return the queued frames, plus up to BURST bytes of buffered response data.
 
     A burst is returned in pieces. Joining several hundred kilobytes would make the kernel allocate and zero new memory
     each time, which costs more than sending the data.
@@ -164,7 +167,10 @@ def take(output: Output) -> bytes | list[Piece]:
 
 
 def _pump(output: Output) -> None:
-    """Let the waiting calls send in turn until the room or their data runs out. At most one slice is compressed."""
+    """Send the buffered data of the waiting calls in round-robin order, until flow control or the data runs out.
+
+    At most COMPRESSION_SLICE bytes are compressed.
+    """
     waiting = output.waiting
     moved, compressed = True, False
     while output.room > 0 and waiting and moved:
@@ -187,7 +193,7 @@ def _pump(output: Output) -> None:
 
 
 def _push(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
-    """Send one slice of a waiting call.
+    """Send up to SLICE bytes of the buffered data of a waiting call.
 
     The call leaves ``waiting`` if its window or its data is exhausted, and otherwise moves to the end of the queue.
     """
@@ -231,7 +237,7 @@ def _push_frames(output: Output, call: Stream, send_buffer: SendBuffer, limit: i
 
 
 def _compress(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
-    """Compress one slice; then the next call has its turn."""
+    """Compress up to COMPRESSION_SLICE bytes for a call, and then move the call to the end of the queue."""
     before = call.pending
     try:
         more = send_buffer.compress()
@@ -246,7 +252,10 @@ def _compress(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
 
 
 def _notify_drained(output: Output, call: Stream, before: int) -> None:
-    """Call ``on_drain`` if the buffer has drained. If it raises, fail the call so that the client does not hang."""
+    """Call ``on_drain`` if the buffer has drained.
+
+    If the callback raises an exception, fail the call so that the client does not hang.
+    """
     if call.pending < LOW_WATER <= before and call.on_drain is not None and call.open:
         try:
             call.on_drain()

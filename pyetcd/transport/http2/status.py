@@ -17,12 +17,12 @@ _UNRESERVED: Final = frozenset(range(0x20, 0x7F)) - {0x25}
 
 
 def literal(name: bytes, value: bytes) -> bytes:
-    """Encode a header field that neither side indexes, without Huffman coding."""
+    """Encode a header field as an HPACK literal without indexing and without Huffman coding."""
     return b"\x00" + encode_integer(len(name), 7) + name + encode_integer(len(value), 7) + value
 
 
 def lead(block: bytes, end_stream: bool = False) -> bytes:
-    """Return the five bytes of a HEADERS frame before the stream number, for a block that fits one frame."""
+    """Return the first five bytes (length, type and flags) of a HEADERS frame for a block that fits in one frame."""
     flags = END_HEADERS | END_STREAM if end_stream else END_HEADERS
     return pack_u32(len(block) << 8 | HEADERS) + bytes((flags,))
 
@@ -36,9 +36,10 @@ def response_block(http_status: int, content_type: bytes, encoding: bytes | None
 
 
 def percent_encoded(text: str) -> bytes:
-    """Encode a status text as grpc-message: everything but printable ASCII, and %, becomes %XX of its UTF-8 bytes.
+    """Percent-encode a status message for grpc-message. ``%`` and all UTF-8 bytes outside printable ASCII become %XX.
 
-    Bytes that came in as lone surrogates are sent as U+FFFD, which is what Go makes of invalid UTF-8."""
+    Bytes that arrived as lone surrogates are sent as U+FFFD, which is Go's replacement for invalid UTF-8.
+    """
     raw = text.encode("utf-8", "surrogateescape").decode("utf-8", "replace").encode()
     return b"".join(bytes((byte,)) if byte in _UNRESERVED else b"%%%02X" % byte for byte in raw)
 

@@ -1,4 +1,4 @@
-"""The stream state machine (RFC 9113 §5.1), as a table with one outcome for each state and received frame.
+"""The stream state machine (RFC 9113 §5.1), as a table of transitions by state and received frame.
 
 Frames that the server sends change a stream's state without this table (output.py).
 
@@ -31,7 +31,7 @@ class StreamState(IntEnum):
 
 
 class StreamInput(IntEnum):
-    """A frame received on a stream; _END: with END_STREAM."""
+    """The kinds of frames that a stream can receive. The suffix _END means that the END_STREAM flag is set."""
 
     RECV_HEADERS = 0
     RECV_HEADERS_END = 1
@@ -54,7 +54,7 @@ class Verdict(Enum):
 class Outcome(NamedTuple):
     verdict: Verdict
     state: StreamState
-    """The state afterwards."""
+    """The state of the stream after the frame."""
     code: ErrorCode = ErrorCode.NO_ERROR
 
 
@@ -111,7 +111,7 @@ TABLE: Final[dict[tuple[StreamState, StreamInput], Outcome]] = {
     (_S.CLOSED, _I.RECV_RESET): _stay(_S.CLOSED),
     (_S.CLOSED, _I.RECV_WINDOW): _stay(_S.CLOSED),
     #
-    (_S.SKIPPED, _I.RECV_HEADERS): _fatal(_S.SKIPPED, _E.PROTOCOL_ERROR),  # stream numbers only rise
+    (_S.SKIPPED, _I.RECV_HEADERS): _fatal(_S.SKIPPED, _E.PROTOCOL_ERROR),  # stream IDs only increase
     (_S.SKIPPED, _I.RECV_HEADERS_END): _fatal(_S.SKIPPED, _E.PROTOCOL_ERROR),
     (_S.SKIPPED, _I.RECV_DATA): _fatal(_S.SKIPPED, _E.STREAM_CLOSED),
     (_S.SKIPPED, _I.RECV_DATA_END): _fatal(_S.SKIPPED, _E.STREAM_CLOSED),

@@ -18,7 +18,7 @@ _NO_MESSAGE: Final = "cardinality violation: received no request message from no
 
 
 def charge(state: ConnectionState, cost: int = 1) -> None:
-    """Charge the client for a frame that makes no progress.
+    """Count a frame that makes no progress against the client's rate limit, which protects against frame floods.
 
     Requests and response DATA frames count as legitimate work, which earns tokens for such frames.
     """
@@ -37,7 +37,10 @@ def stream_state(state: ConnectionState, stream: int) -> StreamState:
 
 
 def apply_input(state: ConnectionState, stream: int, stream_input: StreamInput) -> bool:
-    """Apply a frame to the state table. Return False to drop it. A connection error raises HTTP2ConnectionError."""
+    """Update a stream's state for a received frame. Return False if the frame must be dropped.
+
+    A connection error raises HTTP2ConnectionError.
+    """
     call = state.streams.get(stream)
     outcome = TABLE[call.state if call is not None else stream_state(state, stream), stream_input]
     verdict = outcome.verdict
@@ -57,7 +60,7 @@ def apply_input(state: ConnectionState, stream: int, stream_input: StreamInput) 
 
 
 def stream_error(state: ConnectionState, call: Stream, code: ErrorCode) -> None:
-    """Reset a stream because of a client error. The reset is charged as if the client had sent it."""
+    """Reset a stream because of a client error. The reset counts against the client's rate limit for resets."""
     state.output.reset(call, code)
     state.lengths.pop(call.stream, None)
     state.resets.spend(state.now)
@@ -107,7 +110,7 @@ def start(state: ConnectionState, call: Stream) -> None:
 
 
 def end_of_requests(state: ConnectionState, call: Stream) -> None:
-    """Handle the end of the client's side of a stream.
+    """Handle END_STREAM from the client, which means that no more request messages follow.
 
     As in gRPC-Go, a truncated message prefix counts as a clean end, but a truncated message body does not.
     """

@@ -30,9 +30,10 @@ class CannotListen(OSError):
 
 
 def parse_url(url: str) -> Address:
-    """Read ``http://host:port`` or ``https://``, where the port is required, or ``unix:///path`` or ``unixs://``.
+    """Parse a listen URL: ``http://host:port``, ``https://host:port``, ``unix:///path`` or ``unixs:///path``.
 
-    Raises ValueError for anything else."""
+    The port is required for http and https. Raises ValueError for any other URL.
+    """
     parts = urlsplit(url)
     if parts.scheme in ("unix", "unixs"):
         return Address(parts.scheme, "", 0, parts.netloc + parts.path)
@@ -94,7 +95,7 @@ def _overlap(one: socket.socket, other: socket.socket) -> bool:
 
 
 def _bind_everywhere(port: int, reuse_port: bool, listen: bool) -> socket.socket | None:
-    """Return one socket for IPv6 and IPv4; None on a machine without IPv6."""
+    """Return one dual-stack socket for all IPv4 and IPv6 addresses, or None on a machine without IPv6."""
     if not socket.has_dualstack_ipv6():
         return None
     return _bound(socket.AF_INET6, ("::", port), reuse_port, listen)
@@ -191,17 +192,17 @@ def format_peer(name: object) -> str:
 
 
 def printed_address(address: Any) -> str:
-    """Format a Twisted IAddress as ``format_peer`` does."""
+    """Format a Twisted IAddress as gRPC prints a peer address (see ``format_peer``)."""
     return format_peer((address.host, address.port) if hasattr(address, "host") else address.name)
 
 
 def address_host(address: Any) -> str:
-    """Return the host of an IAddress; empty for Unix sockets."""
+    """Return the host of a Twisted IAddress, or an empty string for a Unix socket."""
     host: str = getattr(address, "host", "")
     return host.removeprefix("::ffff:")
 
 
 def host_port(listening: socket.socket) -> str:
-    """Return the address a socket listens on as Go prints it: every address of both families is ``[::]``."""
+    """Return the address that a socket listens on, formatted as in Go. A dual-stack wildcard address is ``[::]``."""
     name = listening.getsockname()
     return format_peer(name)

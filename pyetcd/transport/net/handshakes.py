@@ -9,7 +9,10 @@ from typing import Final
 from pyetcd.event_loop import EventLoop
 
 _STEPS_PER_TURN: Final = 2
-"""Each step takes up to a millisecond of public-key cryptography."""
+"""The maximum number of handshake steps per iteration.
+
+Each step takes up to a millisecond of public-key cryptography.
+"""
 
 
 class HandshakeQueue:

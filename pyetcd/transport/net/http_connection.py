@@ -29,7 +29,10 @@ class HTTPConnection(Protocol):
         self._channel.dataReceived(data)
 
     def readConnectionLost(self) -> None:
-        """Close unless the channel has a response to send. Only the channel in api/http can report that."""
+        """Handle the client's half-close: close the connection unless the HTTP channel still has a response to send.
+
+        Only the channel in api/http can report a pending response.
+        """
         ended = getattr(self._channel, "client_ended", None)
         if ended is None or not ended():
             self._close()

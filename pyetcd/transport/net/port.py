@@ -51,7 +51,10 @@ class TLSOptions:
 
 
 class Port(Connections):
-    """One listening socket.  The listener sets ``close_listener``, which stops accepting and nothing else."""
+    """A listening socket and its connections.
+
+    The listener sets ``close_listener``, a function that only stops accepting new connections.
+    """
 
     def __init__(
         self,
@@ -69,7 +72,7 @@ class Port(Connections):
         self.http_factory = http_factory
         """The IProtocolFactory for connections without the HTTP/2 preface. If it is None, they are closed."""
         self.name = name
-        """``host:port`` it listens on."""
+        """The ``host:port`` address on which the port listens."""
         self.greeting = greeting
         self.secured = secured
         self.close_listener: Callable[[], None] = lambda: None
@@ -83,7 +86,7 @@ class Port(Connections):
         return HTTPConnection(self, channel)
 
     def stop(self, limit: float) -> Deferred[None]:
-        """Stop accepting, and end the connections as Connections does."""
+        """Stop accepting connections, and close the open connections gracefully as ``Connections.stop`` does."""
         close, self.close_listener = self.close_listener, lambda: None
         close()
         return super().stop(limit)

@@ -42,7 +42,7 @@ class ProtocolDetector(Protocol):
     transport: Any
 
     def __init__(self, port: Port, first_reserved: float = inf) -> None:
-        """Refuse the connection when its file descriptor is ``first_reserved`` or a higher one."""
+        """Create a detector that refuses the connection if its file descriptor is ``first_reserved`` or higher."""
         self._port = port
         self._first_reserved = first_reserved
         self._first = b""

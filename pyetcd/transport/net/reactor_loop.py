@@ -15,12 +15,15 @@ is Any because type checkers do not understand Zope interfaces.
 
 
 def soon_function(reactor: Reactor) -> Callable[..., object]:
-    """Return a function that runs a callback in the next iteration. LoopReactor has a faster one than callLater."""
+    """Return a function that runs a callback in the next event loop iteration.
+
+    LoopReactor has a function that is faster than callLater.
+    """
     return getattr(reactor, "soon", None) or partial(reactor.callLater, 0)
 
 
 class ReactorLoop:
-    """An EventLoop on an IReactorTime: a reactor, or twisted.internet.task.Clock in a test."""
+    """An EventLoop that is backed by a Twisted IReactorTime: a reactor, or twisted.internet.task.Clock in a test."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._call_later = reactor.callLater

@@ -28,7 +28,7 @@ class ConnectionFactory(Structural):
 
 
 class Session(Protocol):
-    """The protocol of a transport once its first bytes were those of HTTP/2."""
+    """The Twisted protocol of a connection that has been identified as HTTP/2."""
 
     transport: Any
 
@@ -62,7 +62,7 @@ class Session(Protocol):
         return bool(output.frames or output.waiting or state.wake_at < self.wake_scheduled or state.closing)
 
     def readConnectionLost(self) -> None:
-        """Close the connection, because a client that has closed its side sends no more requests."""
+        """Close the connection, because a client that has half-closed it sends no more requests."""
         self._close()
 
     def writeConnectionLost(self) -> None: ...
@@ -133,7 +133,7 @@ class Session(Protocol):
         self.transport.abortConnection()
 
     def _finish(self) -> None:
-        """Close the write side now. Close the connection after LINGER seconds, or when the client closes its side."""
+        """Shut down the write half now. Close the connection after LINGER seconds, or when the client closes it."""
         if self._finishing:
             return
         self._finishing = True

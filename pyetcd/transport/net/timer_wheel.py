@@ -1,4 +1,4 @@
-"""One coarse timer of the event loop for the deadlines of many connections."""
+"""A timer wheel, which serves the deadlines of many connections with one coarse event loop timer."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ GRANULARITY: Final = 0.01
 
 
 class TimerTarget(Protocol):
-    """An object that the wheel wakes."""
+    """An object with a deadline, such as a connection. The timer wheel calls its ``tick`` method at the deadline."""
 
     wake_scheduled: float
     """The time at which the wheel will wake this target, or inf if no wakeup is scheduled."""
@@ -23,12 +23,12 @@ class TimerTarget(Protocol):
 
 
 def _bucket(at: float) -> int:
-    """Return the first bucket that begins at or after the given time."""
+    """Return the number of the first time bucket that begins at or after the time ``at``."""
     return int(at / GRANULARITY) + 1
 
 
 class TimerWheel:
-    """The deadlines of many targets, kept by one timer of the loop."""
+    """Tracks the deadlines of many connections in coarse time buckets, using a single event loop timer."""
 
     def __init__(self, loop: EventLoop) -> None:
         self._loop = loop
@@ -38,7 +38,7 @@ class TimerWheel:
         self._armed = inf
 
     def wake(self, target: TimerTarget, at: float) -> None:
-        """Call ``target.tick`` at about ``at``, replacing any earlier schedule."""
+        """Call ``target.tick`` at about the loop time ``at``, replacing any earlier schedule for ``target``."""
         self.forget(target)
         target.wake_scheduled = at
         bucket = _bucket(at)
@@ -64,7 +64,7 @@ class TimerWheel:
         self._armed = inf
 
     def _arm(self) -> None:
-        """Set the loop's one timer to the first bucket."""
+        """Set the event loop timer to fire at the earliest time bucket."""
         timestamp = self._order[0] * GRANULARITY if self._order else inf
         if timestamp >= self._armed:
             return

@@ -1,4 +1,4 @@
-"""The client's half of a TLS handshake."""
+"""The client side of a TLS handshake."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyetcd.transport.net.tls_transport import TLSTransport
 
 
 class ClientHandshake(Protocol):
-    """The protocol of a transport until ``context`` has verified the server's certificate.
+    """The Twisted protocol that runs the client's TLS handshake and verifies the server with ``context``.
 
     A TLSTransport without a protocol then replaces it. ``done`` fires with that TLSTransport, or fails with an OSError.
     """

@@ -1,4 +1,4 @@
-"""The server's half of a TLS handshake, including the checks of the client at its end.
+"""The server side of a TLS handshake, including the checks of the client's certificate after the handshake.
 
 Until its first record arrives, a connection uses only a socket and a timer, so an idle client costs almost nothing.
 """
@@ -32,7 +32,10 @@ _EARLY: Final = 256 * 1024
 
 
 class ServerHandshake(Protocol):
-    """The protocol of a transport until the client is accepted. A TLSTransport then replaces it."""
+    """The Twisted protocol that runs the server's TLS handshake.
+
+    A TLSTransport replaces it once the client is accepted.
+    """
 
     transport: Any
 
@@ -91,7 +94,7 @@ class ServerHandshake(Protocol):
     # -- the handshake ---------------------------------------------------------------------------------------------
 
     def _read_hello(self) -> None:
-        """Parse the first record once it is complete, because OpenSSL does not expose its contents."""
+        """Parse the ClientHello once its TLS record is complete, because OpenSSL does not expose its contents."""
         first = self._first
         if not looks_like_tls(first):
             self._reject(NOT_TLS)

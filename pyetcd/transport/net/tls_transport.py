@@ -1,4 +1,4 @@
-"""An established TLS connection, which is the protocol of one transport and the transport of another protocol.
+"""The TLS layer of an established connection, between the socket's transport and the application protocol.
 
 It uses the ``ssl`` module with memory BIOs. Twisted's own implementation uses pyOpenSSL and takes twice as long.
 """
@@ -21,7 +21,7 @@ _RECORD: Final = 16384
 
 
 class TLSTransport(Protocol):
-    """The encryption between ``transport`` below and ``protocol`` above."""
+    """Encrypts and decrypts data between the underlying ``transport`` and the application ``protocol``."""
 
     transport: Any
 
@@ -34,7 +34,7 @@ class TLSTransport(Protocol):
         self._outgoing = outgoing
 
     def carry(self, protocol: Protocol) -> None:
-        """Connect ``protocol``."""
+        """Connect the application protocol ``protocol``, and pass it any data that has already arrived."""
         self.protocol = protocol
         protocol.makeConnection(self)
         self._decrypt()
@@ -82,7 +82,10 @@ class TLSTransport(Protocol):
             self.readConnectionLost()
 
     def _read_on(self, first: bytes) -> tuple[bytes, bool]:
-        """Return the first record joined with the following records, and whether the peer has closed TLS."""
+        """Decrypt the remaining TLS records and join them to ``first``.
+
+        Return the data and whether the peer has closed TLS.
+        """
         pieces, incoming = [first], self._incoming
         try:
             while pieces[-1] and incoming.pending:

@@ -54,7 +54,9 @@ def _revoked(path: str, content: bytes) -> frozenset[int]:
 
 
 def check_address(certificate: Certificate, address: str) -> tuple[str, ...]:
-    """Raise TLSError unless a peer's or metrics scraper's certificate can be valid for its source address.
+    """Raise TLSError if a certificate cannot be valid for the client's source address.
+
+    This check applies to peers and metrics scrapers.
 
     Return the names that still have to be resolved, or an empty tuple if the check is complete.
     """
@@ -90,7 +92,7 @@ def check_names(address: str, names: tuple[str, ...]) -> None:
 
 
 def _named(found: tuple[str, list[str], list[str]], names: tuple[str, ...]) -> bool:
-    """Return whether a name that was found is among ``names``; a wildcard stands for any number of labels."""
+    """Return whether any name from a reverse DNS lookup is in ``names``. A wildcard matches any number of labels."""
     known = [found[0], *found[1]]
     endings = tuple(name[1:] for name in names if name.startswith("*."))
     return any(name in names or (endings and name.endswith(endings)) for name in known)

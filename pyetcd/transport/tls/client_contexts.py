@@ -12,7 +12,7 @@ from pyetcd.transport.tls.info import TLSInfo
 
 
 class ClientContexts:
-    """The contexts for connections to other members.
+    """Provides the TLS context for outgoing connections to other members.
 
     ``verify`` is False if the members use self-signed certificates (--peer-auto-tls).
     """

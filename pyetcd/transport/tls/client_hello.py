@@ -18,12 +18,12 @@ _SERVER_NAME, _ALPN, _VERSIONS = 0, 16, 43
 class ClientHello:
     server_name: str = ""
     versions: tuple[int, ...] = ()
-    """Newest first, as the client lists them; 0x0303 is TLS 1.2."""
+    """The supported TLS versions as the client lists them, newest first. 0x0303 is TLS 1.2."""
     protocols: tuple[str, ...] = ()
 
 
 def looks_like_tls(first: bytes) -> bool:
-    """Return False as soon as the first bytes of a connection cannot begin a handshake, by Go's rule."""
+    """Return False if the first bytes of a connection cannot begin a TLS handshake. The rule is the same as in Go."""
     if first[:1] and first[0] not in (HANDSHAKE, ALERT):
         return False
     return len(first) < 2 or first[1] < 0x10

@@ -27,10 +27,10 @@ _SECURITY_LEVEL = "@SECLEVEL=1"
 
 
 class ServerContexts:
-    """The contexts for the handshakes of one listener."""
+    """Provides the TLS context for the handshakes of one listener, and rebuilds it when the certificate changes."""
 
     def __init__(self, info: TLSInfo, log: LineLog) -> None:
-        """Read all files.  Raises TLSError when they or the settings cannot be used."""
+        """Read the certificate, key and CA files. Raises TLSError if the files or the settings are unusable."""
         self.info = info
         self._log = log
         check_settings(info)
@@ -88,7 +88,7 @@ def _no_password() -> str:
 
 
 def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
-    """Load the certificate and key that this side presents. Raises TLSError."""
+    """Load the certificate and the key that this member presents into ``context``. Raises TLSError."""
     refuse: Callable[[], str] = _no_password
     try:
         with _normalized_file(cert_file) as cert, _normalized_file(key_file) as key:
@@ -128,13 +128,13 @@ def choose_suites(context: ssl.SSLContext, info: TLSInfo) -> None:
 
 
 def check_settings(info: TLSInfo) -> None:
-    """Raise TLSError for settings that cannot be used, whatever the files hold."""
+    """Raise TLSError unless both a certificate file and a key file are configured. The files are not read."""
     if not info.key_file or not info.cert_file:
         raise TLSError(f"KeyFile and CertFile must both be present[key: {info.key_file}, cert: {info.cert_file}]")
 
 
 def check_client_pair(info: TLSInfo) -> None:
-    """Raise TLSError if the certificate and key that this side presents as a client are unusable.
+    """Raise TLSError if the certificate and the key that this member presents as a client are unusable.
 
     It is also an error to set both allowed common names and allowed host names.
     """

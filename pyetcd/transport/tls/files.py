@@ -17,7 +17,7 @@ _ENCODING, _FORMAT = serialization.Encoding.DER, serialization.PublicFormat.Subj
 
 
 class TLSError(Exception):
-    """An error in certificates, keys or settings; the text is what etcd logs."""
+    """An error in certificates, keys or TLS settings. The message is the message that etcd logs."""
 
 
 class FileMissing(TLSError):
@@ -102,7 +102,7 @@ def _key_block(pem: bytes) -> bytes:
 
 
 def check_pair(cert_pem: bytes, key_pem: bytes) -> None:
-    """Raise TLSError unless both can be read and belong together."""
+    """Raise TLSError unless the certificate and the key can be parsed and match each other."""
     leaf = certificates(cert_pem)[0]
     block = _key_block(key_pem)
     try:
@@ -117,7 +117,7 @@ def check_pair(cert_pem: bytes, key_pem: bytes) -> None:
 
 
 def read_pair(cert_file: str, key_file: str) -> tuple[bytes, bytes]:
-    """Read certificate and key, and check them against each other.  Raises TLSError."""
+    """Read a certificate file and a key file, and check that they match. Raises TLSError."""
     pair = read_file(cert_file), read_file(key_file)
     check_pair(*pair)
     return pair

@@ -18,5 +18,5 @@ class SecurePeer(str):
 
 
 def peer_common_name(peer: str) -> str | None:
-    """Return the common name in the certificate of the client at ``peer``; None when there is no certificate."""
+    """Return the common name in the certificate of the client at ``peer``, or None if there is no certificate."""
     return peer.common_name if isinstance(peer, SecurePeer) else None

@@ -1,4 +1,4 @@
-"""The TLS flags of one side, clients or peers (etcd's TLSInfo)."""
+"""The TLS flags for either client connections or peer connections (etcd's TLSInfo)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,10 @@ from typing import NamedTuple
 
 
 class TLSInfo(NamedTuple):
-    """The values of one side's TLS flags: paths as given, lists empty when their flag is not set."""
+    """The values of the TLS flags for either client connections or peer connections.
+
+    Paths are stored as specified. A list is empty if its flag is not set.
+    """
 
     cert_file: str = ""
     key_file: str = ""
@@ -29,7 +32,7 @@ class TLSInfo(NamedTuple):
 
     @property
     def empty(self) -> bool:
-        """True when there is neither a certificate nor a key: nothing can be served securely."""
+        """True if neither a certificate nor a key is configured, so that TLS cannot be served."""
         return not self.cert_file and not self.key_file
 
     @property

@@ -134,8 +134,8 @@ class Security:
 
 
 def _chain(tls: ssl.SSLObject, leaf: bytes) -> list[x509.Certificate]:
-    """Return the certificates that the client sent, its own first."""
-    # Python 3.13 made this method public; before, only the object inside has it.
+    """Return the certificate chain that the client sent, starting with the client's own certificate."""
+    # This method is public since Python 3.13. In earlier versions, only the private _sslobj has it.
     ask: Any = getattr(tls, "get_unverified_chain", None) or getattr(tls._sslobj, "get_unverified_chain", None)  # type: ignore[attr-defined]
     sent = [_der(item) for item in (ask() if ask is not None else None) or []]
     return [x509.load_der_x509_certificate(der) for der in (sent if leaf in sent else [leaf, *sent])]

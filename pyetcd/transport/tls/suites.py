@@ -50,18 +50,24 @@ _HTTP2_NEEDS = ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_A
 
 
 def unknown_suite(names: Iterable[str]) -> str | None:
-    """Return the first name that Go does not know, None when it knows all."""
+    """Return the first cipher suite name that Go does not recognize, or None if all names are valid."""
     return next((name for name in names if name not in OPENSSL_NAMES), None)
 
 
 def openssl_names(names: Iterable[str]) -> list[str]:
-    """Return OpenSSL's names for the suites of TLS 1.2 in a list, without RC4 and 3DES, which it does not have."""
+    """Convert Go's names of TLS 1.2 cipher suites to OpenSSL's names.
+
+    RC4 and 3DES, which OpenSSL lacks, are omitted.
+    """
     known = (OPENSSL_NAMES[name] for name in names)
     return list(dict.fromkeys(name for name in known if name is not None))
 
 
 def http2_suite_error(names: tuple[str, ...], min_version: str) -> str | None:
-    """Return the error of Go's http2 package for a list that makes HTTP/2 impossible (RFC 9113 §9.2.2), else None."""
+    """Return Go's error message if ``names`` lacks a cipher suite that HTTP/2 requires, or else None.
+
+    See RFC 9113 §9.2.2.
+    """
     if not names or min_version == "TLS1.3" or any(name in _HTTP2_NEEDS for name in names):
         return None
     return (

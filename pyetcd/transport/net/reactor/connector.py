@@ -18,7 +18,7 @@ Open = Callable[[Callable[[], LoopTransport]], Coroutine[Any, Any, object]]
 
 
 class LoopConnector(BaseConnector):
-    """Twisted's connector, with its states and timeout, on top of a LoopTransport."""
+    """A Twisted connector that keeps Twisted's states and timeout, but connects through a LoopTransport."""
 
     def __init__(self, factory: Any, timeout: float, reactor: Any, open: Open, destination: IAddress) -> None:
         super().__init__(factory, timeout, reactor)
@@ -41,7 +41,7 @@ class LoopConnector(BaseConnector):
 
 
 class Attempt:
-    """The transport of a connector while the connection is being opened."""
+    """The placeholder transport of a connector while its connection attempt is in progress."""
 
     def __init__(self, connector: LoopConnector, opening: asyncio.Task[object]) -> None:
         self._connector = connector

@@ -20,7 +20,7 @@ That loop accepts its entire backlog in one step, and descriptors must remain fr
 
 
 class LoopPort:
-    """A listening socket whose connections get protocols of ``factory``."""
+    """A listening socket that uses ``factory`` to create the protocol for each connection."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, listening: socket.socket, factory: Any, backlog: int) -> None:
         self._loop = loop

@@ -8,7 +8,7 @@ from typing import Literal, cast
 
 
 def new_loop(prefer: Literal["uvloop", "asyncio"] = "uvloop") -> asyncio.AbstractEventLoop:
-    """Make a loop that does not run yet."""
+    """Create an event loop without starting it."""
     if prefer == "uvloop" and sys.platform != "win32":
         try:
             import uvloop

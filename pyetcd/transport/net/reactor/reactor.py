@@ -84,7 +84,7 @@ class LoopReactor(AsyncioSelectorReactor):
     # -- IReactorSocket, IReactorTCP, IReactorUNIX -----------------------------------------------------------------
 
     def adoptStreamPort(self, fileDescriptor: int, addressFamily: int, factory: Any) -> Any:
-        """Listen on a duplicate of the descriptor, as Twisted does: the caller closes its own."""
+        """Listen on a duplicate of the descriptor, as Twisted does. The caller must close the original descriptor."""
         return self._listen(socket.fromfd(fileDescriptor, addressFamily, socket.SOCK_STREAM), factory)
 
     def listenTCP(self, port: int, factory: Any, backlog: int = 50, interface: str = "") -> Any:

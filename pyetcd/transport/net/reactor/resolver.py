@@ -16,7 +16,7 @@ Found = list[str] | OSError
 
 
 class NameResolver:
-    """The in-flight lookups. Each name uses one thread, however many callers wait for it."""
+    """Resolves host names. Each in-flight lookup uses one thread, however many callers wait for the same name."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop

@@ -11,7 +11,7 @@ from zope.interface import classImplements
 
 
 class LoopTimer:
-    """One delayed call; it is in ``pending`` until it runs or is canceled."""
+    """A delayed call. The timer stays in the set ``pending`` until it runs or is canceled."""
 
     __slots__ = ("_action", "_handle", "_loop", "_pending")
 
@@ -53,13 +53,13 @@ class LoopTimer:
         return when()
 
     def reset(self, seconds: float) -> None:
-        """Run ``seconds`` from now instead."""
+        """Reschedule the call to run ``seconds`` from now."""
         self._waiting()
         self._handle.cancel()
         self._handle = self._loop.call_later(seconds, self._run)
 
     def delay(self, seconds: float) -> None:
-        """Run ``seconds`` later than planned."""
+        """Postpone the call by ``seconds``."""
         self.reset(self.getTime() - self._loop.time() + seconds)
 
 

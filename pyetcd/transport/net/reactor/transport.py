@@ -35,7 +35,7 @@ class LoopTransport(asyncio.Protocol):
     def __init__(
         self, soon: Callable[[Callable[[], object]], object], build: BuildProtocol, lost: Callable[[Failure], object]
     ) -> None:
-        """``lost`` is called after the protocol's connectionLost."""
+        """Create a transport. The callback ``lost`` is called after the protocol's connectionLost."""
         self.protocol: Any = None
         self.connected = self.disconnecting = self.disconnected = False
         self._soon = soon
@@ -104,7 +104,7 @@ class LoopTransport(asyncio.Protocol):
     # -- reading ---------------------------------------------------------------------------------------------------
 
     def _read_on(self) -> None:
-        """Pass a large read, which may contain thousands of requests, to the protocol in pieces.
+        """Pass a large read, which may contain thousands of requests, to the protocol in smaller blocks.
 
         After TIME_SLICE_SECONDS seconds, the rest is deferred to the next event loop iteration.
         """
@@ -159,7 +159,7 @@ class LoopTransport(asyncio.Protocol):
                 self._pull()
 
     def loseConnection(self, _reason: object = None) -> None:
-        """Close when everything is written; a producer may finish first."""
+        """Close the connection after all data is written. A registered producer may finish first."""
         if self._producer is not None:
             self._closes_behind_producer = True
         elif not self.disconnecting:
@@ -221,7 +221,7 @@ class LoopTransport(asyncio.Protocol):
             self.loseConnection()
 
     def _pull(self) -> None:
-        """Ask a pull producer for its next piece if the transport has room."""
+        """Ask a pull producer for more data if the transport's write buffer has room."""
         self._soon(self._resume_producer)
 
     def _resume_producer(self) -> None:
