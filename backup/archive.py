@@ -8,7 +8,7 @@ from typing import TypeVar
 
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
-from .blocks import decode
+from .change_files import decode
 from .errors import ArchiveFileMissing, CorruptArchive
 from .file_names import ChangeFile
 from .storage.ownership import require_metadata

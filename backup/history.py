@@ -10,7 +10,7 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 
 from .archive import Archive
-from .blocks import iter_changes
+from .change_files import iter_changes
 from .file_names import BaseSnapshot
 
 Rows = Callable[[Path], Iterable[tuple[bool, KeyValue]]]

@@ -10,7 +10,7 @@ from pathlib import Path
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .archive import Archive
-from .blocks import Change, iter_changes
+from .change_files import Change, iter_changes
 from .timeline import RestorePlan
 
 

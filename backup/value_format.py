@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from difflib import SequenceMatcher
 
-from .kubernetes.fields import MAGIC, object_lines
+from .kubernetes.object_format import MAGIC, object_lines
 
 _SECRETS = re.compile(rb"/?[^/]+/secrets/")
 """Matches Kubernetes Secrets, which API servers store under /registry or under their ``--etcd-prefix``."""

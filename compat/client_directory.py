@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any
 
 from . import environment
+from .client_process import Mask, run_program
 from .model import NotRun, Target, Transcript
-from .program import Mask, run_program
 
 CLIENTS = Path(__file__).with_name("clients")
 KEYS = {

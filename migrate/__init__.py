@@ -1,7 +1,7 @@
 """Migrate a running etcd cluster to pyetcd without losing a revision, with rollback.
 
 This package is separate from the server. It reads the source through the client API, and it controls the mirroring
-member only through the interfaces in member.py.
+member only through the interfaces in mirror_interface.py.
 """
 
 if __name__ != "pyetcd.migrate":

@@ -34,11 +34,11 @@ from .cutover.primary_lease import RENEW_SECONDS
 from .errors import MigrateError
 from .follow.compaction import follow_compaction
 from .follow.follower import Follower
-from .follow.forward import Forward
 from .follow.leases import Leases
 from .follow.users import Users
+from .follow.write_forwarding import Forward
 from .journal import Journal
-from .member import Builder, FencedMember
+from .mirror_interface import Builder, FencedMember
 from .options import Options
 from .replication import Replication
 from .states import PRIMARY_STATES, State

@@ -14,7 +14,7 @@ from .cutover.active_fence import ActiveFence
 from .cutover.health import Health
 from .cutover.operation_lock import OperationLock
 from .follow.follower import Follower
-from .reverse.mirror import ReverseReplicator
+from .reverse.reverse_replication import ReverseReplicator
 from .states import State
 
 

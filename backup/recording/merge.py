@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ..blocks import join
+from ..change_files import join
 from ..file_names import ChangeFile
 from ..storage.storage import Storage
 from ..timeline import Timeline

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 
 from ..archive import LATEST
-from ..blocks import encode
+from ..change_files import encode
 from ..file_names import ChangeFile
 from ..storage.storage import Storage
 from ..timeline import IdleMarker

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 
 from ..archive import Archive
-from ..blocks import iter_changes
+from ..change_files import iter_changes
 from ..errors import NotRestorable
 from .index import DELETED, Index, Step
 

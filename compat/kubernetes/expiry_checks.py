@@ -7,9 +7,9 @@ import urllib.request
 
 from .api import Api, Json
 from .control_plane import COMPACTION_SECONDS, EVENT_SECONDS
-from .objects import config_map, config_maps
 from .processes import wait_until
-from .run import Run, run_concurrently
+from .step_context import Run, run_concurrently
+from .write_checks import config_map, config_maps
 
 EVENTS, DEPENDENTS, NAMESPACE_OBJECTS = 40, 30, 200
 TIMEOUT_SECONDS = 120.0

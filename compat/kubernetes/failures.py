@@ -6,10 +6,10 @@ import threading
 import time
 
 from .api import Api, Json
-from .objects import NAMESPACES, config_map, config_maps, revision
 from .processes import wait_until
 from .read_checks import names
-from .run import WORKERS, Run, run_concurrently
+from .step_context import WORKERS, Run, run_concurrently
+from .write_checks import NAMESPACES, config_map, config_maps, revision
 
 LOAD_SECONDS, PROBE_SECONDS = 8.0, 0.2
 

@@ -16,10 +16,10 @@ import time
 from pathlib import Path
 
 from ..model import NotRun
-from . import build, expiry_checks, failures, objects, read_checks
+from . import build, expiry_checks, failures, read_checks, write_checks
 from .control_plane import ControlPlane
 from .error_log import ErrorLogReader
-from .run import Run
+from .step_context import Run
 from .store import Store
 
 CANNOT_RUN = 77
@@ -73,12 +73,12 @@ def script(run: Run) -> None:
 
 def _steps_without_faults(run: Run) -> None:
     """Run all steps that inject no faults."""
-    objects.namespaces(run)
-    objects.many_config_maps(run)
-    old = run.api.get(objects.config_maps("one"))["metadata"]["resourceVersion"]
-    objects.custom_objects(run)
-    objects.conflicts(run)
-    objects.apply(run)
+    write_checks.namespaces(run)
+    write_checks.many_config_maps(run)
+    old = run.api.get(write_checks.config_maps("one"))["metadata"]["resourceVersion"]
+    write_checks.custom_objects(run)
+    write_checks.conflicts(run)
+    write_checks.apply(run)
     read_checks.lists(run)
     read_checks.watch_list(run)
     read_checks.watches(run)

@@ -8,9 +8,9 @@ import time
 from collections.abc import Callable
 
 from .api import MERGE_PATCH, Api, Json
-from .objects import NAMESPACES, WIDGET_PATH, config_map, config_maps, revision
 from .processes import wait_until
-from .run import Run, run_concurrently
+from .step_context import Run, run_concurrently
+from .write_checks import NAMESPACES, WIDGET_PATH, config_map, config_maps, revision
 
 LISTS, PAGE = 7, 500
 WATCHES, CHANGES, WATCH_SECONDS = 50, 200, 45

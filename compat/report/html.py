@@ -6,8 +6,8 @@ from html import escape
 from pathlib import Path
 
 from ..model import Cell, Row, Verdict
-from .data import Report
 from .difference import side_by_side
+from .totals import Report
 
 STYLE = Path(__file__).with_name("style.css")
 CLASS = {Verdict.SAME: "same", Verdict.DIFFERENT: "different", Verdict.NOT_RUN: "not-run"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from ..model import Cell, Row
-from .data import Report
+from .totals import Report
 
 
 def write_json(report: Report) -> str:

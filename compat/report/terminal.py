@@ -7,8 +7,8 @@ from rich.table import Table
 from rich.text import Text
 
 from ..model import Cell, Row, Verdict
-from .data import Report
 from .difference import differing
+from .totals import Report
 
 SHOWN_MAX = 12
 MARKS = {

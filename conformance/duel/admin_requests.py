@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from .generator import STREAMS, Lines, RequestGenerator, member_for_stream
 from .kv_requests import kv, txn
-from .values import ROLES, USERS
+from .random_values import ROLES, USERS
 
 REJECTED_BY_SINGLE_NODE = ('Cluster.MemberAdd peerURLs: "http://localhost:2380"', "Cluster.MemberRemove ID: $member")
 """Requests that a single node rejects."""

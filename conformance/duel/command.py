@@ -20,7 +20,7 @@ from ..targets.target import ManagedTarget, Target, remote_targets, restore_exte
 from ..terminal import pluralize, terminal
 from ..wire.probe import CannotTest
 from .next_step import GROUPS, ScriptGenerator
-from .recorded import run_recorded_cases
+from .recorded_cases import run_recorded_cases
 from .server_pair import ServerPair, UnexpectedElection, retry_after_election, script_case
 from .shrink import Blocks, shrink, split
 from .side_by_side import Divergence, SideBySideRunner, parse_lines

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
-from .values import StoreModel, Values
+from .random_values import StoreModel, Values
 
 STREAMS = ["w0", "w1", "w2"]
 Lines = list[str]

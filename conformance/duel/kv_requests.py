@@ -5,8 +5,8 @@ from __future__ import annotations
 from ..case_format.schema import rpc_for
 from ..case_format.text import parse
 from .generator import Lines, RequestGenerator
-from .messages import delete_request, put_request, range_request, txn_request, watch_create
-from .values import LEASES
+from .random_requests import delete_request, put_request, range_request, txn_request, watch_create
+from .random_values import LEASES
 
 
 def kv(g: RequestGenerator) -> Lines:

@@ -11,9 +11,9 @@ from pyetcd.launch.program import NotReady
 
 from ..targets.target import uninterrupted
 from ..wire.probe import CannotTest, is_unimplemented, serves_only_kubernetes
+from .fault_round import Round
 from .faults.registry import FAULTS, NONE
 from .plan import Plan
-from .round import Round
 from .sandbox.cluster import Cluster
 from .sandbox.node import Node
 from .sandbox.provisioning import Requirement, Sandbox

@@ -8,15 +8,15 @@ from dataclasses import replace
 from functools import partial
 
 from ..terminal import terminal
+from .fault_round import Round
 from .faults.registry import NONE
 from .guarantees import BrokenGuarantee
 from .known_violations import KnownViolations
-from .outages import Outages
 from .plan import Plan
-from .round import Round
 from .round_executor import RoundExecutor
 from .shrink import minimize_plan
 from .verdict import HuntResult, Violation
+from .write_downtime import Outages
 
 
 class HuntRunner:

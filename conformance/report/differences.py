@@ -13,7 +13,7 @@ from ..case_format.write import describe
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
 from ..terminal import pluralize
-from .data import Report
+from .totals import Report
 
 SHOWN_BYTES_MAX = 2048
 SHOWN_VALUES = 12  # for each group

@@ -9,9 +9,9 @@ from pathlib import Path
 from ..case_format.allowed_differences import entries
 from ..execution.kubernetes import NOT_USED_BY_KUBERNETES
 from ..execution.runner import CaseResult
-from .data import Report
+from .coverage_matrix import Cell, matrix
 from .differences import differences
-from .matrix import Cell, matrix
+from .totals import Report
 
 STYLE = Path(__file__).with_name("style.css")
 

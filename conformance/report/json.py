@@ -8,7 +8,7 @@ from typing import Any
 from ..case_format.write import render_outcome
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
-from .data import Report
+from .totals import Report
 
 
 def write_json(report: Report) -> str:

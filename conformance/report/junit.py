@@ -5,7 +5,7 @@ from __future__ import annotations
 from xml.etree import ElementTree
 
 from ..execution.runner import CaseResult
-from .data import Report
+from .totals import Report
 
 
 def write_junit(report: Report) -> str:

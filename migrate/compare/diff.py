@@ -12,7 +12,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, is_compacted
 
-from ..member import FencedMember
+from ..mirror_interface import FencedMember
 
 PAGE = 2000  # maximum number of keys per page
 PAGE_BYTES = 4 << 20  # approximate size of a page

@@ -17,7 +17,7 @@ from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, details, is_compacted, is_unimplemented
 
 from ..follow.compaction import follow_compaction
-from ..member import FencedMember, Replica
+from ..mirror_interface import FencedMember, Replica
 from .diff import PAGE, Diff, compare_pages
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"

@@ -11,7 +11,7 @@ from pyetcd.remote_cluster.snapshot import download
 
 from ..follow.users import auth_by_api
 from ..journal import Journal
-from ..member import Builder
+from ..mirror_interface import Builder
 
 
 class AuthReader:

@@ -21,7 +21,7 @@ from pyetcd.remote_cluster.snapshot import NoSnapshot, download
 
 from ..errors import MigrateError
 from ..journal import VERIFIED, Journal
-from ..member import Builder
+from ..mirror_interface import Builder
 from ..states import PRIMARY_STATES
 from .range_copy import Pages
 

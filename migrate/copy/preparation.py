@@ -12,7 +12,7 @@ from pyetcd.remote_cluster.progress import Progress
 from ..components import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
-from ..member import Builder
+from ..mirror_interface import Builder
 from ..options import Options
 from ..states import PRIMARY_STATES, State
 from .initial_copy import copy, discard_copy, install_copy, retry_while_unreachable

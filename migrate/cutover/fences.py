@@ -22,7 +22,7 @@ from pyetcd.remote_cluster.errors import SourceLost
 
 from ..errors import MigrateError
 from ..journal import Journal
-from ..member import FencedMember
+from ..mirror_interface import FencedMember
 from .operator_command import run_command
 
 GET, ACTIVATE, DEACTIVATE = 0, 1, 2

@@ -8,7 +8,7 @@ from pyetcd.remote_cluster.client import ClusterClient, is_unimplemented
 from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..errors import MigrateError
-from ..member import FencedMember
+from ..mirror_interface import FencedMember
 from .migration_lock import Claim, lock_held_message
 
 ALARMS = {

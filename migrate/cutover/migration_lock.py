@@ -22,7 +22,7 @@ from pyetcd.remote_cluster.errors import SourceLost, Unanswered
 
 from ..errors import MigrateError
 from ..journal import Journal
-from ..member import FencedMember
+from ..mirror_interface import FencedMember
 
 PREFIX = b"pyetcd/migrate/claim/"
 IN_DOUBT_SECONDS = 8.0  # after this time, etcd has abandoned a request that got no response

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.compaction import is_revision_compacted
 
-from ..member import Replica
+from ..mirror_interface import Replica
 
 
 def follow_compaction(source: ClusterClient, replica: Replica) -> None:

@@ -9,7 +9,7 @@ from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 
-from ..member import FencedMember
+from ..mirror_interface import FencedMember
 
 
 class Leases:

@@ -20,7 +20,7 @@ from pyetcd.remote_cluster.client import WATCH, ClusterClient, details
 from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, SourceLost
 from pyetcd.remote_cluster.transactions import Transaction, Transactions
 
-from ..member import Replica
+from ..mirror_interface import Replica
 from .lag import Lag
 from .leases import Leases
 

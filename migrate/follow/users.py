@@ -11,7 +11,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.auth import AUTH, auth_status
 from pyetcd.remote_cluster.client import ClusterClient
 
-from ..member import FencedMember
+from ..mirror_interface import FencedMember
 
 
 class Users:

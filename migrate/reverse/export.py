@@ -33,8 +33,8 @@ from ..follow.session import FollowSession
 from ..journal import Journal
 from .client_writes import IN_DOUBT_SECONDS, Changes, write_merged
 from .leases import ReverseLeases
-from .lockstep import LockstepWriter
 from .reconcile import reconcile
+from .transaction_pipeline import LockstepWriter
 
 DELETE = 1
 COMPACTION_SECONDS = 2.0

@@ -15,7 +15,7 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.leases import GRANT, KEEP_ALIVE, REVOKE, describe_leases, lease_ids
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
-from ..member import ReplicationSource
+from ..mirror_interface import ReplicationSource
 
 ROUND_SECONDS = 0.5
 RENEWALS_PER_TTL = 3  # number of renewals per TTL

@@ -9,7 +9,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 
 from ..compare.diff import PAGE
-from ..member import ReplicationSource
+from ..mirror_interface import ReplicationSource
 from .client_writes import write
 from .leases import ReverseLeases
 

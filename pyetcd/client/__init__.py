@@ -56,7 +56,7 @@ from .aio.resources import (
 from .channels import Tls
 from .core.failures import ClientClosed, LeaseLost, NotAcquired, NotHeld, Unanswered
 from .core.items import Change, Item
-from .core.registrations import Instance
+from .core.service_registration import Instance
 from .core.transactions import (
     Outcome,
     Result,

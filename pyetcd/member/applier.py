@@ -17,14 +17,14 @@ from pyetcd.consensus.raft.records import Entry, EntryType
 from pyetcd.errors import DiskFailure, EtcdError, NoSpace
 from pyetcd.log_interface import LineLog
 from pyetcd.member.consensus import Consensus
-from pyetcd.member.header import ResponseHeaders
+from pyetcd.member.dependencies import State
 from pyetcd.member.membership_log import log_applied, log_requested
-from pyetcd.member.parts import State
-from pyetcd.member.pending import Answer, Pending
+from pyetcd.member.pending_proposals import Answer, Pending
 from pyetcd.member.phase import Availability, Event
+from pyetcd.member.response_header import ResponseHeaders
 from pyetcd.member.timings import RequestTimings
 from pyetcd.pb import raft_pb2
-from pyetcd.state.apply import payload
+from pyetcd.state.apply import entry_codec
 from pyetcd.state.apply.result import ApplyResult, SlicedWork
 from pyetcd.state.apply.v2_requests import FIRST_BYTE, translate_entry
 from pyetcd.state.auth.caller import Caller
@@ -137,7 +137,7 @@ class Applier:
             return False
         for entry in queued[max(0, self._scanned_index + 1 - queued[0].index) :]:
             if entry.type != CONF_CHANGE and entry.data[:1] >= FIRST_BYTE:
-                field, message, _ = payload.decode(entry.data)
+                field, message, _ = entry_codec.decode(entry.data)
                 if field == "lease_revoke":
                     self._waiting_revokes[message.ID] = entry.index
         self._scanned_index = queued[-1].index
@@ -188,7 +188,7 @@ class Applier:
             elif proposal is not None:
                 outcome = self._apply_request(proposal.field, proposal.message, proposal.caller, entry.index)
             elif data := entry.data if entry.data[:1] >= FIRST_BYTE else translate_entry(entry).data:
-                outcome = self._apply_request(*payload.decode(data), entry.index)
+                outcome = self._apply_request(*entry_codec.decode(data), entry.index)
             else:
                 continue
             if type(outcome) is SlicedWork:
@@ -362,7 +362,7 @@ class Applier:
             if not work.fits:
                 outcome = self._reject_for_quota()
         self._notify_watchers()
-        field, message, _ = payload.decode(entry.data)
+        field, message, _ = entry_codec.decode(entry.data)
         self._durations.applied(field, message, outcome, self._now() - start_time)
         if proposal is not None:
             self._pending.answer([(proposal, outcome)])

@@ -4,7 +4,7 @@ All requests that arrive in one event loop iteration (a "turn") form one batch a
 is in progress, the member applies the previous batch and sends its responses. No request is acknowledged before its
 entry is on disk. consensus/raft/ready.py defines the order of effects.
 
-phase.py decides when requests are accepted, and pending.py tracks the waiting proposals. applier.py applies entries,
+phase.py decides when requests are accepted, and pending_proposals.py tracks the waiting proposals. applier.py applies entries,
 and leadership.py implements the leader's duties.
 """
 
@@ -22,11 +22,11 @@ from pyetcd.event_loop import WaitingCall, for_call
 from pyetcd.member.applier import Applier
 from pyetcd.member.commit_broadcast import CommitBroadcaster
 from pyetcd.member.consensus import Consensus, Successor
+from pyetcd.member.dependencies import Events, Limits, State, Wal
 from pyetcd.member.leadership import Leadership
 from pyetcd.member.loop import Loop
-from pyetcd.member.parts import Events, Limits, State, Wal
 from pyetcd.member.peers import NoPeers, PeerAccess
-from pyetcd.member.pending import Pending
+from pyetcd.member.pending_proposals import Pending
 from pyetcd.member.phase import Availability, Event
 from pyetcd.member.proposal import Done, LeaderProposal, Proposal
 from pyetcd.member.reads import Reads
@@ -34,7 +34,7 @@ from pyetcd.member.rejection_counters import RejectionCounters
 from pyetcd.member.timeout_errors import TimeoutErrors
 from pyetcd.member.timings import RequestTimings
 from pyetcd.pb import raft_pb2
-from pyetcd.state.apply import payload
+from pyetcd.state.apply import entry_codec
 from pyetcd.state.auth.caller import Caller
 from pyetcd.state.auth.store import ROOT
 from pyetcd.state.cluster.alarms import NOSPACE, activation
@@ -176,7 +176,7 @@ class Member:
         if refusal is not None:
             self.soon(for_call(call, partial(done, refusal)))
             return
-        data = payload.encode(field, request, self.next_request_id(), caller)
+        data = entry_codec.encode(field, request, self.next_request_id(), caller)
         if len(data) > self.limits.max_request_bytes and field != MIRROR:
             self.soon(for_call(call, partial(done, RequestTooLarge())))
             return
@@ -196,7 +196,7 @@ class Member:
         caller = Caller(ROOT, self.auth.revision) if self.auth.enabled else None
         proposal = LeaderProposal(field, message, done, self._deadline or self._begin_turn(), caller)
         self.pending.add(proposal)
-        self.pending.requests.append((payload.encode(field, request, self.next_request_id(), caller), proposal))
+        self.pending.requests.append((entry_codec.encode(field, request, self.next_request_id(), caller), proposal))
 
     def propose_conf_change(self, change: ConfChange, done: Done) -> None:
         """Propose a membership change. ``done`` receives a MembershipResult or an EtcdError."""

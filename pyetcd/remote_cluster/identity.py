@@ -28,7 +28,7 @@ from .client import TXN, ClusterClient
 from .endpoint_check import EXPIRING_RPCS, READS
 from .errors import SourceError, SourceLost, UnverifiedCluster, WrongCluster
 from .fingerprints import MAX_CHANGES, KnownChanges, LastChanges, has_change, last_changed
-from .foreign_writes import ForeignWrites
+from .unexpected_writes import ForeignWrites
 
 CHECK_VALID_SECONDS = 0.2
 """How long a check stays valid for requests whose effect expires automatically. Lease grants can be very frequent."""

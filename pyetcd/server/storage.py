@@ -8,7 +8,7 @@ from typing import Protocol
 from pyetcd.consensus.raft.records import ConfState
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.histogram import Histogram
-from pyetcd.member.parts import Wal
+from pyetcd.member.dependencies import Wal
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.logger import Logger, Seconds

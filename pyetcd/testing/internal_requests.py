@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 from pyetcd.errors import EtcdError
 from pyetcd.member.proposal import Result
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.assembly import MemberParts
+from pyetcd.server.member_builder import MemberParts
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.auth.passwords import MIN_COST, SALT_BYTES, hash_password
 

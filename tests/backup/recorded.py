@@ -16,7 +16,7 @@ from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
-from pyetcd.server.datadir.from_source import write_snapshot
+from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import SCHEDULED
 from pyetcd.state.mvcc.record import encode_tombstone

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from pyetcd.consensus.raft.records import Entry, encode_entry
-from pyetcd.pb import overflow, varint
 from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.pb import varint, varint_overflow
 from pyetcd.state.lease.queue import DueQueue
 from pyetcd.state.mvcc import record
 from pyetcd.state.mvcc.backend import Bucket
@@ -220,8 +220,8 @@ def check_small_request_for_overflow() -> tuple[Implementation, Implementation]:
         failure=[rpc.RequestOp(request_range=rpc.RangeRequest(key=KEY))],
     ).SerializeToString()
     return (
-        lambda: overflow.overflows(request, rpc.TxnRequest),
-        lambda: overflow._search(request, rpc.TxnRequest, len(request)),
+        lambda: varint_overflow.overflows(request, rpc.TxnRequest),
+        lambda: varint_overflow._search(request, rpc.TxnRequest, len(request)),
     )
 
 

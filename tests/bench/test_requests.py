@@ -14,9 +14,9 @@ from pyetcd.api.rpc.arguments import check_put, check_txn
 from pyetcd.api.rpc.kv import KVService
 from pyetcd.member.compactor import Compactor
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.depth import parse_txn
-from pyetcd.pb.overflow import overflows
+from pyetcd.pb.nesting_limit import parse_txn
 from pyetcd.pb.varint import varint
+from pyetcd.pb.varint_overflow import overflows
 from pyetcd.state.apply import compare_and_put, simple_put, txn
 from pyetcd.state.apply.kv import KVApplier
 from pyetcd.state.apply.requests import Put, Txn

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 from pyetcd.compat.client_directory import DirectoryClient
+from pyetcd.compat.client_process import run_program
 from pyetcd.compat.model import NotRun, Row, Target, Transcript, Verdict, compare_transcripts
-from pyetcd.compat.program import run_program
 from pyetcd.compat.report import Report, write_html, write_json
 from pyetcd.compat.runner import Commands, run_client
 

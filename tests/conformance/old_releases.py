@@ -15,8 +15,8 @@ import time
 from contextlib import closing
 from typing import NamedTuple
 
+from pyetcd.conformance.hunt.fault_round import Round
 from pyetcd.conformance.hunt.plan import Plan
-from pyetcd.conformance.hunt.round import Round
 from pyetcd.conformance.hunt.round_executor import RoundExecutor
 from pyetcd.conformance.hunt.sandbox.provisioning import Sandbox
 

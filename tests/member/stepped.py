@@ -12,11 +12,11 @@ from typing import Any
 from pyetcd.consensus.raft.conf_change import bootstrap_entries
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.consensus.raft.records import Entry, HardState
-from pyetcd.consensus.raft.solo import SoloEngine
+from pyetcd.consensus.raft.single_node_engine import SoloEngine
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
+from pyetcd.member.dependencies import Events, Limits, State
 from pyetcd.member.member import Member
-from pyetcd.member.parts import Events, Limits, State
 from pyetcd.member.phase import Phase
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.mvcc.backend import Backend, Bucket

@@ -14,11 +14,11 @@ from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.api.rpc.lease import LeaseService
 from pyetcd.consensus.raft import bootstrap_entries
 from pyetcd.member.compactor import Compactor
+from pyetcd.member.dependencies import Events, Limits, State
 from pyetcd.member.member import Member
-from pyetcd.member.parts import Events, Limits, State
 from pyetcd.member.peers import Answered, NoPeers, Reply
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.peers.calls import FINAL
+from pyetcd.server.peers.peer_requests import FINAL
 from pyetcd.state.mvcc.memory import MemoryBackend
 from pyetcd.state.watch.hub import WatchHub
 from tests.api.rpc.recorded_call import RecordedCall

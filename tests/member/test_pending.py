@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyetcd.errors import DeadlineExceeded, Timeout
-from pyetcd.member.pending import Pending
+from pyetcd.member.pending_proposals import Pending
 from pyetcd.member.proposal import LeaderProposal, Proposal
 from pyetcd.member.timings import RequestTimings
 from pyetcd.pb import rpc_pb2 as rpc

@@ -16,7 +16,7 @@ from pyetcd.migrate.options import Options
 from pyetcd.migrate.states import State
 
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.server.datadir.from_source import MirrorBuilder
+from pyetcd.server.datadir.import_snapshot import MirrorBuilder
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import read_wal
 from tests.migrate.migration_process import Mirror, run_subcommand

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import cast
 
 import pytest
-from pyetcd.migrate.follow.forward import Forward
+from pyetcd.migrate.follow.write_forwarding import Forward
 from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.states import State
 

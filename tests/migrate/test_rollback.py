@@ -10,7 +10,7 @@ import pytest
 from pyetcd.migrate.cutover.rollback import Rollback
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.replication import Replication
-from pyetcd.migrate.reverse.mirror import ReverseReplicator
+from pyetcd.migrate.reverse.reverse_replication import ReverseReplicator
 from pyetcd.migrate.states import State
 
 

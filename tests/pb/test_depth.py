@@ -6,9 +6,9 @@ import pytest
 from google.protobuf.message import DecodeError
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.depth import MAX_DEPTH, MAX_OPS, depth, parse_txn
+from pyetcd.pb.nesting_limit import MAX_DEPTH, MAX_OPS, depth, parse_txn
 from pyetcd.pb.varint import varint
-from pyetcd.state.apply import payload
+from pyetcd.state.apply import entry_codec
 
 
 def nested(levels: int) -> bytes:
@@ -50,5 +50,5 @@ def test_unterminated_varint_is_rejected_after_ten_bytes() -> None:
 
 
 def test_deeply_nested_transaction_round_trips_through_a_log_entry() -> None:
-    field, message, _ = payload.decode(payload.encode("txn", nested(100), 7))
+    field, message, _ = entry_codec.decode(entry_codec.encode("txn", nested(100), 7))
     assert field == "txn" and len(message.success) == 1

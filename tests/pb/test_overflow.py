@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from pyetcd.pb import overflow
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.overflow import overflows
+from pyetcd.pb import varint_overflow
+from pyetcd.pb.varint_overflow import overflows
 
 LARGEST = b"\xff" * 9 + b"\x01"
 TOO_LARGE = b"\xff" * 9 + b"\x02"
@@ -33,7 +33,7 @@ def test_varint_overflow_is_detected_after_thousands_of_fields() -> None:
 def test_overflow_check_skips_the_bytes_of_a_large_value(monkeypatch: pytest.MonkeyPatch) -> None:
     """Scanning the value would take 11 ms per megabyte."""
     read = 0
-    number = overflow._number
+    number = varint_overflow._number
 
     def counted(body: memoryview, at: int) -> tuple[int, int]:
         nonlocal read
@@ -44,7 +44,7 @@ def test_overflow_check_skips_the_bytes_of_a_large_value(monkeypatch: pytest.Mon
         def translate(self, *_: object) -> bytes:  # type: ignore[override]
             raise AssertionError("the check scanned every byte of the value")
 
-    monkeypatch.setattr(overflow, "_number", counted)
+    monkeypatch.setattr(varint_overflow, "_number", counted)
     body = Untouched(rpc.PutRequest(key=b"k", value=b"\xff" * 1_000_000, lease=-1).SerializeToString())
     assert not overflows(body, rpc.PutRequest)
     assert read < 10

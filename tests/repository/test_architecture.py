@@ -191,7 +191,7 @@ def test_there_are_no_circular_imports() -> None:
         ("pyetcd.state.lease.lessor", "from ..apply.txn import Txn"),
         ("pyetcd.state.lease.lessor", "from .. import apply"),
         ("pyetcd.storage.wal", "from pyetcd.api.rpc import kv"),
-        ("pyetcd.api.rpc.kv", "if TYPE_CHECKING:\n    from pyetcd.server.assembly import Server"),
+        ("pyetcd.api.rpc.kv", "if TYPE_CHECKING:\n    from pyetcd.server.member_builder import Server"),
         ("pyetcd.server.server", "import signal"),
         ("pyetcd.member.member", "from pyetcd.migrate import plan"),
         ("pyetcd.conformance.execution.runner", "from pyetcd.state.mvcc import store"),

@@ -10,8 +10,8 @@ import pytest
 from pyetcd.api.rpc.move_leader import LeadershipService
 from pyetcd.errors import DeadlineExceeded, Timeout
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.peers.leaderless import Leaderless
 from pyetcd.server.peers.leadership_transfer import LeadershipTransfer
+from pyetcd.server.peers.no_leader_timeout import Leaderless
 from pyetcd.server.peers.peers import Peers
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.consensus.rafthttp.follower import RecordingLog

@@ -12,9 +12,9 @@ from twisted.internet.task import Clock
 from pyetcd.consensus.rafthttp.http_client import HTTPResponse
 from pyetcd.errors import NoLeader, Timeout
 from pyetcd.log_interface import NO_LOG
-from pyetcd.member.parts import Limits
+from pyetcd.member.dependencies import Limits
 from pyetcd.member.peers import Reply
-from pyetcd.server.peers.calls import PeerCalls
+from pyetcd.server.peers.peer_requests import PeerCalls
 
 
 class Forwarder(PeerCalls):

@@ -16,7 +16,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any
 
 from pyetcd.consensus.raft import Entry
-from pyetcd.state.apply import payload
+from pyetcd.state.apply import entry_codec
 from pyetcd.storage.wal_reader import WalContents, read_wal
 from tests.model import KV, DeleteRange, Event, Model, Op, OpReply, Put, Range, Refused, Txn, in_range
 from tests.simulation.durability import Durability
@@ -135,7 +135,7 @@ class History:
     def _apply_entry(self, entry: Entry, node: Node) -> None:
         self._applied.append(entry)
         if entry.data and not entry.type:
-            field, message, caller = payload.decode(entry.data)
+            field, message, caller = entry_codec.decode(entry.data)
             request = field, message.SerializeToString()
             try:
                 self.rejections.check(field, message, self.requests.get(request), caller)

@@ -22,7 +22,7 @@ from pyetcd.consensus.raft.in_flight import SharedReads
 from pyetcd.consensus.raft.records import decode_entry
 from pyetcd.member.leadership import Leadership
 from pyetcd.member.member import Member
-from pyetcd.member.pending import Pending
+from pyetcd.member.pending_proposals import Pending
 from pyetcd.member.reads import Reads
 from pyetcd.pb import raft_pb2 as raftpb
 from pyetcd.state.lease.lessor import Lessor

@@ -22,8 +22,8 @@ from pyetcd.consensus.raft import Engine, Entry, HardState, Ready
 from pyetcd.errors import DiskFailure, EtcdError
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
+from pyetcd.member.dependencies import Events, Limits, State
 from pyetcd.member.member import Member
-from pyetcd.member.parts import Events, Limits, State
 from pyetcd.member.proposal import Result
 from pyetcd.member.request_id import request_ids
 from pyetcd.operations.config.config import build_config
@@ -102,7 +102,7 @@ class Node(Process):
         self.crash()
 
     def open(self) -> None:
-        """Open the member as server/bootstrap.py and server/assembly.py do."""
+        """Open the member as server/bootstrap.py and server/member_builder.py do."""
         loop, backend = self.loop, self.backend
         applied = int.from_bytes(backend.get(Bucket.META, CONSISTENT_INDEX) or b"", "big")
         if applied == 0:
@@ -208,7 +208,7 @@ class Node(Process):
         self.member.start()
 
     def _publish(self, methods: dict[bytes, Method]) -> None:
-        """Start serving after the member has applied an entry that it proposed itself, as server/publish.py does."""
+        """Start serving after the member has applied an entry that it proposed itself, as server/publish_attributes.py does."""
 
         def done(result: Result) -> None:
             if isinstance(result, DiskFailure):

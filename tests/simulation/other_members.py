@@ -13,7 +13,7 @@ from pyetcd.errors import EtcdError, Timeout
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.peers import Answered, Reply
 from pyetcd.pb import raft_pb2 as raftpb
-from pyetcd.server.peers.calls import FINAL
+from pyetcd.server.peers.peer_requests import FINAL
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory import MemoryBackend
 from tests.simulation.network import Network
@@ -118,7 +118,7 @@ class SimulatedPeers:
     # -- leases -------------------------------------------------------------------------------------------------------
 
     def ask_leader(self, path: str, body: bytes, answered: Answered, headers: Mapping[str, str] | None = None) -> None:
-        """Send a request to the leader, and retry until a response arrives, as server/peers/calls.py does."""
+        """Send a request to the leader, and retry until a response arrives, as server/peers/peer_requests.py does."""
         LeaseRequest(self, Request("POST", path, body=body), answered).ask()
 
 

@@ -11,7 +11,7 @@ from types import ModuleType
 from unittest.mock import patch
 
 from pyetcd.member import applier
-from pyetcd.state.apply import incremental, long_txn, txn
+from pyetcd.state.apply import incremental, incremental_txn, txn
 from pyetcd.state.mvcc import (
     bulk_delete,
     compaction,
@@ -45,7 +45,7 @@ STORE_SIZES: Sizes = {
 }
 ONE_KEY_AT_A_TIME: Sizes = {
     incremental: {"AT_ONCE": 0, "DETACHED": 2, "SHOWN": 2},
-    long_txn: {"NOTED": 1},
+    incremental_txn: {"NOTED": 1},
     txn: {"AT_ONCE": 0, "COMPARED": 0, "OPERATIONS": 1},
     bulk_delete: {"SLICE": 1, "SORTED": 1},
     pending_revision: {"LEAVES": 1},

@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 
 from ..leases.checker import step_down_seconds
-from ..leases.scripts import LONG_TTL, RENEW_SECONDS
+from ..leases.client_scenarios import LONG_TTL, RENEW_SECONDS
 from ..sandbox.disk_stall import stalled_syncs
 from ..sandbox.node import Node
 from .target import FaultTarget, send_in_background

@@ -13,7 +13,7 @@ import grpc
 from pyetcd.pb import rpc_pb2
 
 from ..leases.checker import step_down_seconds
-from ..leases.scripts import SHORT_TTL
+from ..leases.client_scenarios import SHORT_TTL
 from ..sandbox.node import Node
 from .target import FaultTarget, paused, send_in_background
 

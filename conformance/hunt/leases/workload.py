@@ -13,8 +13,8 @@ from ..sandbox.cluster import Cluster
 from ..sandbox.node import Node
 from .checker import overdue
 from .client import LeaseClient
+from .client_scenarios import CLIENTS, SHORT_TTL, Scripts, Steps
 from .history import Action, LeaseCall, LeaseHistory, Pause
-from .scripts import CLIENTS, SHORT_TTL, Scripts, Steps
 
 REPEAT_SECONDS, POLL_SECONDS = 0.2, 0.05
 LONG_TIMEOUT_SECONDS, EXPIRY_WAIT_SECONDS = 10.0, 60.0

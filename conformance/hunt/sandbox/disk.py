@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from .system import run
+from .system_commands import run
 
 EXT4_SHUTDOWN = 0x8004587D
 NO_LOG_FLUSH = 2  # discards all pending writes, including the file system's journal

@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from .namespaces import has_private_namespace
-from .system import UnsupportedHost
+from .system_commands import UnsupportedHost
 
 SYNC_CALLS = "fsync,fdatasync,pwritev2"
 """pwritev2 is included because it writes and syncs in one call with RWF_DSYNC."""

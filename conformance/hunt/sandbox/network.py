@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from .namespaces import has_private_namespace
-from .system import UnsupportedHost, run
+from .system_commands import UnsupportedHost, run
 
 BRIDGE_ADDRESS = "10.77.0.1"
 UNUSED_MAC = "02:00:00:00:00:ff"

@@ -15,7 +15,7 @@ from .disk import Disk, PoweredDisk
 from .disk_stall import check_stalls
 from .namespaces import has_private_namespace
 from .network import Machine, make_machines
-from .system import UnsupportedHost
+from .system_commands import UnsupportedHost
 
 NAMES = "abcdefg"
 

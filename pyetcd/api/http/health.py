@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Sequence
 
-from pyetcd.api.http.member_view import HealthCounters, StatusSource
+from pyetcd.api.http.member_interface import HealthCounters, StatusSource
 from pyetcd.api.http.response_writer import TEXT, Done, Handler, Request, Response, http_error, method_not_allowed
 from pyetcd.log_interface import LineLog
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection, Mapping
 
-from pyetcd.api.http.member_view import StatusSource
+from pyetcd.api.http.member_interface import StatusSource
 from pyetcd.api.http.response_writer import (
     BeginUpload,
     Done,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from pyetcd.pb.overflow import overflows
+from pyetcd.pb.varint_overflow import overflows
 from pyetcd.transport.http2.method import Code
 
 if TYPE_CHECKING:

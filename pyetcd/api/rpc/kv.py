@@ -23,8 +23,8 @@ from pyetcd.member.phase import Phase
 from pyetcd.member.proposal import Result
 from pyetcd.member.timings import SAMPLE, TRACE_THRESHOLD
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.depth import parse_txn
-from pyetcd.pb.overflow import overflows
+from pyetcd.pb.nesting_limit import parse_txn
+from pyetcd.pb.varint_overflow import overflows
 from pyetcd.state.apply import compare_and_put, simple_put, txn
 from pyetcd.state.apply.kv import query, range_tail
 from pyetcd.state.apply.result import ApplyResult, LongApplyResult

@@ -11,7 +11,7 @@ from google.protobuf.message import DecodeError
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode import STREAM, decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
-from pyetcd.api.rpc.leader_leases import LeaderLeases
+from pyetcd.api.rpc.lease_forwarding import LeaderLeases
 from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
 from pyetcd.api.rpc.proposal_result import answer
 from pyetcd.api.rpc.quota import fits_quota
@@ -19,8 +19,8 @@ from pyetcd.errors import EtcdError, NotPrimaryLessor
 from pyetcd.event_loop import for_call
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.overflow import overflows
 from pyetcd.pb.varint import varint
+from pyetcd.pb.varint_overflow import overflows
 from pyetcd.state.lease.lease import NO_LEASE
 from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Code, Kind, Method

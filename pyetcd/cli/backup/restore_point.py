@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.blocks import Change
+from pyetcd.backup.change_files import Change
 from pyetcd.backup.restore_point import RestorePoint
 from pyetcd.backup.time_to_revision import ResolvedRevision, revision_at
 from pyetcd.backup.times import format_duration, format_time, format_utc_time, now, parse_time

@@ -226,7 +226,7 @@ def _start(given: argparse.Namespace, rest: list[str]) -> int:
 def _migration(given: argparse.Namespace, config: Config, flags: Sequence[str], log: Logger) -> Migration:
     from pyetcd.migrate.journal import Journal
     from pyetcd.migrate.migration import Migration
-    from pyetcd.server.datadir.from_source import MirrorBuilder
+    from pyetcd.server.datadir.import_snapshot import MirrorBuilder
 
     return Migration(_options(given, config, flags), Journal(Path(given.data_dir)), MirrorBuilder(config), log)
 

@@ -183,7 +183,7 @@ def _prepare_replacement(
     record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
 ) -> bool:
     """Resume the saved replacement or begin a new one. If the preflight checks fail, print them and return False."""
-    from pyetcd.migrate.replace.addresses import with_addresses
+    from pyetcd.migrate.replace.listen_addresses import with_addresses
     from pyetcd.migrate.replace.plan import make_replace_plan
     from pyetcd.migrate.replace.state_file import resolve_pairs
 
@@ -211,8 +211,8 @@ def _prepare_completion(
     Raises MigrateError if an etcd member is still in the cluster or if a member is down.
     """
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.migrate.replace.addresses import with_addresses
     from pyetcd.migrate.replace.completion import mark_for_completion
+    from pyetcd.migrate.replace.listen_addresses import with_addresses
     from pyetcd.migrate.replace.state_file import resolve_pairs
 
     if record.exchanges and record.towards != towards:

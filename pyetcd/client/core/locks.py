@@ -7,9 +7,9 @@ from typing import Generic, Protocol, TypeVar
 from warnings import warn
 
 from .arguments import seconds, validate_int
-from .candidates import Candidate
 from .failures import LeaseLost, NotAcquired, NotHeld
 from .key_codec import Text
+from .lock_queue import Candidate
 from .session import Namespace
 
 

@@ -13,7 +13,7 @@ from pyetcd.client.core.items import Item
 from pyetcd.client.core.key_codec import KeyCodec, Text, to_bytes
 from pyetcd.client.core.pages import Order, Pages, Selection
 from pyetcd.client.core.prefix_cache import OnChange, ignore
-from pyetcd.client.core.registrations import Instance, parse_instance
+from pyetcd.client.core.service_registration import Instance, parse_instance
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.store import Store, V, commit
 from pyetcd.client.core.transactions import LeaseOrId, Outcome, TxnBuilder

@@ -15,7 +15,7 @@ from pyetcd.client.core.leader_watch import LeaderWatch
 from pyetcd.client.core.leases import Grant, require_granted
 from pyetcd.client.core.locks import ReusableLock, resolve_timeout
 from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
-from pyetcd.client.core.registrations import Instance, RegisteredKey
+from pyetcd.client.core.service_registration import Instance, RegisteredKey
 from pyetcd.client.core.session import Namespace
 from pyetcd.client.core.transactions import Condition
 from pyetcd.client.core.watching import ResumingWatch

@@ -12,7 +12,7 @@ from pyetcd.consensus.raft.conf_change import bootstrap_entries, decode_conf_cha
 from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.ready import ReadState, Ready
 from pyetcd.consensus.raft.records import ConfState, Entry, EntryType, HardState
-from pyetcd.consensus.raft.solo import SoloEngine
+from pyetcd.consensus.raft.single_node_engine import SoloEngine
 
 __all__ = [
     "ConfState",

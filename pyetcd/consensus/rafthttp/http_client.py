@@ -15,7 +15,7 @@ from twisted.internet.defer import TimeoutError as Late
 from twisted.internet.protocol import Protocol
 from twisted.python.failure import Failure
 
-from pyetcd.consensus.rafthttp.chunks import LAST_CHUNK, Unchunker, chunk
+from pyetcd.consensus.rafthttp.chunked_encoding import LAST_CHUNK, Unchunker, chunk
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.transport.net.address import tune
 from pyetcd.transport.net.lost_connection import describe_cause

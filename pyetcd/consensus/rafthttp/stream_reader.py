@@ -14,7 +14,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.protocol import Protocol
 from twisted.internet.task import deferLater
 
-from pyetcd.consensus.rafthttp.chunks import Unchunker
+from pyetcd.consensus.rafthttp.chunked_encoding import Unchunker
 from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, REMOVED, supports_streams
 from pyetcd.consensus.rafthttp.http_client import PROGRESS_TIMEOUT, HTTPResponse, read_head, request_head

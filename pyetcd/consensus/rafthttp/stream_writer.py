@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from pyetcd.consensus.rafthttp.chunks import LAST_CHUNK, chunk
+from pyetcd.consensus.rafthttp.chunked_encoding import LAST_CHUNK, chunk
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.stream_codecs import APPEND_HEARTBEAT, MESSAGE_HEARTBEAT, encode_append, encode_message
 

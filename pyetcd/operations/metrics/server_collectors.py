@@ -8,7 +8,7 @@ from typing import Protocol
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from pyetcd.api.http.member_view import HealthCounters
+from pyetcd.api.http.member_interface import HealthCounters
 from pyetcd.histogram import Histogram
 from pyetcd.operations.metrics.families import bucket_bounds, histogram, number, numbers
 

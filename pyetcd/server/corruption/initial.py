@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyetcd.member.member import Member
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import format_id
-from pyetcd.operations.config.peer_contexts import peer_contexts
+from pyetcd.operations.config.peer_tls import peer_contexts
 from pyetcd.operations.logs.logger import Fields, Logger
 from pyetcd.server.corruption.peer_hashes import PATH, PeerHash, peer_hash, request_body
 from pyetcd.server.joining.running_cluster import REQUEST_ERRORS, get_json

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from pyetcd.durable_files import sync_directory
 from pyetcd.errors import naming
 from pyetcd.pb.kv_pb2 import KeyValue
-from pyetcd.server.datadir.from_source import write_snapshot
+from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.state.lease.lease import Lease, from_record, record_key
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import SCHEDULED

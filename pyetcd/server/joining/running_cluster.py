@@ -18,7 +18,7 @@ from pyetcd.cluster_version import FIRST_VERSION, ClusterVersion, parse_release
 from pyetcd.errors import ConfigError
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import Resolver, parse_initial_cluster, resolve_host, same_urls
-from pyetcd.operations.config.peer_contexts import peer_contexts
+from pyetcd.operations.config.peer_tls import peer_contexts
 from pyetcd.operations.config.urls import Url
 from pyetcd.server.joining.lookups import Lookups, addresses, run_concurrently
 from pyetcd.state.cluster.membership import MemberInfo

@@ -32,7 +32,7 @@ DEACTIVATE = 2
 
 
 class MirrorControl:
-    """Controls a mirror member. migrate/member.py documents the contract of each method."""
+    """Controls a mirror member. migrate/mirror_interface.py documents the contract of each method."""
 
     def __init__(self, mirror: MirroredMember, end: Callable[[], object]) -> None:
         """``end`` stops the server."""

@@ -7,9 +7,9 @@ from functools import partial
 
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import Migrating
-from pyetcd.server.assembly import MemberParts
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.leader_tasks import LeaderDuties
+from pyetcd.server.member_builder import MemberParts
 from pyetcd.server.mirror.forwarding import Forwarding
 from pyetcd.server.mirror.write_gate import INTERCEPTED, WriteGate, WritePolicy
 from pyetcd.transport.http2.call import Call

@@ -18,7 +18,7 @@ from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import Fenced
 from pyetcd.event_loop import WaitingCall
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.depth import parse_txn
+from pyetcd.pb.nesting_limit import parse_txn
 from pyetcd.state.apply.txn import is_read_only, is_serializable
 from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Inbound, Kind, Method, Start

@@ -10,7 +10,7 @@ from pyetcd.consensus.raft.conf_change import bootstrap_entries, decode_conf_cha
 from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.extension import StaleExtension
 from pyetcd.consensus.raft.records import Entry, EntryType, HardState
-from pyetcd.consensus.raft.solo import SoloEngine
+from pyetcd.consensus.raft.single_node_engine import SoloEngine
 from pyetcd.errors import ConfigError
 from pyetcd.member.applier import TERM
 from pyetcd.operations.config.config import Config

@@ -9,8 +9,8 @@ from functools import partial
 
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.pb import raft_pb2
-from pyetcd.server.assembly import MemberParts
 from pyetcd.server.datadir.etcd_directory import number
+from pyetcd.server.member_builder import MemberParts
 from pyetcd.server.peers.snapshot_installer import SnapshotInstaller, check_index, read_state, read_tables
 from pyetcd.server.peers.snapshot_logging import IncomingState
 from pyetcd.server.storage import DiskStorage

@@ -21,8 +21,8 @@ from pyetcd.consensus.raft.records import decode_conf_state
 from pyetcd.log_interface import LineLog
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
+from pyetcd.member.dependencies import CompactionQueue
 from pyetcd.member.member import Member
-from pyetcd.member.parts import CompactionQueue
 from pyetcd.pb import raft_pb2
 from pyetcd.server.bootstrap import attachments
 from pyetcd.server.datadir.etcd_directory import check_revisions, checked_rows

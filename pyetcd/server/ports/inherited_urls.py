@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.operations.config.urls import Url
-from pyetcd.server.assembly import MemberParts
+from pyetcd.server.member_builder import MemberParts
 from pyetcd.server.ports.listeners import ListenError, Listeners
 from pyetcd.server.ports.ports import Ports
 from pyetcd.transport.net.address import CannotListen

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 
-from pyetcd.api.http.member_view import HealthCounters
+from pyetcd.api.http.member_interface import HealthCounters
 from pyetcd.consensus.rafthttp.incoming_snapshot import UNKNOWN_SENDER_ID
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.transport import Transport
@@ -17,7 +17,7 @@ from pyetcd.operations.metrics.endpoint import Metrics
 from pyetcd.operations.metrics.membership_copies import MembershipCopies
 from pyetcd.operations.metrics.peer_collector import PeerCollector
 from pyetcd.operations.metrics.runtime import RuntimeCollector
-from pyetcd.server.assembly import MemberParts
+from pyetcd.server.member_builder import MemberParts
 from pyetcd.version import runtime
 
 

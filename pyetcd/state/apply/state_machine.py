@@ -15,7 +15,7 @@ from pyetcd.errors import Corrupt, EtcdError, NoSpace
 from pyetcd.pb import membership_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
-from pyetcd.state.apply import incremental, long_txn, txn
+from pyetcd.state.apply import incremental, incremental_txn, txn
 from pyetcd.state.apply.auth import AuthApplier, PermissionChecks
 from pyetcd.state.apply.kv import KVApplier, compact, query, range_tail
 from pyetcd.state.apply.mirror import MirrorApplier
@@ -139,7 +139,7 @@ class StateMachine:
         try:
             return txn.write(self.writes, r)
         except txn.NeedsSlices:
-            return long_txn.write(self.writes, r)
+            return incremental_txn.write(self.writes, r)
 
     def _compaction(self, r: rpc.CompactionRequest, now: float) -> ApplyResult:
         applied = compact(self.store, r)

@@ -279,7 +279,7 @@ def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
     at old revisions are executed as a test, because the data on disk may be corrupt. ``weight`` counts the affected
     keys.
 
-    long_txn.py has a sliced copy of this function. Sharing one generator would cost 5% of a transaction's time.
+    incremental_txn.py has a sliced copy of this function. Sharing one generator would cost 5% of a transaction's time.
     """
     store, operations = writes.store, next_branch(r, path)
     weight.add(len(operations))

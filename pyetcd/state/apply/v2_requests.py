@@ -17,7 +17,7 @@ from typing import Final
 from pyetcd.consensus.raft.records import Entry, EntryType
 from pyetcd.pb import membership_pb2 as membership
 from pyetcd.pb.varint import fields, varint
-from pyetcd.state.apply.payload import TAGS
+from pyetcd.state.apply.entry_codec import TAGS
 
 FIRST_BYTE: Final = TAGS["range"][:1]
 """The lowest first byte of a current payload. An entry that begins with a lower byte is a v2 request."""

@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from pyetcd.errors import Compacted, DamagedState, FutureRevision
+from pyetcd.state.mvcc.active_reads import Readers
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.mvcc.history import History
-from pyetcd.state.mvcc.readers import Readers
 from pyetcd.state.mvcc.record import frame
 from pyetcd.state.mvcc.revision import text, to_key
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet

@@ -12,7 +12,7 @@ from collections import deque
 from itertools import islice
 from typing import Final
 
-from pyetcd.state.watch.history_pass import HistoryPass
+from pyetcd.state.watch.history_scan import HistoryPass
 from pyetcd.state.watch.registry import Registry
 from pyetcd.state.watch.watcher import Watcher, WatcherState
 

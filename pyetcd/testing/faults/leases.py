@@ -8,7 +8,7 @@ from collections.abc import Collection
 from pyetcd.errors import LeaseNotFound
 from pyetcd.lease_expiry_hooks import ended
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.assembly import MemberParts
+from pyetcd.server.member_builder import MemberParts
 from pyetcd.state.lease.lease import LeaseState
 from pyetcd.testing.embedded_member import EmbeddedMember
 from pyetcd.testing.internal_requests import propose

@@ -10,8 +10,8 @@ from google.protobuf.message import DecodeError
 
 from pyetcd.api.rpc.lease import KeepAliveSession
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.assembly import MemberParts
 from pyetcd.server.interceptors import Layer
+from pyetcd.server.member_builder import MemberParts
 from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Inbound, Start
 

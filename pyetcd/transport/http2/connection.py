@@ -11,7 +11,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from pyetcd.transport.http2 import lifetime
+from pyetcd.transport.http2 import connection_timers
 from pyetcd.transport.http2.connection_state import NEVER, ConnectionState
 from pyetcd.transport.http2.control_frames import (
     PROBE_SIZE,
@@ -64,12 +64,12 @@ from pyetcd.transport.http2.limits import (
     UNLIMITED_STREAMS,
     ConnectionSettings,
 )
+from pyetcd.transport.http2.message_sender import take
 from pyetcd.transport.http2.method import Router
+from pyetcd.transport.http2.method_lookup import RequestResolver
 from pyetcd.transport.http2.output import Output
 from pyetcd.transport.http2.request_head import CallPhase
-from pyetcd.transport.http2.resolver import RequestResolver
 from pyetcd.transport.http2.send_buffer import Piece, Traffic
-from pyetcd.transport.http2.sending import take
 from pyetcd.transport.http2.stream_states import StreamState
 from pyetcd.transport.http2.streams import handle_overload, handler_failed, open_stream, start
 
@@ -147,7 +147,7 @@ class Connection:
         """
         data = take(self.output)
         if self.state.draining:
-            lifetime.finish_drain(self.state)
+            connection_timers.finish_drain(self.state)
         return data
 
     def transport_writable(self, yes: bool) -> None:
@@ -159,15 +159,15 @@ class Connection:
 
     def tick(self, now: float) -> None:
         """Run the timers that are due at ``state.wake_at``. Calling this early or late is harmless."""
-        lifetime.tick(self.state, now)
+        connection_timers.tick(self.state, now)
 
     def shut_down(self, now: float) -> None:
         """Start a graceful stop. ``state.closing`` is set once the in-flight calls have ended."""
-        lifetime.shut_down(self.state, now)
+        connection_timers.shut_down(self.state, now)
 
     def lost(self) -> None:
         """Cancel every call, because the transport has closed."""
-        lifetime.lost(self.state)
+        connection_timers.lost(self.state)
 
     def receive(self, data: bytes, now: float) -> None:
         """Parse received bytes and start calls. Afterward, there may be output to ``take``."""
@@ -176,7 +176,7 @@ class Connection:
         if state.closing:
             return
         if now >= state.aging_at:
-            lifetime.age(state)
+            connection_timers.age(state)
         output = state.output
         must_announce, output.must_announce = output.must_announce, False
         try:
@@ -190,10 +190,10 @@ class Connection:
             if output.acks:
                 _acknowledge(state)
         except HTTP2ConnectionError as fault:
-            lifetime.fail(state, fault.code, fault.debug)
+            connection_timers.fail(state, fault.code, fault.debug)
         output.must_announce = must_announce and not (output.frames or (output.waiting and output.room > 0))
         if state.draining:
-            lifetime.finish_drain(state)
+            connection_timers.finish_drain(state)
 
 
 def _parse(state: ConnectionState, buffer: bytes) -> bytes:
@@ -260,7 +260,7 @@ def _parse(state: ConnectionState, buffer: bytes) -> bytes:
                 state.last_stream = stream
                 timeout = head_or_none.timeout
                 if timeout is not None:
-                    timeout = lifetime.deadline(state, timeout)
+                    timeout = connection_timers.deadline(state, timeout)
                 streams[stream] = call = GrpcCall(output, stream, head_or_none, timeout)
                 if len(streams) >= state.max_streams:
                     state.refusing = True

@@ -7,8 +7,8 @@ from math import inf
 from typing import Final
 
 from pyetcd.transport.http2.frames import MAX_WINDOW
-from pyetcd.transport.http2.head_cache import HeadCache
 from pyetcd.transport.http2.header_assembly import BlockAssembly
+from pyetcd.transport.http2.header_cache import HeadCache
 from pyetcd.transport.http2.limits import (
     CONTROL,
     LONG_LIVED_SECONDS,
@@ -17,8 +17,8 @@ from pyetcd.transport.http2.limits import (
     PingPolicy,
     TokenBucket,
 )
+from pyetcd.transport.http2.method_lookup import RequestResolver
 from pyetcd.transport.http2.output import Output, Stream
-from pyetcd.transport.http2.resolver import RequestResolver
 
 NEVER: Final = inf
 

@@ -9,6 +9,7 @@ import struct
 from typing import Final
 
 from pyetcd.transport.http2.connection_state import ConnectionState
+from pyetcd.transport.http2.connection_timers import DRAIN_PING, drain_acknowledged
 from pyetcd.transport.http2.frames import (
     ACK,
     ENABLE_PUSH,
@@ -28,7 +29,6 @@ from pyetcd.transport.http2.frames import (
     HTTP2ConnectionError,
     read_u32,
 )
-from pyetcd.transport.http2.lifetime import DRAIN_PING, drain_acknowledged
 from pyetcd.transport.http2.limits import ACK_DELAY, MAX_RESUME_COST, TINY_WINDOW, WOKEN
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState
 from pyetcd.transport.http2.streams import apply_input, charge, stream_error

@@ -1,7 +1,7 @@
 """A gRPC call over HTTP/2.
 
 ``GrpcCall.reply`` is the hot path of a unary call. If flow control allows, it emits the headers, the message and the
-trailers as one bytes object. All other cases are in sending.py.
+trailers as one bytes object. All other cases are in message_sender.py.
 """
 
 from __future__ import annotations
@@ -11,10 +11,10 @@ from typing import Final
 
 from pyetcd.transport.http2.call import BACKLOG_BYTES
 from pyetcd.transport.http2.frames import MIN_MAX_FRAME, pack_message, pack_u32
+from pyetcd.transport.http2.message_sender import send_headers, send_messages, send_pieces, send_rope
 from pyetcd.transport.http2.method import Code
 from pyetcd.transport.http2.output import Output, Stream
 from pyetcd.transport.http2.request_head import CallPhase, RequestHead
-from pyetcd.transport.http2.sending import send_headers, send_messages, send_pieces, send_rope
 from pyetcd.transport.http2.status import OK_BLOCK, OK_LEAD, trailer_block
 from pyetcd.transport.http2.stream_states import StreamState
 

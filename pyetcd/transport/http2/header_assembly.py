@@ -26,7 +26,7 @@ class BlockAssembly:
     """A header block that is still arriving.
 
     Bytes, frames and fields are all limited, because a fragment may be empty and a one-byte field may expand greatly.
-    Above ``limit``, the request's stream is reset (resolver.py). Above twice that limit, the connection is closed.
+    Above ``limit``, the request's stream is reset (method_lookup.py). Above twice that limit, the connection is closed.
     """
 
     __slots__ = (

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyetcd.transport.http2.connection_state import ConnectionState
+from pyetcd.transport.http2.connection_timers import deadline
 from pyetcd.transport.http2.frames import (
     CONTINUATION,
     END_HEADERS,
@@ -16,10 +17,9 @@ from pyetcd.transport.http2.frames import (
 )
 from pyetcd.transport.http2.grpc_call import GrpcCall
 from pyetcd.transport.http2.header_assembly import BlockAssembly
-from pyetcd.transport.http2.lifetime import deadline
 from pyetcd.transport.http2.method import Code, Kind
+from pyetcd.transport.http2.method_lookup import Malformed, check_trailers
 from pyetcd.transport.http2.request_head import CallPhase, RequestHead
-from pyetcd.transport.http2.resolver import Malformed, check_trailers
 from pyetcd.transport.http2.status import trailer_block
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState
 from pyetcd.transport.http2.streams import apply_input, end_of_requests, open_stream, stream_error

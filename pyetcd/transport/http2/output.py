@@ -1,6 +1,6 @@
 """The sending state of a connection: the peer's flow control windows, pending frames and stream termination.
 
-sending.py converts messages to frames.
+message_sender.py converts messages to frames.
 """
 
 from __future__ import annotations

@@ -14,10 +14,10 @@ from pyetcd.transport.http2.frames import ErrorCode, header_frames
 from pyetcd.transport.http2.grpc_call import GrpcCall
 from pyetcd.transport.http2.headers import Field
 from pyetcd.transport.http2.limits import ConnectionSettings
+from pyetcd.transport.http2.message_sender import send_data
 from pyetcd.transport.http2.method import Inbound, Kind, Metadata, Method, Router
+from pyetcd.transport.http2.method_lookup import RequestResolver
 from pyetcd.transport.http2.request_head import CallPhase, RequestHead
-from pyetcd.transport.http2.resolver import RequestResolver
-from pyetcd.transport.http2.sending import send_data
 from pyetcd.transport.http2.status import literal
 
 _GRPC: Final = b"application/grpc"

@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred
 from pyetcd.event_loop import EventLoop
 from pyetcd.transport.net.connections import Connections
 from pyetcd.transport.net.handshakes import HandshakeQueue
+from pyetcd.transport.net.http2_session import ConnectionFactory
 from pyetcd.transport.net.http_connection import HTTPConnection
-from pyetcd.transport.net.session import ConnectionFactory
 
 if TYPE_CHECKING:  # plain ports do not need the certificate libraries
     from pyetcd.transport.tls.security import Security

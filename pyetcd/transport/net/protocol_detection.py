@@ -17,8 +17,8 @@ from twisted.internet.protocol import Protocol
 
 from pyetcd.transport.http2.frames import PREFACE
 from pyetcd.transport.net.address import printed_address, tune
+from pyetcd.transport.net.http2_session import ConnectionFactory, Session
 from pyetcd.transport.net.port import DETECTION_TIMEOUT, Port, ProtocolDetection, TLSOptions
-from pyetcd.transport.net.session import ConnectionFactory, Session
 
 Detected = Literal["grpc", "http", "neither"]
 

@@ -11,7 +11,7 @@ from twisted.internet.testing import StringTransport
 from twisted.python.failure import Failure
 
 from pyetcd.api.http.health import health_handlers
-from pyetcd.api.http.member_view import HealthCounters
+from pyetcd.api.http.member_interface import HealthCounters
 from pyetcd.api.http.router import HTTPRouter
 from pyetcd.api.http.site import GatewayFactory
 from tests.api.http.exchanges import RECORDED

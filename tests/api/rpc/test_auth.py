@@ -10,7 +10,7 @@ import pytest
 from pyetcd.api.rpc import password_worker
 from pyetcd.errors import PermissionDenied
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.apply import payload
+from pyetcd.state.apply import entry_codec
 from pyetcd.state.auth.caller import Caller
 from pyetcd.state.auth.passwords import is_password
 from pyetcd.state.auth.store import AuthStore
@@ -35,7 +35,7 @@ def world() -> AuthWorld:
 
 
 def entries(world: AuthWorld) -> list[tuple[str, Any, Caller]]:
-    return [payload.decode(each.data) for each in world.world.log.entries if each.data and each.type == 0]
+    return [entry_codec.decode(each.data) for each in world.world.log.entries if each.data and each.type == 0]
 
 
 def login(world: AuthWorld, name: str, password: str) -> Any:
@@ -79,7 +79,7 @@ def test_replaying_the_log_makes_the_same_authorization_decisions(world: AuthWor
     fresh = AuthWorld()
     for entry in log:
         if entry.data and entry.type == 0:
-            field, message, caller = payload.decode(entry.data)
+            field, message, caller = entry_codec.decode(entry.data)
             fresh.member.machine.apply(field, message, 0.0, caller, entry.index)
     assert {key: fresh.member.store.get(key) for key in kept} == kept
     assert fresh.auth.users == users and fresh.auth.revision == world.auth.revision and fresh.auth.enabled

@@ -20,7 +20,7 @@ import pytest
 from pyetcd.api import rpc as services
 from pyetcd.pb import election_pb2, lock_pb2
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.watch.history_pass import HistoryPass
+from pyetcd.state.watch.history_scan import HistoryPass
 from tests.api.rpc.auth_setup import AuthCall, AuthWorld
 
 ROOM = str(Path(services.__file__).parent)

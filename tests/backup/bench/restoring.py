@@ -21,7 +21,7 @@ from pyetcd.cli.backup.serve_process import BackupServeProcess
 from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
-from pyetcd.server.datadir.from_source import write_snapshot
+from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.revision import main_key
 from tests.backup.archiver import BackupProcess

@@ -20,7 +20,7 @@ from pyetcd.api.http.channel import GatewayChannel
 from pyetcd.api.http.request import GatewayRequest
 from pyetcd.api.http.response_writer import ResponseWriter
 from pyetcd.api.http.router import HTTPRouter
-from pyetcd.consensus.rafthttp.chunks import chunk
+from pyetcd.consensus.rafthttp.chunked_encoding import chunk
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.read_buffer import ReadBuffer
 from pyetcd.consensus.rafthttp.stream_codecs import decode_appends, encode_append

@@ -5,7 +5,7 @@ from __future__ import annotations
 import gzip
 from pathlib import Path
 
-from pyetcd.consensus.rafthttp.chunks import Unchunker
+from pyetcd.consensus.rafthttp.chunked_encoding import Unchunker
 
 TESTDATA = Path(__file__).parent / "testdata"
 

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.consensus.rafthttp import snapshot_body, stream_codecs
-from pyetcd.consensus.rafthttp.chunks import Unchunker, chunk
+from pyetcd.consensus.rafthttp.chunked_encoding import Unchunker, chunk
 from pyetcd.consensus.rafthttp.message import Header, log_end, read_header
 from pyetcd.consensus.rafthttp.read_buffer import Decoder, ReadBuffer
 from pyetcd.consensus.rafthttp.stream_codecs import APPEND_HEARTBEAT, MESSAGE_HEARTBEAT, decode_appends, decode_messages

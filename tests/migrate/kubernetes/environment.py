@@ -7,9 +7,9 @@ from pathlib import Path
 
 from pyetcd.compat.kubernetes.api import Api
 from pyetcd.compat.kubernetes.control_plane import ControlPlane
-from pyetcd.compat.kubernetes.objects import WIDGET_CRD, WIDGET_PATH, config_map, config_maps, widget
 from pyetcd.compat.kubernetes.processes import wait_until
-from pyetcd.compat.kubernetes.run import run_concurrently
+from pyetcd.compat.kubernetes.step_context import run_concurrently
+from pyetcd.compat.kubernetes.write_checks import WIDGET_CRD, WIDGET_PATH, config_map, config_maps, widget
 
 from tests.migrate.kubernetes.apiserver import counters
 from tests.migrate.kubernetes.informers import Informer

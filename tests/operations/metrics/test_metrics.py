@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from pyetcd.api.http.member_view import HealthCounters
+from pyetcd.api.http.member_interface import HealthCounters
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.errors import LeaseNotFound, Timeout
@@ -22,11 +22,11 @@ from pyetcd.operations.config.feature_gates import stages
 from pyetcd.operations.metrics import collectors as rooms
 from pyetcd.operations.metrics import duration_collectors, server_collectors
 from pyetcd.operations.metrics.call_timings import CallTimings
+from pyetcd.operations.metrics.content_negotiation import format_for
 from pyetcd.operations.metrics.endpoint import Metrics
 from pyetcd.operations.metrics.exposition import number_text, render
 from pyetcd.operations.metrics.families import FAMILIES, bound_text, bucket_bounds, histogram, number, numbers
 from pyetcd.operations.metrics.membership_copies import MembershipCopies
-from pyetcd.operations.metrics.negotiate import format_for
 from pyetcd.operations.metrics.peer_collector import PeerCollector
 from pyetcd.operations.metrics.runtime import Pauses, RuntimeCollector
 from pyetcd.transport.http2.method import Kind, Method

@@ -10,7 +10,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from pyetcd.api.rpc import arguments
 from pyetcd.api.rpc.errors import status
 from pyetcd.errors import EtcdError
-from pyetcd.member.header import ResponseHeaders
+from pyetcd.member.response_header import ResponseHeaders
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply import compare_and_put
 from pyetcd.state.apply.result import ApplyResult

@@ -20,7 +20,7 @@ from pyetcd.pb.rpc_pb2 import WatchResponse
 from pyetcd.state.mvcc.memory import MemoryBackend
 from pyetcd.state.mvcc.query import Change
 from pyetcd.state.mvcc.store import Store
-from pyetcd.state.watch import catch_up, history_pass, hub, large_revision, watcher
+from pyetcd.state.watch import catch_up, history_scan, hub, large_revision, watcher
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.state.watch.stream import WatchStream
 from pyetcd.state.watch.watcher import NO_DELETE, NO_PUT
@@ -168,9 +168,9 @@ class Guarantees(RuleBasedStateMachine):
         patch.object(watcher, "HIGH_WATER", 12),
         patch.object(catch_up, "PASS_WATCHERS", 2),
         patch.object(catch_up, "NEAR", 3),
-        patch.object(history_pass, "BATCH_REVISIONS", BATCH),
-        patch.object(history_pass, "SLICE_REVISIONS", 2),
-        patch.object(history_pass, "SLICE_CHANGES", 2),
+        patch.object(history_scan, "BATCH_REVISIONS", BATCH),
+        patch.object(history_scan, "SLICE_REVISIONS", 2),
+        patch.object(history_scan, "SLICE_CHANGES", 2),
         patch.object(large_revision, "SLICE_WORK", 2),
     )
 
@@ -185,7 +185,7 @@ class Guarantees(RuleBasedStateMachine):
         reading=st.sampled_from([(True, True), (False, True), (False, False)]),
     )
     def begin(self, gather: int, batch: int, reading: tuple[bool, bool]) -> None:
-        self.limits = (patch.object(hub, "GATHER_LIMIT", gather), patch.object(history_pass, "BATCH_BYTES", batch))
+        self.limits = (patch.object(hub, "GATHER_LIMIT", gather), patch.object(history_scan, "BATCH_BYTES", batch))
         for each in self.limits:
             each.start()
         self.store = Store(MemoryBackend())

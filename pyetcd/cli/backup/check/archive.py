@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.blocks import iter_changes
+from pyetcd.backup.change_files import iter_changes
 from pyetcd.backup.errors import CorruptArchive, NotRestorable
 from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.cli.backup.check.findings import Findings

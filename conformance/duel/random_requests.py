@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from .values import Values
+from .random_values import Values
 
 COMPARES = ["version", "create_revision", "mod_revision", "value", "lease"]
 TARGETS = ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"]

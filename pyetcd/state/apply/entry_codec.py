@@ -13,7 +13,7 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError
 
 from pyetcd.pb import raft_internal_pb2 as internal
-from pyetcd.pb.depth import parse_deep, submessages
+from pyetcd.pb.nesting_limit import parse_deep, submessages
 from pyetcd.pb.varint import LOW14, WIRE_BYTES, varint
 from pyetcd.state.auth.caller import Caller
 

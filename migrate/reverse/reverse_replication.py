@@ -26,11 +26,11 @@ from ..compare.hashes import compare_hashes, same_history
 from ..components import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
-from ..member import FencedMember
+from ..mirror_interface import FencedMember
 from .client_writes import IN_DOUBT_SECONDS, Changes, write_merged
 from .leases import ReverseLeases, primary_lease_id
-from .lockstep import LockstepWriter
 from .reconcile import reconcile
+from .transaction_pipeline import LockstepWriter
 
 BATCH = 200  # revisions read at a time
 MERGE_ABOVE_LAG = 2000  # above this lag, catching up takes priority over lockstep unless the lag will clear soon

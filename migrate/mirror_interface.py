@@ -14,7 +14,7 @@ from typing import Protocol
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .follow.forward import Forward
+from .follow.write_forwarding import Forward
 
 
 class Replica(Protocol):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from .data import Report
+from .totals import Report
 
 
 @dataclass

@@ -20,11 +20,11 @@ from .faults.registry import FAULTS
 from .faults.target import FaultTarget
 from .guarantees import STARTS, BrokenGuarantee, Violated
 from .leases.checker import violations
-from .outages import InjectedFault
 from .plan import Plan
 from .sandbox.cluster import Cluster
 from .sandbox.node import Node
 from .workload import Workload
+from .write_downtime import InjectedFault
 
 ROUND_SECONDS = 6.0  # no fault begins later, once each fault has been injected often enough
 PADDING, PAUSE, REQUEST_TIMEOUT = 300, 0.002, 3.0
