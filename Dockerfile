@@ -12,7 +12,7 @@ FROM python:3.13-slim-trixie
 RUN --mount=type=bind,from=build,source=/wheels,target=/wheels \
     pip install --no-cache-dir --no-index --find-links /wheels "pyetcd-server[buckets]"
 COPY --chmod=755 tools/image.sh /usr/local/bin/start-pyetcd
-# USER is numeric, so that Kubernetes can verify that the user is not root.
+# The user ID is numeric, so that Kubernetes can verify that the user is not root.
 RUN useradd --uid 10001 --no-create-home pyetcd && install --directory --owner=pyetcd --group=pyetcd --mode=700 /data
 USER 10001:10001
 VOLUME /data

@@ -4,8 +4,8 @@ All requests that arrive in one event loop iteration (a "turn") form one batch a
 is in progress, the member applies the previous batch and sends its responses. No request is acknowledged before its
 entry is on disk. consensus/raft/ready.py defines the order of effects.
 
-phase.py decides when requests are accepted, and pending_proposals.py tracks the waiting proposals. applier.py applies entries,
-and leadership.py implements the leader's duties.
+phase.py decides when requests are accepted, and pending_proposals.py tracks the waiting proposals. applier.py
+applies entries, and leadership.py implements the leader's duties.
 """
 
 from __future__ import annotations

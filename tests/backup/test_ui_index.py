@@ -69,7 +69,7 @@ def test_index_follows_growing_archive_while_files_are_merged(tmp_path: Path) ->
         source.now += 1000
         source.write([(b"k%d" % (n % 7), b"%d" % n)])
         recording.hear()
-        recording.query()
+        recording.ask()
         recording.write()
         if n % 60 == 0:
             merge_small_files(recording.storage)
@@ -86,7 +86,7 @@ def test_index_shows_both_timelines_after_source_is_restored_from_older_backup(t
     source.now += 1000
     source.write([(b"changed", b"new"), (b"lost", b"1")])
     recording.hear()
-    recording.query()
+    recording.ask()
     recording.write()
     restored = Source(source.now + 1000, source.events[:3], source.states[:3], source.times[:3])
     restored.write([(b"changed", b"NEW")])  # the same revision and size as in the first timeline
@@ -96,7 +96,7 @@ def test_index_shows_both_timelines_after_source_is_restored_from_older_backup(t
     restored.now += 1000
     restored.write([(b"later", b"1")])
     recording.hear()
-    recording.query()
+    recording.ask()
     recording.write()
     reading = read(recording.storage)
     last = reading.index.last.number

@@ -178,7 +178,7 @@ def test_corrupt_page_is_detected_without_checksum(tmp_path: Path, capsys: pytes
     data = image()
     path.write_bytes(data[: 2 * PAGE_SIZE] + bytes(PAGE_SIZE) + data[3 * PAGE_SIZE :])
     assert restore(path, tmp_path / "data", "--skip-hash-check") == FAILED
-    assert "bucket key: page 2: calls itself page 0" in capsys.readouterr().err
+    assert "bucket key: page 2: the header has the wrong page ID 0" in capsys.readouterr().err
     assert not (tmp_path / "data").exists()
 
 

@@ -104,7 +104,7 @@ def test_leader_exits_on_wal_write_error_and_cluster_continues(tmp_path: Path) -
             pass
         assert member.process is not None and member.process.wait(60) == 2
         member.process = None
-        assert "cannot write the log: [Errno 27] File too large" in member.log.read_text()
+        assert "cannot write the WAL: [Errno 27] File too large" in member.log.read_text()
         assert cluster.leader() in rest
         cluster.ask(rest[0], "put", "key", "surely")
         member.start()

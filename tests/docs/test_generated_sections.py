@@ -32,7 +32,7 @@ def test_rewrite_replaces_only_the_marked_section(program: str, tmp_path: Path) 
 def test_rewrite_fails_and_leaves_the_page_unchanged_without_markers(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text("by hand")
-    with pytest.raises(ValueError, match="make bench.* is missing"):
+    with pytest.raises(ValueError, match=r"make bench.* is missing"):
         rewrite(page, "make bench", "| a table |")
     assert page.read_text() == "by hand"
 

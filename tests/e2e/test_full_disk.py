@@ -62,7 +62,7 @@ def test_full_disk_fails_new_writes_and_keeps_acknowledged_writes(tmp_path: Path
         for line in server.log.read_text().splitlines()
         if "a disk write failed; the server still serves reads" in line
     ]
-    assert "cannot write the log: [Errno 27] File too large" in line
+    assert "cannot write the WAL: [Errno 27] File too large" in line
     server.kill()
     server.start()
     with grpc.insecure_channel(server.endpoint) as channel:

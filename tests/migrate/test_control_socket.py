@@ -21,7 +21,7 @@ from pyetcd.migrate.control_socket import ControlSocket
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
 asked = threading.Event()
-control = Control(Path(sys.argv[1]), {"stop": lambda _: asked.set() or {"state": "stopping"}}, ErrorTracker(None))
+control = ControlSocket(Path(sys.argv[1]), {"stop": lambda _: asked.set() or {"state": "stopping"}}, ErrorTracker(None))
 print("ready", flush=True)
 asked.wait()
 control.close()

@@ -208,7 +208,7 @@ class Node(Process):
         self.member.start()
 
     def _publish(self, methods: dict[bytes, Method]) -> None:
-        """Start serving after the member has applied an entry that it proposed itself, as server/publish_attributes.py does."""
+        """Start serving after the member has applied an entry that it proposed itself, as the real server does."""
 
         def done(result: Result) -> None:
             if isinstance(result, DiskFailure):

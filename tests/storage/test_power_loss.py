@@ -262,7 +262,7 @@ def test_full_disk_error_reports_no_space_left(tmp_path: Path) -> None:
     log = SteppedLog(tmp_path / "wal", FaultyFiles(OPENED + 1, 0.5), segment_size=SEGMENT)
     drive(log)
     [first, *_] = [error for error in log.heard if error is not None]
-    assert str(first) == "cannot write the log: [Errno 28] No space left on device"
+    assert str(first) == "cannot write the WAL: [Errno 28] No space left on device"
     assert log.wal.failure is first
 
 

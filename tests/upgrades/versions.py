@@ -32,7 +32,7 @@ def installed(version: str, *, engine: bool = False) -> tuple[str, ...]:
             is_present = engine and _has_engine_of_today(version)
             made = _install(Path(folder, "source"), engine and not is_present)
             if is_present:
-                shutil.copy(ENGINE, made / "pyetcd" / "raft")
+                shutil.copy(ENGINE, next((made / "pyetcd").rglob("raftcore.pyi")).parent)
             made.rename(target)
     return ("env", f"PYTHONPATH={target}", str(target / "bin" / "pyetcd"))
 
