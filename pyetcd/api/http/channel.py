@@ -22,7 +22,10 @@ _CONTROL = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 
 
 def error_response(code: int, reason: str = "") -> bytes:
-    """Return Go's response to a request that is rejected before it reaches a handler. The connection then closes."""
+    """Return Go's response to a request that is rejected before it reaches a handler.
+
+    The connection closes after this response.
+    """
     text = f"{code} {REASONS[code]}" + (f": {reason}" if reason else "")
     body = "Unsupported transfer encoding" if code == 501 else text
     return f"HTTP/1.1 {text}\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n{body}".encode()
@@ -49,12 +52,12 @@ class GatewayChannel(http.HTTPChannel):
         self._gathered: list[bytes] | None = None
 
     def resetTimeout(self) -> None:
-        """Apply one timeout to all headers of a request, however they arrive (Go's ReadHeaderTimeout)."""
+        """Apply a single timeout to the whole header block of a request, as Go's ReadHeaderTimeout does."""
         if not (self.line_mode and (self._receivedHeaderSize or self._buffer)):
             super().resetTimeout()  # type: ignore[no-untyped-call]
 
     def lineReceived(self, line: bytes) -> None:
-        """Parse a line unless the request was rejected.
+        """Parse one line of the request, unless the request has already been rejected.
 
         Folded headers are limited, because each continuation line copies the entire header.
         """
@@ -71,7 +74,7 @@ class GatewayChannel(http.HTTPChannel):
             super().dataReceived(data)  # type: ignore[no-untyped-call]
 
     def headerReceived(self, line: bytes) -> bool:
-        """Validate a header as Go does, in the cases where Go is more or less strict than Twisted."""
+        """Validate a header by Go's rules wherever those rules differ from Twisted's."""
         name, _, value = line.partition(b":")
         known, value = name.lower(), value.strip(b" \t")
         if b" " in name:
@@ -115,13 +118,18 @@ class GatewayChannel(http.HTTPChannel):
             self.loseConnection()
 
     def request_line(self) -> tuple[str, str]:
-        """Return the method and the target of the request whose headers have just been read."""
+        """Return the HTTP method and the request target (path and query) of the request whose headers were just
+        read.
+        """
         command: bytes = self._command
         path: bytes = self._path  # type: ignore[assignment]
         return command.decode("latin-1"), path.decode("latin-1")
 
     def answer_early(self) -> None:
-        """Dispatch a request without waiting for a body that no handler accepts. The connection closes afterward."""
+        """Dispatch a request before its body arrives, because no handler accepts the body.
+
+        The connection closes afterward.
+        """
         self.persistent = False
         request = self.requests[-1]
         self.setTimeout(None)  # type: ignore[no-untyped-call]
@@ -167,7 +175,7 @@ class GatewayChannel(http.HTTPChannel):
         return b"keep-alive" in wanted if version == b"HTTP/1.0" else b"close" not in wanted
 
     def writeHeaders(self, version: bytes, code: bytes, reason: bytes, headers: Headers) -> None:
-        """Write the headers in title case. Unlike Twisted, Go has no special case for WWW-Authenticate."""
+        """Write all header names in title case, as Go does. Twisted would make an exception for WWW-Authenticate."""
         lines = [b"%s %s %s\r\n" % (version, code, reason)]
         for name, values in headers.getAllRawHeaders():
             lines += [b"%s: %s\r\n" % (name.title(), value) for value in values]
@@ -213,7 +221,10 @@ class GatewayChannel(http.HTTPChannel):
 
 
 class Upgraded:
-    """The connection to a client after a protocol upgrade. Reading pauses while the client does not read."""
+    """The connection to a client after a protocol upgrade.
+
+    Input is paused while the client does not read its responses.
+    """
 
     def __init__(self, channel: GatewayChannel, receiver: UpgradeReceiver) -> None:
         self.receiver = receiver

@@ -1,4 +1,4 @@
-"""``/health``, ``/livez``, ``/readyz`` (docs/protocol/http.md#health)."""
+"""The ``/health``, ``/livez`` and ``/readyz`` endpoints (docs/protocol/http.md#health)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ ENDPOINTS = {"livez": ("serializable_read",), "readyz": tuple(CHECKS)}
 
 
 def health_handlers(status: StatusSource, counters: HealthCounters, log: LineLog) -> dict[str, Handler]:
-    """Return the handlers by path: /health, /livez, /readyz, and one for each individual check."""
+    """Return the HTTP handlers by path: /health, /livez, /readyz, and a separate path for each individual check."""
     handlers: dict[str, Handler] = {"/health": _Health(status, counters, log)}
     for kind, names in ENDPOINTS.items():
         handlers[f"/{kind}"] = _Checks(status, counters, log, kind, names, whole=True)
@@ -87,7 +87,7 @@ class _Health:
 
 
 class _Checks:
-    """Runs one or all of the checks of an endpoint, in sequence."""
+    """Runs the health checks of /livez or /readyz in sequence: either a single check or all checks."""
 
     def __init__(
         self,

@@ -103,7 +103,9 @@ def peer_site(
 
 
 class WithBody:
-    """A handler that needs the request body. If ``rejects_large`` is false, an oversized body is passed as None."""
+    """An HTTP handler that needs the request body. If ``rejects_large`` is false, an oversized body is passed
+    as None.
+    """
 
     body_limit = _LARGEST_BODY
 
@@ -119,7 +121,7 @@ class WithBody:
 
 
 class _PrefixRoute:
-    """A handler for everything under a path."""
+    """An HTTP handler for all requests under a path prefix."""
 
     def __init__(self, handler: Handler) -> None:
         self._handler = handler
@@ -139,7 +141,9 @@ def _check_method(method: str, done: Done, request: Request) -> bool:
 
 
 def _posted(kind: type[M], request: Request, done: Done) -> M | None:
-    """Return the posted message. If the request is invalid, reject it and return None."""
+    """Return the message in the body of a POST request. If the request is invalid, reject the request and
+    return None.
+    """
     if request.method != "POST":
         done(http_error(405, "Method Not Allowed"))
         return None
@@ -154,7 +158,10 @@ def _posted(kind: type[M], request: Request, done: Done) -> M | None:
 
 
 def _lease_error(code: int, error: EtcdError) -> Response:
-    """Return the response to a failed lease request.  The other member retries on all of these responses."""
+    """Return the HTTP response for a failed lease request.
+
+    The member that forwarded the request retries after any of these responses.
+    """
     if isinstance(error, ApplyWaitTimeout):
         return http_error(408, _APPLY_TIMEOUT)
     return http_error(code, _NOT_PRIMARY if isinstance(error, NotPrimaryLessor) else status(error)[1])
@@ -175,7 +182,7 @@ class PeerHandlers:
     """The handlers of the peer port, with one method for each path."""
 
     def __init__(self, member: Member, version: str, *, strict: bool, log: LineLog = NO_LOG) -> None:
-        """Serve requests for ``member``. ``strict`` is --strict-reconfig-check."""
+        """Serve the peer requests for ``member``. ``strict`` is the value of --strict-reconfig-check."""
         self._member = member
         self._strict = strict
         self._version = version
@@ -193,7 +200,7 @@ class PeerHandlers:
         return Response(200, body, {"Content-Type": _JSON, **self._cluster})
 
     def promote(self, request: Request, done: Done) -> None:
-        """Promote a learner on behalf of a client of another member."""
+        """Handle a learner promotion that another member has forwarded on behalf of its client."""
         if not _check_method("POST", done, request):
             return
         text = request.path.removeprefix("/members/promote/")
@@ -252,7 +259,7 @@ class PeerHandlers:
         run_in_slices(store.hash_kv_steps(revision), self._member.soon, answer, WaitingRequest(done))
 
     def _answer_hash(self, current: int, done: Done, result: HashResult | EtcdError) -> None:
-        """Respond with a hash. ``current`` is the store's revision when the request arrived."""
+        """Respond to a peer's hash request. ``current`` is the store's revision at the time the request arrived."""
         if isinstance(result, EtcdError):
             done(http_error(400, status(result)[1].removeprefix("etcdserver: ")))
             return
@@ -342,7 +349,7 @@ class PeerHandlers:
             done(self._error_response(code, text, **{"X-Server-Version": self._version}))
 
     def _single_node_rejection(self, request: Request) -> Refusal:
-        """Return why this member, which has no peers, rejects a Raft request."""
+        """Return the reason for which a single node, which has no peers, rejects a Raft request."""
         own = MemberIdentity(self._member.id, self._member.membership.cluster_id, self._version, ())
         with suppress(ValueError):  # an invalid version
             if own.check_request(request.headers) == OTHER_CLUSTER:

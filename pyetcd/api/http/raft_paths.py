@@ -1,4 +1,4 @@
-"""``/raft`` and everything below it, for a member that has peers (docs/protocol/peers.md#the-peer-port)."""
+"""The handlers for ``/raft`` and its subpaths on a member that has peers (docs/protocol/peers.md#the-peer-port)."""
 
 from __future__ import annotations
 
@@ -58,13 +58,13 @@ class RaftMessages:
 
 
 class RaftSnapshots:
-    """The handler for ``/raft/snapshot``, which streams the body to the transport."""
+    """The handler for ``/raft/snapshot``, which streams the request body to the Raft transport."""
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
 
     def __call__(self, request: Request, done: Done) -> None:
-        """Reject a request that was not accepted as an upload."""
+        """Reject a snapshot request that was not accepted earlier as a streamed upload."""
         self._transport.refused_snapshots += 1
         done(HANG_UP if request.method == "POST" else method_not_allowed("POST"))
 
@@ -77,7 +77,7 @@ class RaftSnapshots:
 
 
 class _SnapshotUpload:
-    """Implements Upload for an incoming snapshot."""
+    """Receives the body of an incoming snapshot as a stream. Implements Upload."""
 
     def __init__(self, incoming: IncomingSnapshot, own: MemberIdentity) -> None:
         self.feed = incoming.feed
@@ -123,7 +123,10 @@ def _stream_head(own: MemberIdentity) -> bytes:
 
 
 class _DiscardInput:
-    """An UpgradeReceiver that ignores its input, because the peer that reads a stream sends nothing more."""
+    """Ignores the input on a Raft stream, because the peer that reads the stream sends no more data.
+
+    Implements UpgradeReceiver.
+    """
 
     def received(self, data: bytes) -> None: ...
 

@@ -1,4 +1,4 @@
-"""An HTTP/1.1 request on twisted.web, whose responses have the same bytes as Go's."""
+"""An HTTP/1.1 request on twisted.web, whose responses match those of Go's HTTP server byte for byte."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ _HOST = re.compile(r"[A-Za-z0-9!$%&'()*+,\-._~:;=\[\]@]*")
 
 
 class GatewayRequest(http.Request):
-    """A request that is also its own ResponseWriter. An unwanted body is discarded."""
+    """An HTTP/1.1 request that also writes its own response (ResponseWriter).
+
+    The body is discarded unless the handler needs it.
+    """
 
     channel: GatewayChannel
     lost = False
@@ -69,13 +72,16 @@ class GatewayRequest(http.Request):
             self.channel.transport.resumeProducing()  # type: ignore[union-attr]
 
     def _too_large(self) -> None:
-        """Respond immediately, and discard the rest of the body."""
+        """Respond immediately to a request whose body is too large, and discard the rest of the body."""
         self._body.clear()
         self._early = True
         self.channel.answer_early()
 
     def answer_without_body(self) -> bool:
-        """Respond immediately instead of sending 100 Continue if no handler wants the body. Return whether it did."""
+        """Respond immediately instead of sending 100 Continue if no handler needs the body.
+
+        Return whether a response was sent.
+        """
         self._early = not self._wanted and self._upload is None
         if self._early:
             self.channel.answer_early()
@@ -210,7 +216,9 @@ class GatewayRequest(http.Request):
         self.finish()  # type: ignore[no-untyped-call]
 
     def _head(self, answer: Response, length: int | None, known: bool) -> None:
-        """Set the headers in Go's order: the handler's headers sorted, then date, length, type and connection."""
+        """Set the response headers in Go's order: the handler's headers in sorted order, and then Date, Content-Length,
+        Content-Type and Connection.
+        """
         lines = sorted({**answer.headers, **self._extra}.items())
         lines.append(("Date", http.datetimeToString().decode()))
         if length is not None:

@@ -56,7 +56,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A complete response.
+    """A complete HTTP response.
 
     ``headers`` are set by the handler, and are sent in sorted order. ``found_type`` is the content type that Go would
     detect by itself, and is sent after them.
@@ -82,7 +82,10 @@ attribute can read the body as a stream (BeginUpload).
 
 
 class WaitingRequest:
-    """Adapts ``done`` to a WaitingCall. The connection is closed if the work for the response fails."""
+    """Presents an HTTP request and its ``done`` callback as a WaitingCall.
+
+    If the work that produces the response fails, the connection is closed.
+    """
 
     open = True
 
@@ -113,17 +116,20 @@ class ResponseWriter(Protocol):
 
     @property
     def pending(self) -> int:
-        """The number of bytes that wait for the client to read. A long response pauses while this is not zero."""
+        """The number of response bytes that the client has not read yet.
+
+        A long response pauses while the number is not zero.
+        """
 
     def add_headers(self, headers: dict[str, str]) -> None:
-        """Add headers to whichever response this request gets."""
+        """Add headers that will be sent with any response to this request."""
 
     def answer(self, answer: Response) -> object: ...
 
     def begin(self, code: int, headers: dict[str, str]) -> None: ...
 
     def write(self, piece: bytes) -> None:
-        """Send a piece of the body as one chunk."""
+        """Send part of the response body as one HTTP chunk."""
 
     def end(self, trailers: dict[str, str] | None = None) -> None: ...
 
@@ -134,11 +140,11 @@ class ResponseWriter(Protocol):
         """Close the connection after the response. Call this before the response begins."""
 
     def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
-        """Send ``head``, and then switch from HTTP to a bidirectional byte stream."""
+        """Send the response header ``head``, and then switch from HTTP to a bidirectional byte stream."""
 
 
 class UpgradeReceiver(Protocol):
-    """Receives the data that a client sends after an upgrade."""
+    """Receives the data that a client sends after a protocol upgrade."""
 
     def received(self, data: bytes) -> None: ...
 
@@ -149,7 +155,7 @@ class UpgradeReceiver(Protocol):
 
 
 class UpgradeChannel(Protocol):
-    """Sends data to a client after an upgrade."""
+    """Sends data to a client after a protocol upgrade."""
 
     @property
     def pending(self) -> int: ...
@@ -157,7 +163,7 @@ class UpgradeChannel(Protocol):
     def write(self, data: bytes) -> None: ...
 
     def close(self) -> None:
-        """Close the connection when everything is written."""
+        """Close the connection after all pending data has been written."""
 
     def abort(self) -> None: ...
 
@@ -166,7 +172,7 @@ class Upload(Protocol):
     """Receives, as a stream, a request body that is too large to buffer."""
 
     def feed(self, data: bytes, resume: Callable[[], object]) -> bool:
-        """Receive a chunk. Return False to pause the input until ``resume`` is called."""
+        """Receive a chunk of the request body. Return False to pause the input until ``resume`` is called."""
 
     def end(self, done: Done) -> object:
         """Respond to the request, whose body is now complete."""

@@ -74,7 +74,7 @@ _NAME_IGNORED = "CommonName of client sending a request against gateway will be 
 
 
 class HTTPRouter:
-    """Finds the handler for a request.
+    """Finds the handler for an HTTP request.
 
     - ``prefixes`` maps a path prefix such as ``/v3/`` to the handler for everything under it.
     - ``certificate_names_used`` returns whether callers are authenticated by their certificates. If so, the gateway
@@ -115,14 +115,19 @@ class HTTPRouter:
         return 0 if tree is None else tree.body_limit(method, url_paths.unescape(written))
 
     def upload(self, target: str) -> BeginUpload | None:
-        """Return the function with which the handler can stream this request's body, or None."""
+        """Return the handler's function for receiving this request's body as a stream, or None if there is no such
+        function.
+        """
         begin: BeginUpload | None = getattr(self._exact.get(url_paths.segments(target)), "upload", None)
         return begin
 
     def handle(
         self, method: str, target: str, headers: dict[str, str], writer: ResponseWriter, body: bytes | None = b""
     ) -> None:
-        """Handle one request. ``target`` has one character per byte. Raises BadTarget if it is invalid."""
+        """Handle one request. ``target`` is the request target (path and query), with one character per byte.
+
+        Raises BadTarget if the target is invalid.
+        """
         if self._controlled:
             refusal = self._rejection(target, headers, writer.peer)
             if refusal is not None:
@@ -132,7 +137,9 @@ class HTTPRouter:
         self._dispatch(method, target, headers, writer, body)
 
     def _rejection(self, target: str, headers: dict[str, str], peer: str) -> Response | None:
-        """Reject an unknown host without TLS. With TLS, reject a certificate name that the gateway would ignore."""
+        """Decide whether to reject a request. Without TLS, an unknown Host header is rejected. With TLS, a client
+        certificate is rejected if the gateway would ignore its common name.
+        """
         if isinstance(peer, SecurePeer):
             named = peer.common_name and self._certificate_names_used()
             ignored = named and url_paths.unescape(_current(target)[0]).startswith(_NEW_PREFIX)
@@ -192,7 +199,10 @@ class HTTPRouter:
 
 
 def _current(target: str) -> tuple[str, str]:
-    """Return the escaped path and the query of a target. The legacy prefix /v3beta/ is replaced with /v3/."""
+    """Return the escaped path and the query of an HTTP request target.
+
+    The legacy prefix /v3beta/ is replaced with /v3/.
+    """
     written, query = url_paths.split_target(target)
     path = url_paths.unescape(written)
     if path.startswith(_OLD_PREFIX):

@@ -1,4 +1,4 @@
-"""Connects the router to twisted.web."""
+"""Connects the HTTP router to twisted.web."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ _HEADER_TIMEOUT = 300
 
 
 class GatewayFactory(Factory):
-    """Builds the protocol for each connection that does not use HTTP/2."""
+    """Builds the Twisted protocol for each connection that does not use HTTP/2."""
 
     noisy = False
 
     def __init__(self, router: HTTPRouter, timeout: int | None = _HEADER_TIMEOUT, reactor: Reactor = None) -> None:
-        """``reactor`` runs the connection timeouts. If it is None, the global reactor is used."""
+        """Create the factory. ``reactor`` schedules the connection timeouts, and defaults to the global reactor."""
         self.router = router
         self.reactor = reactor
         self.timeout = timeout

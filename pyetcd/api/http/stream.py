@@ -1,4 +1,7 @@
-"""An HTTP request on an HTTP/2 stream over TLS. The responses are those of HTTP/1.1, sent as Go's http2 sends them."""
+"""Serves a non-gRPC request on an HTTP/2 stream over TLS.
+
+The responses have the same content as over HTTP/1.1, and are sent in the same way as by Go's http2 package.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +26,12 @@ _CONNECTION_HEADERS = frozenset(("connection", "keep-alive", "proxy-connection",
 
 
 class StreamResponseWriter:
-    """Implements ResponseWriter and http2.plain_http.Receiver. An unwanted body is discarded."""
+    """Writes the response to a non-gRPC request on an HTTP/2 stream.
+
+    The request body is discarded unless the handler needs it.
+
+    Implements ResponseWriter and http2.plain_http.Receiver.
+    """
 
     def __init__(self, router: HTTPRouter, plain: PlainStream) -> None:
         self.lost = False
@@ -134,7 +142,9 @@ class StreamResponseWriter:
         raise NotImplementedError("HTTP/2 does not support protocol upgrades")
 
     def _head(self, answer: Response, length: int | None, *, last: bool) -> None:
-        """Send the headers in Go's order: the handler's headers sorted, then type, length and date."""
+        """Send the response headers in Go's order: the handler's headers in sorted order, and then Content-Type,
+        Content-Length and Date.
+        """
         lines: list[tuple[str, str]] = sorted({**answer.headers, **self._extra}.items())
         if answer.found_type:
             lines.append(("content-type", answer.found_type))

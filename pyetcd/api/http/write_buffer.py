@@ -36,7 +36,7 @@ class WriteBuffer:
             self._write(piece)
 
     def end(self, then: Callable[[], object]) -> None:
-        """Call ``then`` when the last chunk has been written."""
+        """Call the callback ``then`` after the last chunk has been written."""
         if self._waiting:
             self._at_end = then
         else:

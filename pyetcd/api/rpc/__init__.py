@@ -1,1 +1,3 @@
-"""The gRPC services, one per module. Each decodes and validates a request, calls the member and builds the response."""
+"""The gRPC services, one per module. Each service decodes and validates a request, calls the member and builds the
+response.
+"""

@@ -22,7 +22,7 @@ _SORT_TARGETS: Final = frozenset((0, 1, 2, 3, 4))
 
 
 def check_range(r: rpc.RangeRequest) -> None:
-    """Check a RangeRequest, stand-alone or inside a transaction."""
+    """Validate a RangeRequest, which can be a request of its own or an operation in a transaction."""
     if not r.key:
         raise EmptyKey
     if r.sort_order not in _SORT_ORDERS or r.sort_target not in _SORT_TARGETS:
@@ -59,7 +59,10 @@ def has_nested(ops: Sequence[rpc.RequestOp]) -> bool:
 
 
 def check_shape(r: Txn, max_ops: int) -> None:
-    """Check the number of operations and their arguments. A nested transaction gets the rest of its parent's limit."""
+    """Check the number of operations in a transaction, and their arguments.
+
+    A nested transaction may use only the part of the operation limit that its parent has not used.
+    """
     used = max(len(r.compare), len(r.success), len(r.failure))
     if used > max_ops:
         raise TooManyOps
@@ -72,7 +75,7 @@ def check_shape(r: Txn, max_ops: int) -> None:
 
 
 def check_op(op: rpc.RequestOp, max_ops: int) -> None:
-    """Check one RequestOp; an empty one is reported as a missing key, as etcd does."""
+    """Validate one RequestOp. As in etcd, an empty operation is reported as a missing key."""
     kind = op.WhichOneof("request")
     if kind == "request_range":
         check_range(op.request_range)
@@ -108,7 +111,10 @@ def changed_keys(ops: Sequence[rpc.RequestOp]) -> tuple[set[bytes], list[Interva
 
 
 def merge_nested(r: Txn, puts: set[bytes], deletes: list[Interval]) -> None:
-    """Add the changes of a nested transaction. Only one of its branches runs, so both may write the same key."""
+    """Add the keys that a nested transaction changes.
+
+    Only one of its branches runs, so both branches may write the same key.
+    """
     then_puts, then_deletes = changed_keys(r.success)
     else_puts, else_deletes = changed_keys(r.failure)
     for key in then_puts:
@@ -136,5 +142,5 @@ def check_not_deleted(key: bytes, deletes: Iterable[Interval]) -> None:
 
 
 def interval(r: rpc.DeleteRangeRequest) -> Interval:
-    """Return the literal interval of a DeleteRangeRequest."""
+    """Return the key interval of a DeleteRangeRequest, without giving any range end a special meaning."""
     return r.key, r.range_end or None

@@ -50,7 +50,10 @@ PLAIN: Final[dict[bytes, tuple[str, type[Message]]]] = {
 
 
 class AuthService:
-    """Proposes auth requests, and first hashes or compares the password for the three RPCs that contain one."""
+    """The Auth service, which proposes each request to the Raft log.
+
+    For the three RPCs that contain a password, the service first hashes or compares the password.
+    """
 
     def __init__(self, guard: Guard, passwords: PasswordWorker, release: Release = CURRENT) -> None:
         self.guard = guard
@@ -77,14 +80,20 @@ class AuthService:
             self.guard.propose(call, field, body, r, partial(done, call))
 
     def _answer_root(self, call: Call, result: Result) -> None:
-        """Respond only to root. As with other root-only requests, the check comes after the entry has been applied."""
+        """Send the result only if the caller has the ``root`` role.
+
+        As with other root-only auth requests, the role is checked after the log entry has been applied.
+        """
         if self.guard.admits_root(call):
             self._answer(call, result)
 
     # -- new passwords ----------------------------------------------------------------------------------------------
 
     def user_add(self, call: Call, body: bytes) -> None:
-        """Hash the password, even if it is empty, and propose the user. A hash sent by the client is overwritten."""
+        """Hash the password, even if it is empty, and propose adding the user.
+
+        A hash sent by the client is overwritten.
+        """
         r = decode(call, rpc.AuthUserAddRequest, body)
         if r is None:
             return
@@ -95,7 +104,10 @@ class AuthService:
             self._hash_then_propose(call, "auth_user_add", r)
 
     def user_change_password(self, call: Call, body: bytes) -> None:
-        """Hash the new password and propose it. An empty password is not hashed, and the user cannot authenticate."""
+        """Hash the new password and propose the change.
+
+        An empty password is not hashed, and the user can then no longer authenticate.
+        """
         r = decode(call, rpc.AuthUserChangePasswordRequest, body)
         if r is None:
             return
@@ -133,7 +145,7 @@ class AuthService:
 
 
 class Login:
-    """An Authenticate request. The password is compared again if users or roles change during the request."""
+    """Handles one Authenticate request. The password is compared again if users or roles change during the request."""
 
     __slots__ = ("_name", "_password", "_revision", "_service", "call")
 
@@ -164,7 +176,7 @@ class Login:
         service.member.propose("authenticate", request.SerializeToString(), request, self._applied, None, self.call)
 
     def _applied(self, result: Result) -> None:
-        """Respond with the token, or start over if users or roles have changed since the comparison."""
+        """Respond with the token, or start over if users or roles have changed since the password was compared."""
         if isinstance(result, ApplyResult) and self._revision != self._service.auth.revision:
             self.check_password()
         else:

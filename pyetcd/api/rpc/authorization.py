@@ -72,7 +72,10 @@ class Guard:
         return index.isdigit() and len(index) < _LONGEST_INDEX and int(index) >= self.member.applied_index
 
     def _from_certificate(self, call: Call) -> Caller | None:
-        """Return the caller named in the client certificate. A gateway's certificate does not identify its clients."""
+        """Return the caller that the client certificate names.
+
+        The certificate of a gateway is not used to identify the gateway's clients.
+        """
         if self._common_name is None:
             return None
         name = self._common_name(call)
@@ -91,17 +94,22 @@ class Guard:
             self.auth.check_root(self.caller(call))
 
     def admits_known(self, call: Call) -> bool:
-        """Return whether ``check_known`` passes. If it does not, fail the request."""
+        """Return whether the caller is a known user or authentication is off. Otherwise, also fail the request."""
         return check_or_fail(call, self.check_known, call)
 
     def admits_root(self, call: Call) -> bool:
-        """Return whether ``check_root`` passes. If it does not, fail the request."""
+        """Return whether the caller has the ``root`` role or authentication is off. Otherwise, also fail the
+        request.
+        """
         return check_or_fail(call, self.check_root, call)
 
     # -- reading ----------------------------------------------------------------------------------------------------
 
     def reader(self, call: Call, check: Callable[[Caller, Any], None], r: Any) -> Caller:
-        """Authorize a read with ``check`` and return the caller. Pass the caller to ``check_still`` after the read."""
+        """Authorize a read with the function ``check``, and return the caller.
+
+        After the read, pass the caller to ``check_still`` to detect permission changes.
+        """
         caller = self.caller(call) or ANONYMOUS
         check(caller, r)
         return caller
@@ -151,7 +159,10 @@ class Guard:
     # -- writing ----------------------------------------------------------------------------------------------------
 
     def propose(self, call: Call, field: str, request: bytes, message: Any, done: Done) -> None:
-        """Call Member.propose as the caller of ``call``. Permissions are checked when the entry is applied."""
+        """Propose a request with the identity of the caller of ``call``.
+
+        Permissions are checked when the entry is applied.
+        """
         caller = None
         if self.auth.enabled:
             try:
@@ -162,6 +173,8 @@ class Guard:
         self.member.propose(field, request, message, done, caller, call)
 
     def propose_as_root(self, field: str, request: bytes, message: Any, done: Done) -> None:
-        """Call Member.propose as root, for the member's own requests, such as revoking expired leases."""
+        """Propose a request as the root user. The member uses this for its own requests, such as revoking expired
+        leases.
+        """
         caller = Caller(ROOT, self.auth.revision) if self.auth.enabled else None
         self.member.propose(field, request, message, done, caller)

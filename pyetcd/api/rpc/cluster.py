@@ -44,7 +44,10 @@ NewMember = Callable[[Iterable[str], bool], MemberInfo]
 
 
 class ClusterService:
-    """The Cluster service. Its response headers have no revision. ``strict`` is --strict-reconfig-check."""
+    """The Cluster service, whose response headers contain no revision.
+
+    ``strict`` is the value of --strict-reconfig-check.
+    """
 
     def __init__(self, member: Member, new_member: NewMember, *, strict: bool, guard: Guard | None = None) -> None:
         self.member = member
@@ -128,7 +131,7 @@ class ClusterService:
             self._propose(call, changes.removal(r.ID))
 
     def _log_rejection(self, action: str, member: int, error: EtcdError) -> None:
-        """Log a change that was refused to protect the quorum, with etcd's message."""
+        """Log a membership change that was rejected to protect the quorum, with etcd's message."""
         if isinstance(error, UnhealthyCluster):
             peers = "majority" if action == "add" else "all"
             reason = f"local member has not been connected to {peers} peers, reconfigure breaks active quorum"
@@ -143,7 +146,7 @@ class ClusterService:
         return math.inf if member == self.member.id else self.member.peers.active_for(member)
 
     def member_update(self, call: Call, body: bytes) -> None:
-        """Propose new peer URLs.
+        """Propose new peer URLs for a member.
 
         The URLs are validated unless they are for the local member, because invalid URLs for another member would crash
         etcd peers.
@@ -192,7 +195,7 @@ def _token(call: Call) -> str:
 
 
 def encode_members(tag: bytes, members: Iterable[MemberInfo]) -> bytes:
-    """Return one response field for each member."""
+    """Encode each member as one field of a Cluster response."""
     rows = [
         rpc.Member(
             ID=m.id, name=m.name, peerURLs=m.peer_urls, clientURLs=m.client_urls, isLearner=m.is_learner

@@ -1,4 +1,5 @@
-"""Maps core errors to the gRPC codes and exact messages that clients receive (docs/protocol/errors.md).
+"""Maps the exceptions in pyetcd.errors to the gRPC codes and exact messages that clients receive
+(docs/protocol/errors.md).
 
 The official clients identify errors by message, so the message matters more than the code. In a few cases, which are
 marked, etcd sends a different code than it declares. The table has the code that etcd sends.
@@ -99,7 +100,9 @@ PLAIN: Final[dict[type[e.EtcdError], tuple[Code, str]]] = {
 
 
 def status(error: BaseException) -> tuple[Code, str]:
-    """Return the gRPC status of a core error. As in etcd, an unlisted error is Unknown with its plain message."""
+    """Return the gRPC status for an EtcdError. As in etcd, an error without a table entry gets the code Unknown and its
+    own message.
+    """
     plain = PLAIN.get(type(error))  # type: ignore[arg-type]
     if plain is not None:
         return plain

@@ -1,4 +1,4 @@
-"""Handles requests with a token that another member has just issued (docs/protocol/auth.md#simple-tokens).
+"""Handles requests with an auth token that another member has just issued (docs/protocol/auth.md#simple-tokens).
 
 Each member creates the token when it applies the token's log entry. A member that lags slightly waits for the entry, so
 that a client can switch between members without being rejected.
@@ -21,7 +21,9 @@ MAX_BUFFERED_BYTES: Final = 1024 * 1024
 
 
 def wait_for_token(guard: Guard, method: Method, start: Start) -> Start:
-    """Return an interceptor for multi-node clusters that delays a request until its token can be known."""
+    """Return an interceptor for multi-node clusters that delays a request until this member has applied the log entry
+    that may have created the request's auth token.
+    """
     return partial(_open if method.kind is Kind.BIDI else _start, guard, start)
 
 
@@ -33,7 +35,10 @@ def _start(guard: Guard, start: Callable[..., Any], call: Call, message: bytes) 
 
 
 def _resume(start: Callable[..., Any], call: Call, message: bytes, error: EtcdError | None) -> None:
-    """Start the request, because a valid token is known by now. ``error`` is set if the cluster did not respond."""
+    """Start a delayed request, now that this member has caught up and knows every valid token.
+
+    ``error`` is set if the cluster did not respond.
+    """
     if error is not None:
         fail(call, error)
     elif call.open:
@@ -49,7 +54,9 @@ def _open(guard: Guard, start: Callable[[Call], Inbound | None], call: Call) -> 
 
 
 class WaitingStream:
-    """A bidirectional stream that buffers its messages, and starts its handler once the token is known."""
+    """A bidirectional stream that buffers its messages, and starts its handler once this member knows the caller's auth
+    token.
+    """
 
     __slots__ = ("_buffered", "_inbound", "_size", "_start", "call")
 

@@ -15,7 +15,9 @@ SERVICE_UNKNOWN: Final = health.HealthCheckResponse.SERVICE_UNKNOWN
 
 
 class HealthService:
-    """Reports SERVING while the port is open, except during a pause (docs/protocol/services.md#health-service)."""
+    """The gRPC health service. It reports SERVING while the port is open, unless ``pause`` is in effect
+    (docs/protocol/services.md#health-service).
+    """
 
     def __init__(self) -> None:
         self._status = SERVING

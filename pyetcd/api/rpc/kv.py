@@ -1,4 +1,4 @@
-"""etcdserverpb.KV: Range, Put, DeleteRange, Txn, Compact (RangeStream: range_stream.py)."""
+"""The etcdserverpb.KV service: Range, Put, DeleteRange, Txn and Compact. RangeStream is in range_stream.py."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Kind, Method
 from pyetcd.transport.http2.observed_call import CallObserver
 
-# A larger response is not joined into one buffer. It is sent in pieces as the client's flow control windows allow.
+# A larger response is not joined into one buffer. It is sent in chunks as the client's flow control windows allow.
 ROPE_BYTES: Final = 64 * 1024
 ELECTING: Final = Phase.ELECTING
 _SERIALIZABLE: Final = b"\x38\x01"
@@ -56,7 +56,9 @@ class KVService:
         *,
         times_every_read: bool = False,
     ) -> None:
-        """Serve the keys of ``member``. With ``times_every_read``, all reads are timed instead of one in ``SAMPLE``."""
+        """Serve the keys of ``member``. By default, one in every ``SAMPLE`` reads is timed. With ``times_every_read``,
+        all reads are timed.
+        """
         self.member = member
         self.guard = guard or Guard(member)
         self.auth = member.auth
@@ -123,7 +125,10 @@ class KVService:
         self.quick_reads.sample(self.member.now() - start_time)
 
     def _awaited_key(self, call: Call, body: bytes, start_time: float, error: EtcdError | None) -> None:
-        """Respond with the key after the linearizable wait. Errors, slow reads and authentication use the full path."""
+        """Answer a single-key read on the fast path after the wait for the read index.
+
+        Errors, slow reads and authentication are handled by the general path.
+        """
         seconds = self.member.now() - start_time
         if error is not None or seconds > self._unusual or self.auth.enabled:
             self._run_range(call, rpc.RangeRequest.FromString(body), start_time, error)
@@ -223,7 +228,9 @@ class KVService:
             self.guard.propose(call, "delete_range", body, r, partial(self._answer, call))
 
     def txn(self, call: Call, body: bytes) -> None:
-        """Propose a transaction. Kubernetes's compare-and-put has a fast path that needs no further validation."""
+        """Propose a transaction. The compare-and-put transaction that Kubernetes sends takes a fast path that needs no
+        further validation.
+        """
         put = compare_and_put.parse(body)
         if put is None or not self.max_txn_ops or self.quota.near:
             self._txn(call, body)
@@ -275,7 +282,9 @@ class KVService:
         self.guard.propose(call, "compaction", body, r, answer)
 
     def _answer_after_physical_compaction(self, call: Call, result: Result) -> None:
-        """Respond to a physical compaction once the old revisions are removed, even if the result is Compacted."""
+        """Respond to a Compact request with ``physical`` set once the old revisions have been removed, even if the
+        result is a Compacted error.
+        """
         if isinstance(result, EtcdError) and not isinstance(result, Compacted):
             fail(call, result)
         else:

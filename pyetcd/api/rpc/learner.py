@@ -18,7 +18,10 @@ RANGE: Final = b"/etcdserverpb.KV/Range"
 
 
 def learner_interceptor(member: Member, method: Method, start: Start) -> Start:
-    """Return the interceptor for a learner. A voter never becomes a learner, so voters do not need it."""
+    """Return the interceptor that rejects requests on a learner.
+
+    A voter never becomes a learner, so voters do not need the interceptor.
+    """
     if method.path in LEARNER_METHODS:
         return start
     return partial(_range if method.path == RANGE else _reject, member, start)
@@ -32,7 +35,9 @@ def _reject(member: Member, start: Start, call: Call, *message: bytes) -> Any:
 
 
 def _range(member: Member, start: Start, call: Call, body: bytes) -> None:
-    """Reject only linearizable reads. A serializable read does not involve other members."""
+    """Handle a Range request on a learner. Only linearizable reads are rejected, because a serializable read does not
+    involve other members.
+    """
     if member.is_learner:
         r = decode(call, rpc.RangeRequest, body)
         if r is None:

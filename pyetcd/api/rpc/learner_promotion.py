@@ -45,12 +45,17 @@ _REASONS: Final[dict[type[EtcdError], str]] = {
 
 
 def reason(error: EtcdError) -> str:
-    """Return why a learner was not promoted, as etcd words it in its metrics and on its peer port."""
+    """Return the reason why a learner was not promoted, in the wording that etcd uses in its metrics and on its peer
+    port.
+    """
     return _REASONS.get(type(error)) or status(error)[1]
 
 
 def count_rejection(member: Member, error: EtcdError) -> None:
-    """Count a promotion that this member rejected. The leader counts the forwarded promotions that it rejects."""
+    """Count a learner promotion that this member rejected.
+
+    If a forwarded promotion is rejected, the leader counts the rejection.
+    """
     member.refused.promotions[reason(error)] += 1
 
 
@@ -91,7 +96,10 @@ def _end(member: Member, done: Done, result: Result) -> None:
 
 
 def _check(member: Member, id: int, strict: bool) -> None:
-    """Raise an EtcdError unless the member has caught up. An existing voter is rejected when the change is applied."""
+    """Raise an EtcdError unless the learner has caught up with the leader's log.
+
+    A request to promote a voter is rejected later, when the change is applied.
+    """
     if id not in member.membership.members:
         raise MemberNotFound
     matched = member.engine.matched()

@@ -1,4 +1,6 @@
-"""etcdserverpb.Lease: grant, revoke, keep-alive streams, time-to-live, list (docs/protocol/lease.md#lease-calls)."""
+"""The etcdserverpb.Lease service, which grants, revokes, renews, queries and lists leases
+(docs/protocol/lease.md#lease-calls).
+"""
 
 from __future__ import annotations
 
@@ -35,7 +37,9 @@ _parse_keep_alive: Final = rpc.LeaseKeepAliveRequest.FromString
 
 
 class LeaseService:
-    """The Lease service. Grants and revocations go through the log, and the lessor handles renewals and queries."""
+    """The Lease service. Grants and revocations go through the Raft log, and the lessor handles renewals and
+    queries.
+    """
 
     def __init__(self, member: Member, guard: Guard | None = None) -> None:
         self.member = member
@@ -107,7 +111,10 @@ class LeaseService:
             self.guard.check_lease_keys_readable(call, [r.ID])
 
     def _read_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest, error: EtcdError | None) -> None:
-        """Answer from this member's lessor, unless the wait for committed entries failed with ``error``."""
+        """Respond with the TTL from this member's lessor.
+
+        ``error`` is set if the preceding wait for committed entries failed.
+        """
         member = self.member
         try:
             if error is not None:
@@ -158,7 +165,10 @@ class LeaseService:
         return session
 
     def learn(self, body: bytes) -> tuple[int, bytes]:
-        """Decode and cache a renewal. Return the lease ID and its encoded response field. Raises DecodeError."""
+        """Decode and cache a keep-alive request. Return the lease ID and the encoded ID field for the response.
+
+        Raises DecodeError.
+        """
         id = _parse_keep_alive(body).ID
         if overflows(body, rpc.LeaseKeepAliveRequest):
             raise DecodeError("a varint in the request exceeds 64 bits")
@@ -215,13 +225,16 @@ class KeepAliveSession:
             self.call.finish()
 
     def closed(self) -> None:
-        """Clean up after either side has ended the stream."""
+        """Clean up after the client or the server has ended the stream."""
         self._service.sessions.pop(self, None)
         self._waiting = None
         self.call.on_cancel = None
 
     def _renew(self, id: int, head: bytes) -> bool:
-        """Answer one request with ``head`` and the TTL.  Return False if the response has to wait."""
+        """Renew a lease and send the response, which consists of the encoded fields ``head`` and the TTL.
+
+        Return False if the response has to wait.
+        """
         member = self._member
         try:
             if member.auth.enabled:
@@ -249,14 +262,17 @@ class KeepAliveSession:
         self._service.leader.renew(id, for_call(self.call, self._renewed))
 
     def _renewed_here(self, ttl: int | EtcdError) -> None:
-        """Take the result of a renewal that waited at this member, which may have stepped down in the meantime."""
+        """Handle the result of a delayed renewal on this member.
+
+        If the member is no longer the leader, forward the renewal to the leader.
+        """
         if self._waiting and isinstance(ttl, NotPrimaryLessor):
             self._forward(self._waiting[0][0])
         else:
             self._renewed(ttl)
 
     def _renewed(self, ttl: int | EtcdError) -> None:
-        """Answer the first request in the queue."""
+        """Send the result of a renewal as the response to the oldest queued keep-alive request."""
         if not self._waiting:
             return
         if isinstance(ttl, EtcdError):
@@ -268,7 +284,7 @@ class KeepAliveSession:
         self._resume()
 
     def _resume(self) -> None:
-        """Process the queued requests, now that the first one no longer has to wait."""
+        """Process the queued keep-alive requests, now that the oldest request no longer has to wait."""
         while self._waiting:
             id, head = self._waiting[0]
             if not self._renew(id, head):

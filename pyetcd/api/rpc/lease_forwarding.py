@@ -15,7 +15,7 @@ FOUND: Final = 200
 
 
 class LeaderLeases:
-    """A follower's access to the leases on the leader."""
+    """Lets a follower renew and query leases by forwarding the requests to the leader."""
 
     def __init__(self, member: Member) -> None:
         self._member = member

@@ -20,13 +20,16 @@ Renewed = Callable[[int | EtcdError], object]
 
 
 def renew_immediately(member: Member, id: int) -> int:
-    """Renew a lease and return its TTL, or return 0 if the request needs a :class:`Renewal`."""
+    """Renew a lease without waiting, and return its TTL.
+
+    Return 0 if the request must take the slower path of :class:`Renewal`.
+    """
     now = member.now()
     return member.lessor.renew_if_running(id, now) if now < member.leadership.confirmed_until else 0
 
 
 class Renewal:
-    """A renewal that may have to wait for a quorum, a checkpoint, a revocation or unapplied entries.
+    """A lease renewal that may have to wait for a quorum, a lease checkpoint, a revocation or unapplied log entries.
 
     done    receives the result if ``start`` returns LATER.  NotPrimaryLessor means that another member has to answer.
     permit  raises an EtcdError if the caller may not renew the lease.  It is called again after every wait.
@@ -49,7 +52,10 @@ class Renewal:
         self._is_current = False  # the state has all entries that were committed when the request arrived
 
     def start(self) -> int:
-        """Return the TTL, 0 if the lease does not exist, or LATER.  Raises NotPrimaryLessor."""
+        """Start the renewal. Return the TTL, 0 if the lease does not exist, or LATER if the renewal has to wait.
+
+        Raises NotPrimaryLessor.
+        """
         member, id = self._member, self._id
         lessor, leadership, now = member.lessor, member.leadership, member.now()
         if not lessor.primary:
@@ -69,19 +75,29 @@ class Renewal:
         return LATER
 
     def start_when_current(self) -> int:
-        """Wait until all committed entries are applied, and then start.  Return LATER.  Raises NotPrimaryLessor."""
+        """Start the renewal after all committed entries have been applied.
+
+        Return LATER, which means that the result is passed to the callback.
+
+        Raises NotPrimaryLessor.
+        """
         self._member.leadership.when_current(self._caught_up, self._call)
         return LATER
 
     def _may_report_missing(self) -> bool:
-        """Return whether a missing lease is really missing.  Its grant may be committed and not applied yet."""
+        """Return whether it is safe to report that the lease does not exist.
+
+        The grant of the lease may be committed but not applied yet.
+        """
         return self._is_current or self._member.leadership.is_current()
 
     def _may_acknowledge(self, now: float) -> bool:
         return self._is_confirmed or now < self._member.leadership.confirmed_until
 
     def _clear_checkpoint(self) -> None:
-        """Give the lease its full TTL on every member, so that the next leader does not shorten it."""
+        """Reset the lease's checkpoint to the full TTL on every member, so that the next leader does not shorten the
+        lease.
+        """
         request = rpc.LeaseCheckpointRequest(checkpoints=[rpc.LeaseCheckpoint(ID=self._id, remaining_TTL=0)])
         cleared = partial(self._checkpoint_cleared, self._member.lessor.checkpoint_serial)
         self._member.propose_as_leader(
@@ -104,7 +120,7 @@ class Renewal:
         self._resume(error)
 
     def _settled(self) -> None:
-        """Continue after the expired lease was revoked, or after this member stepped down."""
+        """Continue the renewal after the expired lease has been revoked, or after this member has lost leadership."""
         self._resume(None)
 
     def _resume(self, error: EtcdError | None) -> None:

@@ -38,10 +38,13 @@ class DiskUsage(Protocol):
         """Return the number of bytes in the database file that are in use."""
 
     def rows(self) -> Rows:
-        """Return a function that reads a snapshot of the current buckets. Later writes do not affect it."""
+        """Return a function that reads the rows of each database bucket from a snapshot.
+
+        Later writes do not affect the snapshot.
+        """
 
     def defragment(self, done: Callable[[BaseException | None], object]) -> None:
-        """Reclaim free space. ``done`` runs on the event loop."""
+        """Reclaim free space in the database, and then call ``done`` on the event loop."""
 
 
 class MaintenanceService:
@@ -79,7 +82,9 @@ class MaintenanceService:
         ]
 
     def _admits_root(self, call: Call) -> bool:
-        """Like ``Guard.admits_root``, but with the error messages of the emulated release."""
+        """Check for the ``root`` role as ``Guard.admits_root`` does, but fail with the error messages of the emulated
+        etcd release.
+        """
         if not self.release.bare_maintenance_errors:
             return self.guard.admits_root(call)
         try:
@@ -121,7 +126,9 @@ class MaintenanceService:
         return (self.member.backend.get(Bucket.META, STORAGE_VERSION) or b"3.5.0").decode()
 
     def _errors(self) -> list[str]:
-        """Return "no leader" if there is no leader, followed by each alarm in protobuf's text format."""
+        """Return the ``errors`` field of a Status response: "no leader" if there is no leader, and then each alarm in
+        protobuf's text format.
+        """
         errors = [] if self.member.leader else ["etcdserver: no leader"]
         for row in self.member.alarms.get():
             alarm = rpc.AlarmMember.FromString(row)
@@ -153,7 +160,7 @@ class MaintenanceService:
         call.reply(self.member.header(revision) + response.SerializeToString())
 
     def _work(self, call: Call, steps: Iterator[Any], answer: Callable[[Call, Any], None], timings: Histogram) -> None:
-        """Run one bounded step per event loop iteration, until a step returns the result."""
+        """Run an incremental computation, one short step per event loop iteration, until a step returns the result."""
         run_in_slices(steps, self.member.soon, partial(self._done, call, answer, timings, self.member.now()), call)
 
     def _done(
@@ -166,7 +173,7 @@ class MaintenanceService:
             answer(call, result)
 
     def alarm(self, call: Call, body: bytes) -> None:
-        """Propose the request.
+        """Propose an Alarm request to the Raft log.
 
         All three actions, including GET, are log entries (docs/protocol/maintenance.md#alarms).
         """

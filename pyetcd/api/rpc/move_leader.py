@@ -1,4 +1,4 @@
-"""Maintenance.MoveLeader (docs/protocol/cluster.md#leadership-transfer)."""
+"""The Maintenance.MoveLeader RPC, which transfers leadership (docs/protocol/cluster.md#leadership-transfer)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ POLL_SECONDS: Final = 0.05
 
 
 class LeadershipService:
-    """Transfers leadership to another voter, and waits for the transfer as long as the client does."""
+    """Transfers leadership to another voter, and waits for the transfer until the client's deadline."""
 
     def __init__(self, member: Member, guard: Guard | None = None) -> None:
         self.member = member
@@ -45,7 +45,10 @@ class LeadershipService:
         self._answer_when_leading(call, target.id)
 
     def _answer_when_leading(self, call: Call, target: int) -> None:
-        """Poll until the target is the leader, and then respond. The only timeout is the client's deadline."""
+        """Poll until the requested member has become the leader, and then respond.
+
+        The only timeout is the client's deadline.
+        """
         if self.member.leader == target:
             call.reply(b"")
         elif call.open:

@@ -39,14 +39,17 @@ class PasswordWorker:
         self._stopped = False
 
     def hash(self, password: str, call: WaitingCall, done: Callable[[bytes | EtcdError], object]) -> None:
-        """Hash a password for ``call``. ``done`` receives the hash to store, or PasswordTooLong."""
+        """Hash a password for the request ``call``. ``done`` receives the hash to store, or a PasswordTooLong error."""
         salt = self._random(SALT_BYTES)
         self._submit(lambda: hash_password(password.encode(), self._cost, salt), call, done)
 
     def compare(
         self, password: str, stored: bytes, call: WaitingCall, done: Callable[[bool | EtcdError], object]
     ) -> None:
-        """Compare a password for ``call``. ``done`` receives whether it matches the stored hash."""
+        """Compare a password with the stored hash for the request ``call``.
+
+        ``done`` receives whether the password matches.
+        """
         self._submit(lambda: is_password(password.encode(), stored), call, done)
 
     def close(self) -> None:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def answer(member: Member, call: Call, result: Result) -> None:
-    """Respond to ``call`` with the result of applying its entry, or with the error."""
+    """Respond to the request ``call`` with the result of applying its log entry, or with the error."""
     if isinstance(result, ApplyResult):
         call.reply(member.header(result.revision) + result.body)
     else:

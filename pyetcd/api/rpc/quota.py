@@ -16,7 +16,9 @@ if TYPE_CHECKING:
 
 
 def fits_quota(guard: Guard, call: Call, field: str, r: Any) -> bool:
-    """Return whether the request fits in the quota. If it does not, raise the NOSPACE alarm and fail the request.
+    """Return whether the request fits in the storage quota.
+
+    If it does not, activate the NOSPACE alarm and fail the request.
 
     Call this only when the database is close to the quota.
     """

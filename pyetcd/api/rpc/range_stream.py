@@ -1,4 +1,6 @@
-"""KV.RangeStream, new in 3.7: a range as a stream of chunks at a pinned revision (docs/protocol/kv.md#rangestream)."""
+"""The KV.RangeStream RPC of etcd 3.7, which streams a key range in chunks that are all read at the same revision
+(docs/protocol/kv.md#rangestream).
+"""
 
 from __future__ import annotations
 
@@ -45,7 +47,7 @@ def range_stream(guard: Guard, call: Call, body: bytes) -> None:
 
 
 def begin(guard: Guard, call: Call, r: Any, error: EtcdError | None) -> None:
-    """Authorize the caller, pin the revision and send the first chunk."""
+    """Authorize the caller, choose the revision for the entire stream, and send the first chunk."""
     if error is None:
         try:
             caller = guard.reader(call, guard.permits.range, r)
@@ -78,22 +80,26 @@ def count_field(count: int) -> bytes:
 
 
 def open_cursor(store: Store, q: Query) -> Cursor:
-    """Return the source of the chunks.  Raises Compacted or FutureRevision."""
+    """Return the cursor from which the chunks of the range are read. Raises Compacted or FutureRevision."""
     return SortedChunks(store, q) if q.target else store.stream(q)
 
 
 class Cursor(Protocol):
-    """Chunks of one range at one revision."""
+    """Reads one key range at a fixed revision, one chunk at a time."""
 
     def next(self, limit: int) -> tuple[list[bytes], bool]:
-        """Return at most ``limit`` framed entries (all when it is not positive), and whether more follow."""
+        """Return up to ``limit`` encoded key-value entries, each with its protobuf tag and length, and whether more
+        entries follow.
+
+        If ``limit`` is not positive, return all entries.
+        """
 
     def remaining(self) -> int:
         """Return the number of remaining keys."""
 
 
 class SortedChunks:
-    """A cursor for a request that has a sort target but no sort order.
+    """A cursor for a RangeStream request that sets ``sort_target`` but not ``sort_order``.
 
     etcd 3.7 accepts such a request and sorts each chunk separately. The next chunk begins after the last key *in sorted
     order*, so keys can appear twice. pyetcd reproduces this quirk.
@@ -118,7 +124,7 @@ class SortedChunks:
 
 
 class Chunks:
-    """The stream for one request, with its position and the size limit for the next chunk."""
+    """Sends the chunks of one RangeStream request, and tracks the position and the size limit for the next chunk."""
 
     def __init__(self, guard: Guard, caller: Caller, call: Call, r: Any) -> None:
         self.guard = guard

@@ -1,4 +1,4 @@
-"""The method table of the client port, and the checks that depend on a request's headers."""
+"""The table of gRPC methods on the client port, and the checks that depend on a request's headers."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ MAX_API_VERSIONS: Final = 50
 
 
 class ServiceRouter:
-    """Implements Router (transport/http2/method.py) for all connections."""
+    """Maps gRPC paths to service methods for all connections. Implements Router (transport/http2/method.py)."""
 
     def __init__(self, methods: Iterable[Method], has_leader: Callable[[], bool]) -> None:
         self.methods = {method.path: method for method in methods}
@@ -25,7 +25,7 @@ class ServiceRouter:
     def intercept(self, position: int, paths: Iterable[bytes], interceptor: Interceptor) -> None:
         """Pass the requests for ``paths`` through ``interceptor`` before they reach their service.
 
-        Interceptors run in ascending order of ``position``, regardless of when they were added. Each place has one
+        Interceptors run in ascending order of ``position``, regardless of when they were added. Each position has one
         interceptor. The change applies immediately, including to open connections. Unknown paths are ignored.
         """
         for path in self.methods.keys() & paths:
@@ -43,7 +43,8 @@ class ServiceRouter:
         return start
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the copy of ``method`` for the client's API version, so that each version has its own counters.
+        """Return the copy of ``method`` for the API version that the client reports, so that each version has its own
+        counters.
 
         Separate copies add no cost per request. Clients can send any version string, so only ``MAX_API_VERSIONS`` are
         tracked, and the rest count as unknown.
@@ -63,7 +64,8 @@ class ServiceRouter:
             yield version.decode("utf-8", "replace"), list(methods.values())
 
     def admit(self, metadata: Metadata, method: Method) -> tuple[int, str] | None:
-        """Reject an API version that is not valid UTF-8, and then a request that requires a leader if there is none.
+        """Check the headers of a request. Reject an API version that is not valid UTF-8. Then reject the request if it
+        requires a leader and there is no leader.
 
         See docs/protocol/grpc.md#metadata.
         """

@@ -33,7 +33,9 @@ Rows = Callable[[str], Iterable[Row]]
 
 
 class SnapshotStream:
-    """The snapshot stream of one client. ``rows`` reads the state, and is released when the stream ends in any way."""
+    """Streams a snapshot to one client. ``rows`` reads the database, and is released when the stream succeeds, fails or
+    is canceled.
+    """
 
     def __init__(
         self,
@@ -52,7 +54,9 @@ class SnapshotStream:
         call.on_drain = self._drained
 
     def step(self) -> None:
-        """Send one slice. The next follows in a later event loop iteration, or when the client has caught up."""
+        """Send the next small part of the snapshot. The following part is sent in a later event loop iteration, or when
+        the client has caught up.
+        """
         if self._messages is None:
             return
         try:
@@ -70,7 +74,7 @@ class SnapshotStream:
             self.soon(for_call(self.call, self.step))
 
     def _slice(self, source: Iterator[bytes | None]) -> bool:
-        """Send the messages of one slice. Return True at the end of the snapshot."""
+        """Send the snapshot messages for one event loop iteration. Return True at the end of the snapshot."""
         sent = 0
         for message in source:
             if message is None:
@@ -93,7 +97,10 @@ class SnapshotStream:
 
 
 def messages(image: Image, version: str) -> Iterator[bytes | None]:
-    """Yield SnapshotResponses with the file's blobs and then its SHA-256. None marks a slice without output."""
+    """Yield the SnapshotResponse messages that carry the file's contents and then its SHA-256 digest.
+
+    None is yielded for a unit of work that produced no output.
+    """
     counted = 0
     for pages in image.measure():
         counted += pages
@@ -110,7 +117,7 @@ def messages(image: Image, version: str) -> Iterator[bytes | None]:
 
 
 def blobs(pieces: Iterator[bytes]) -> Iterator[bytes]:
-    """Yield the same bytes in blobs of BLOB_BYTES. The last blob can be shorter."""
+    """Regroup the input bytes into blobs of BLOB_BYTES each. The last blob can be shorter."""
     buffer = bytearray()
     for piece in pieces:
         buffer += piece

@@ -32,7 +32,9 @@ Permit = Callable[[Call, bytes, bytes], str | None]
 
 
 class WatchService:
-    """Serves Watch streams from the member's hub, and runs the hub's catch-up while any watcher is behind.
+    """Serves Watch streams from the member's watch hub, which dispatches events to watchers.
+
+    While any watcher lags, the service also runs the steps that let the watcher catch up.
 
     - ``progress_interval`` is in seconds, and is raised to at least 0.1.
     - ``jitter`` is called once per stream. Its result, from 0 to 1, lengthens the interval by up to a tenth.
@@ -81,7 +83,9 @@ class WatchService:
     # -- catching up --------------------------------------------------------------------------------------------
 
     def _wake(self) -> None:
-        """Schedule a catch-up step for the next event loop iteration, after the current requests have been read."""
+        """Schedule work on the lagging watchers for the next event loop iteration, after the current requests have been
+        read.
+        """
         if not self._sync_soon:
             self._sync_soon = True
             self.member.soon(self._sync)
@@ -94,7 +98,7 @@ class WatchService:
         try:
             delay = self.hub.sync_step(self.member.now())
         except Exception:
-            # no watcher may stay behind permanently
+            # Retry, so that no watcher lags permanently.
             self._cancel_sync = self.member.later(RETRY_SECONDS, self._sync_later)
             raise
         if delay == 0.0:
@@ -108,7 +112,7 @@ class WatchService:
 
 
 class WatchSession:
-    """A Watch call and its response stream. A half-close has no effect."""
+    """One Watch call and its response stream. The stream stays open after the client half-closes it."""
 
     __slots__ = ("_cancel_tick", "_interval", "_opened", "_service", "call", "stream")
 
@@ -147,7 +151,7 @@ class WatchSession:
         """Do nothing. The client sends no more requests, but still receives events."""
 
     def closed(self) -> None:
-        """Cancel the stream's watchers after either side has ended the call."""
+        """Cancel the stream's watchers after the client or the server has ended the call."""
         if self._service.sessions.pop(self, self) is None:
             self.call.on_drain = self.call.on_cancel = None
             self.stream.close()

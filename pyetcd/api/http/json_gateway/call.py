@@ -1,4 +1,4 @@
-"""A call that arrived as JSON. To handlers, it is indistinguishable from a gRPC call over HTTP/2."""
+"""A gRPC call that arrived through the JSON gateway. Service handlers treat it exactly like a call over HTTP/2."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pyetcd.transport.http2.send_buffer import Traffic
 
 
 class Responder(Protocol):
-    """Sends the responses of a handler to the client."""
+    """Sends the responses of a gRPC service handler to a client of the JSON gateway."""
 
     @property
     def pending(self) -> int: ...
@@ -26,11 +26,13 @@ class Responder(Protocol):
         """End the response with status OK."""
 
     def fail(self, code: int, text: str, *, by_service: bool) -> None:
-        """End the response with an error. ``by_service`` is False if the gateway's deadline expired."""
+        """End the response with an error. ``by_service`` is False if the error is the gateway's own expired
+        deadline.
+        """
 
 
 class GatewayCall(Call):
-    """A call from a JSON client. Call documents the attributes and methods."""
+    """A gRPC call from a JSON client. The ``Call`` interface documents the attributes and methods."""
 
     __slots__ = (
         "_cancel_timer",
@@ -142,13 +144,13 @@ class GatewayCall(Call):
         self._cancel_timer = cancel_timer
 
     def start(self, message: bytes) -> None:
-        """Call a method that takes one message."""
+        """Call a gRPC method that takes a single request message."""
         self.method.started += 1
         self._received(message)
         self._guarded(lambda: self.method.start(self, message))
 
     def open_stream(self) -> None:
-        """Call a method that takes many messages."""
+        """Call a gRPC method that takes a stream of request messages."""
         self.method.started += 1
 
         def begin() -> None:
@@ -175,7 +177,9 @@ class GatewayCall(Call):
             self._run_callback()
 
     def client_ended(self) -> None:
-        """Handle a half-close. Streams and calls that wait for other clients are canceled, and other calls continue."""
+        """Handle a half-close by the client. Streams and calls that wait for other clients (such as Lock) are canceled.
+        Other calls continue.
+        """
         if self.method.kind is not Kind.UNARY or self.method.path in WAITS_FOR_OTHERS:
             self.abandon(Code.CANCELLED, "context canceled")
 
@@ -187,7 +191,7 @@ class GatewayCall(Call):
             self._run_callback()
 
     def discard(self) -> bool:
-        """End the call before it reaches the service. Return whether it was still open."""
+        """End the call before it reaches the service. Return whether the call was still open."""
         was_open, self.open = self.open, False
         self._stop_timer()
         return was_open

@@ -32,7 +32,9 @@ class _Message:
         """The field whose list of messages is being read."""
 
     def body(self) -> bytes:
-        """Return the encoded message, with its fields in ascending order, as protobuf-go writes them."""
+        """Return the encoded message, with its fields in ascending order of field number, as protobuf-go writes
+        them.
+        """
         self.parts.sort(key=_number)
         return b"".join([part for _, part in self.parts])
 
@@ -89,7 +91,7 @@ def _element(tokens: TokenReader, message: _Message) -> Field | None:
 
 
 def _field(tokens: TokenReader, name: Token, message: _Message) -> Field | None:
-    """Read one field. If it is a nested message, open its object and return the field."""
+    """Read one field of a JSON object. If the value is a nested message, enter that object and return the field."""
     field = message.schema.by_name.get(name.text)
     if field is None:
         if name.text[:1] == "[":
@@ -120,7 +122,11 @@ def _field(tokens: TokenReader, name: Token, message: _Message) -> Field | None:
 
 
 def _check_extension(tokens: TokenReader, name: Token, schema: MessageSchema) -> None:
-    """Reject an extension that etcd knows, because it cannot extend this message. Others are unknown fields."""
+    """Reject the name of a protobuf extension that etcd knows, because none of those extensions applies to this
+    message.
+
+    Other extension names count as unknown fields.
+    """
     extension = name.text[1:-1]
     if extension in EXTENSIONS and name.text[-1] == "]":
         raise tokens.fault(name.position, f"message {schema.full_name} cannot be extended by {extension}")
@@ -158,7 +164,7 @@ def _list(tokens: TokenReader, field: Field, message: _Message) -> None:
 
 
 def _scalar(tokens: TokenReader, field: Field) -> bytes | None:
-    """Return the value in wire format, without tag and length. Return None for an unknown enum name."""
+    """Return a scalar value in protobuf wire format, without tag and length. Return None for an unknown enum name."""
     token = tokens.read()
     kind = field.kind
     found: bytes | None = None

@@ -32,7 +32,9 @@ def _escape(found: re.Match[str]) -> str:
 
 
 class Encoder:
-    """Encodes messages in one style, and caches a writer function for each message type."""
+    """Converts protobuf messages to JSON in the unary or the stream style, and caches a writer function per message
+    type.
+    """
 
     def __init__(self, comma: bytes, special: re.Pattern[str]) -> None:
         self.comma = comma
@@ -56,7 +58,7 @@ class Encoder:
         return b"{" + self.comma.join(fields) + b"}"
 
     def writer(self, schema: MessageSchema) -> Write:
-        """Return the function that writes messages of ``schema``."""
+        """Return the function that writes the JSON for messages of the type that ``schema`` describes."""
         known = self._writers.get(schema.full_name)
         if known is not None:
             return known
@@ -177,7 +179,7 @@ def _top_level(body: Iterable[bytes], schema: MessageSchema) -> Iterator[tuple[F
 
 
 def _next_field(buffer: bytearray, at: int, schema: MessageSchema) -> tuple[Field, Any, int] | None:
-    """Return a field, its value and its end offset, or None if it is incomplete.
+    """Return the next protobuf field, its value and its end offset, or None if the field is incomplete.
 
     Packed lists are not supported, because responses do not contain them.
     """

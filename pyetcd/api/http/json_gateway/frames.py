@@ -20,7 +20,7 @@ class WebSocketError(Exception):
 
 
 def frame(kind: int, body: bytes) -> bytes:
-    """Return one unfragmented frame."""
+    """Return one unfragmented WebSocket frame."""
     size = len(body)
     if size < 126:
         return struct.pack("!BB", 0x80 | kind, size) + body

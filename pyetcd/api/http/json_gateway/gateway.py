@@ -33,7 +33,9 @@ _SHORTEST_TIMER, _LONGEST_TIMER = 1e-6, 1e9
 
 
 class JSONGateway:
-    """The handler for ``/v3/``. ``router`` has the methods, and ``max_receive`` is the message size limit in bytes."""
+    """The HTTP handler for ``/v3/``. ``router`` provides the gRPC methods, and ``max_receive`` is the message size
+    limit in bytes.
+    """
 
     def __init__(
         self,
@@ -45,7 +47,9 @@ class JSONGateway:
         on_error: Callable[[Exception], object],
         submit: Submit,
     ) -> None:
-        """``submit(job, done)`` runs ``job`` on another thread and ``done(error)`` on this one."""
+        """Create the gateway. ``submit(job, done)`` runs ``job`` on another thread, and then ``done(error)`` on the
+        current thread.
+        """
         self.largest_body = _PER_MESSAGE * max_receive
         self._router = router
         self._routes = routes(router.methods)
@@ -98,7 +102,7 @@ class JSONGateway:
         else:
             responder = StreamResponder(writer, route.response)
             trailers = False
-        peer = str(writer.peer)  # drops the certificate's name, which grants no permissions through the gateway
+        peer = str(writer.peer)  # drops the certificate's common name, which grants no permissions through the gateway
         call = GatewayCall(method, fields, peer, responder, self._traffic, self._on_error)
         writer.on_lost = call.cancel
         writer.on_end = call.client_ended

@@ -1,4 +1,6 @@
-"""The codec's description of a message type: its fields in output order, by number and by each accepted name.
+"""Describes a protobuf message type for JSON conversion.
+
+A schema lists the fields in output order, and indexes them by number and by each accepted name.
 
 Each schema is built once from the descriptor. etcd's messages use no floats, maps, groups or extensions.
 """
@@ -41,7 +43,7 @@ LENGTH_DELIMITED = frozenset(("string", "bytes", "message"))
 
 
 class Field:
-    """A field of a message.
+    """A field of a protobuf message.
 
     ``kind`` is protobuf's name for the type, which appears in error messages. ``oneof`` is the full name of the field's
     oneof, or None.
@@ -66,12 +68,12 @@ class Field:
 
     @property
     def message(self) -> MessageSchema:
-        """The schema of the messages that the field holds."""
+        """The schema of this field's message type."""
         return schema(self._message_type)
 
 
 class MessageSchema:
-    """The description of one message type."""
+    """The description of one protobuf message type, for conversion to and from JSON."""
 
     __slots__ = ("by_name", "by_number", "fields", "full_name", "kind")
 

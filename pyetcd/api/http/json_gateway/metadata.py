@@ -44,7 +44,10 @@ def metadata(path: bytes, headers: dict[str, str], peer_host: str) -> Metadata:
 
 
 def _add(fields: list[tuple[str, bytes]], key: str, name: str, value: str) -> None:
-    """Add a header to ``fields``, or skip it if gRPC cannot carry it. Some invalid headers raise StatusError."""
+    """Add an HTTP header to the gRPC metadata in ``fields``, or skip the header if gRPC cannot carry it.
+
+    Raises StatusError for some invalid headers.
+    """
     if _NAME.fullmatch(key) is None:
         return
     if key in _FATAL:
@@ -70,7 +73,7 @@ def _forwarded(headers: dict[str, str], peer_host: str) -> list[tuple[str, bytes
 
 
 def timeout(headers: dict[str, str]) -> float | None:
-    """Return the timeout in seconds, which is negative if it has expired, or None if there is none.
+    """Return the request's timeout in seconds, or None if there is no timeout. An expired timeout is negative.
 
     Raises StatusError.
     """

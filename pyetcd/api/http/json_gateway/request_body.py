@@ -21,7 +21,7 @@ _RETRY_SECONDS = 0.05
 
 
 class RequestBody:
-    """The JSON input of a call."""
+    """The JSON request body of one gateway call."""
 
     formed = False
     """True if the body has already been consumed as a form."""
@@ -52,7 +52,9 @@ class RequestBody:
 
 
 class SingleBody(RequestBody):
-    """A body with one message, which is the first JSON value or is empty. Any bytes after the value are ignored."""
+    """The body of a request with a single message. The message is the first JSON value, or an empty message if the body
+    is empty. Any bytes after the value are ignored.
+    """
 
     _found = _ended = False
     _message: bytes | None = None
@@ -104,7 +106,10 @@ class SingleBody(RequestBody):
 
 
 class StreamBody(RequestBody):
-    """A body with one message for each JSON value. The first invalid value half-closes the call."""
+    """The body of a streaming request, with one message for each JSON value.
+
+    The first invalid value half-closes the call.
+    """
 
     _waits = _ended = _complete = False
 
@@ -178,6 +183,9 @@ class BodyFeeder:
 
 
 def leave_unread(writer: ResponseWriter, size: int) -> None:
-    """Leave ``size`` bytes of a body unread. If there are too many, close the connection after the response."""
+    """Leave ``size`` bytes of a request body unread.
+
+    If that exceeds ``UNREAD``, close the connection after the response.
+    """
     if size > UNREAD:
         writer.close_after()

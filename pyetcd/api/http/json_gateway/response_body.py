@@ -58,7 +58,7 @@ class UnaryResponder:
         return self._writer.pending
 
     def headers(self) -> None:
-        """Do nothing, because the headers are sent with the message."""
+        """Do nothing, because the headers are sent together with the response message."""
 
     def message(self, size: int, pieces: Iterable[bytes]) -> None:
         writer = self._writer
@@ -79,14 +79,14 @@ class UnaryResponder:
             writer.answer(Response(200, body, {**JSON, **_GRPC_HEADERS}))
 
     def end(self) -> None:
-        """Do nothing, because the message completed the response."""
+        """Do nothing, because a unary response is complete once its message has been sent."""
 
     def fail(self, code: int, text: str, *, by_service: bool) -> None:
         send_error(self._writer, code, text, trailers=self._trailers, by_service=by_service)
 
 
 class Pump:
-    """Generates a large response only as fast as the client reads it, and lets other work run in between."""
+    """Writes a large response in chunks, only as fast as the client reads it. Other work can run between the chunks."""
 
     def __init__(self, writer: ResponseWriter, pieces: Iterator[bytes], soon: Soon) -> None:
         self._writer = writer

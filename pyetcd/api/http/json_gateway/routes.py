@@ -1,4 +1,4 @@
-"""Maps each gateway path to its method and to its request and response types."""
+"""Maps each path of the JSON gateway to its gRPC method and to its request and response types."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class Route(NamedTuple):
 
 
 def routes(methods: Mapping[bytes, Method]) -> dict[str, Route]:
-    """Return the routes by path. Methods that are not served have no route."""
+    """Return the gateway's routes by URL path. A gRPC method that the server does not serve has no route."""
     services = {service.name: service for file in _FILES for service in file.services_by_name.values()}
     found: dict[str, Route] = {}
     for line in _PATHS.strip().splitlines():

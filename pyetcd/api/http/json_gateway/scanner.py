@@ -48,7 +48,7 @@ class Scanner:
 
     @property
     def buffered(self) -> int:
-        """The number of bytes that have not been returned as a value yet."""
+        """The number of input bytes that ``next`` has not returned as a JSON value yet."""
         return len(self._buffer)
 
     def feed(self, data: bytes) -> None:
@@ -80,7 +80,7 @@ class Scanner:
         return None
 
     def _run(self, pattern: re.Pattern[bytes], start: int) -> int:
-        """Return the end offset of a match.
+        """Return the end offset of a regular expression match in the buffer.
 
         The match object is not kept, because it could prevent resizing the buffer.
         """
@@ -88,7 +88,7 @@ class Scanner:
         return start if found is None else found.end()
 
     def _scan(self) -> bool:
-        """Advance the position, and return whether a complete value precedes it."""
+        """Advance the scan position, and return whether a complete JSON value ends at the new position."""
         buffer = self._buffer
         position = self._position
         size = len(buffer)
@@ -260,7 +260,7 @@ def negative(scanner: Scanner, byte: int) -> None:
 
 
 def zero(scanner: Scanner, byte: int) -> bool:
-    """The state after a leading zero, which cannot be followed by more digits."""
+    """The scanner state after a leading zero, which cannot be followed by more digits."""
     if byte == 0x2E:
         scanner.state = point
     elif byte in b"eE":
@@ -271,7 +271,7 @@ def zero(scanner: Scanner, byte: int) -> bool:
 
 
 def integer(scanner: Scanner, byte: int) -> bool:
-    """The state after the digits of an integer. The same characters can follow as after a zero."""
+    """The scanner state after the digits of an integer. The integer can end or continue in the same ways as a zero."""
     return zero(scanner, byte)
 
 

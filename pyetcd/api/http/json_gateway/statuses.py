@@ -1,4 +1,4 @@
-"""Maps gRPC statuses to HTTP."""
+"""Maps gRPC status codes to HTTP status codes."""
 
 from __future__ import annotations
 

@@ -30,7 +30,7 @@ class Token(NamedTuple):
 
 
 class TokenReader:
-    """Reads the tokens of a value in order."""
+    """Reads the tokens of a JSON value in order."""
 
     __slots__ = ("_match", "_next", "value")
 
@@ -61,7 +61,7 @@ class TokenReader:
         return Token(NAME if group == 2 else STRING, raw, position, self._text(raw, position))
 
     def skip(self) -> None:
-        """Skip one value. Its strings are still validated."""
+        """Skip one JSON value. The strings in the skipped value are still validated."""
         depth = 0
         while True:
             token = self.read()
@@ -71,7 +71,9 @@ class TokenReader:
                 return
 
     def fault(self, position: int, text: str, kind: str = "") -> JSONValueError:
-        """Return an error in protojson's format. The kind of space after the prefix depends on the etcd build."""
+        """Return an error in protojson's format. Whether protojson puts a normal or a nonbreaking space after the
+        prefix depends on the etcd build.
+        """
         before = self.value[:position]
         line = before.count(b"\n") + 1
         column = len(before[before.rfind(b"\n") + 1 :].decode("utf-8", "surrogateescape")) + 1

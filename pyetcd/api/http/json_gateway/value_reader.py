@@ -1,4 +1,6 @@
-"""Converts JSON values to messages. Very complex values are converted on a thread, so they do not block the loop."""
+"""Converts JSON values to protobuf messages. Very complex values are converted on a thread, so that they do not block
+the event loop.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +33,10 @@ class ValueReader:
         self._submit = submit
 
     def read(self, value: bytes, schema: MessageSchema, later: Callable[[Outcome], None]) -> Outcome | None:
-        """Return the message or an error. Return None if the result will be passed to ``later`` instead."""
+        """Convert a JSON value, and return the encoded message or an error.
+
+        Return None if the conversion runs on a thread, in which case the callback ``later`` receives the result.
+        """
         if len(value) < _LONG or value.count(b",") + value.count(b":") < _MANY_PARTS:
             return self._read(value, schema)
         found: list[Outcome] = []

@@ -1,4 +1,5 @@
-"""WebSockets under ``/v3/``. Incoming messages form the body of a POST, and each response line is sent as a message.
+"""WebSocket support under ``/v3/``. Incoming messages are treated as the body of a POST request, and each line of the
+response is sent as one message.
 
 This is useful only for watch and keep-alive, which respond while the body is still open. As in etcd, any other method
 waits for the end of the body, which comes only when the connection closes.
@@ -86,7 +87,7 @@ def _is_key(headers: dict[str, str]) -> bool:
 
 
 def _outgoing(request: Request) -> Request:
-    """Return the POST request that corresponds to a handshake. Only a few of the headers are kept."""
+    """Return the POST request that is equivalent to a WebSocket handshake. Only a few of the headers are kept."""
     headers = {name: value for name, value in request.headers.items() if name in ("origin", "referer")}
     protocols = request.headers.get("sec-websocket-protocol", "")
     if protocols:
@@ -99,7 +100,10 @@ def _outgoing(request: Request) -> Request:
 
 
 class WebSocket:
-    """A ResponseWriter and UpgradeReceiver that turns incoming frames into the body, and responses into frames."""
+    """A WebSocket connection that turns incoming frames into the request body, and responses into outgoing frames.
+
+    Implements ResponseWriter and UpgradeReceiver.
+    """
 
     def __init__(self, begin_call: BeginCall, largest_body: int, writer: ResponseWriter) -> None:
         self._begin_call = begin_call
@@ -165,7 +169,7 @@ class WebSocket:
         """Do nothing, because a WebSocket cannot send a status or headers."""
 
     def write(self, piece: bytes) -> None:
-        """Send each nonempty line as a message."""
+        """Send each nonempty line of the data as one WebSocket message."""
         if self.lost:
             return
         *lines, self._line = (self._line + piece).split(b"\n")

@@ -1,4 +1,6 @@
-"""v3electionpb.Election: the oldest candidate under ``name/`` is the leader (docs/protocol/concurrency.md#election)."""
+"""The v3electionpb.Election service, in which the candidate with the oldest key under ``name/`` is the leader
+(docs/protocol/concurrency.md#election).
+"""
 
 from __future__ import annotations
 
@@ -96,7 +98,10 @@ class ElectionService:
     def _with_leader(
         self, call: Call, r: election.ProclaimRequest | election.ResignRequest, then: Callable[[], object]
     ) -> None:
-        """Run ``then`` once the leader key has a lease. As in a session, a new lease is granted if it has none."""
+        """Call ``then`` once the request's leader key has a lease.
+
+        If the request names no lease, a new lease is granted first, as for a session of etcd's client.
+        """
         if not r.HasField("leader"):
             fail_request(call, MISSING_LEADER)
             return
@@ -125,7 +130,9 @@ class ElectionService:
 
 
 class Campaign:
-    """A Campaign request. The response has the header of the transaction that joined the queue, even after a wait."""
+    """Handles one Campaign request. The response carries the header of the transaction that put the candidate's key,
+    even if the candidate had to wait afterward.
+    """
 
     __slots__ = ("_client", "_header", "_leader", "_prefix", "_value", "call")
 
@@ -138,7 +145,7 @@ class Campaign:
         self._header = b""
 
     def start(self) -> None:
-        """Join the queue, or find the caller's existing key."""
+        """Put the caller's key in the queue of candidates, or find the caller's existing key."""
         key = self._leader.key
         put = rpc.PutRequest(key=key, value=self._value, lease=self._leader.lease)
         get = rpc.RequestOp(request_range=rpc.RangeRequest(key=key))

@@ -38,12 +38,12 @@ Then = Callable[[ApplyResult], object]
 
 
 def waiter_key(prefix: bytes, lease: int) -> bytes:
-    """Return the queue key for the holder of ``lease``."""
+    """Return the key that represents the holder of ``lease`` in the queue of a lock or an election."""
     return prefix + b"%x" % lease
 
 
 def queue_range(prefix: bytes, order: rpc.RangeRequest.SortOrder, newest: int = 0) -> rpc.RangeRequest:
-    """Return the request for the oldest or the newest key in the queue.
+    """Return the Range request for the oldest or the newest key in the queue of a lock or an election.
 
     ``prefix`` ends with a slash. ``newest`` is the highest create revision to consider, or 0 for no limit.
     """
@@ -58,17 +58,17 @@ def queue_range(prefix: bytes, order: rpc.RangeRequest.SortOrder, newest: int = 
 
 
 def holder_range(prefix: bytes) -> rpc.RangeRequest:
-    """Return the request for the oldest key, whose owner holds the lock or is the leader."""
+    """Return the Range request for the oldest key in a queue. The owner of that key holds the lock or is the leader."""
     return queue_range(prefix, rpc.RangeRequest.ASCEND)
 
 
 def key_values(result: RangeResult) -> Any:
-    """Return the decoded KeyValues of a range."""
+    """Return the decoded KeyValue messages of a range result."""
     return rpc.RangeResponse.FromString(result.kvs.join()).kvs
 
 
 class InternalClient:
-    """An in-process client of the member.
+    """An in-process client through which the Lock and Election services read and write keys.
 
     In each method, ``then`` receives the result and ``failed`` receives an error. By default, an error fails the call.
     ``waiting`` maps each waiting call to a function that stops it at shutdown.
@@ -81,7 +81,9 @@ class InternalClient:
         self.waiting: dict[Call, Callable[[], object]] = {}
 
     def end_all(self, code: Code, text: str) -> None:
-        """End every waiting call. The keys stay in their queues until their leases expire."""
+        """End every waiting Lock or Election request. The callers' keys stay in their queues until their leases
+        expire.
+        """
         for call, stop in list(self.waiting.items()):
             stop()
             call.fail(code, text)
@@ -89,7 +91,9 @@ class InternalClient:
     # -- writing ------------------------------------------------------------------------------------------------
 
     def with_lease(self, call: Call, lease: int, then: Callable[[int], object]) -> None:
-        """Call ``then`` with ``lease``, or with a newly granted lease if the caller did not pass one."""
+        """Call the callback ``then`` with ``lease``, or with a newly granted lease if the caller did not pass a
+        lease.
+        """
         if lease:
             then(lease)
             return
@@ -162,7 +166,10 @@ def fail_request(call: Call, error: EtcdError | str) -> None:
 
 
 class QueueWait:
-    """Waits until no key under ``prefix`` is older than ``revision``, watching one predecessor at a time as etcd does.
+    """Waits until the caller is first in the queue of a lock or an election, which is when no key under ``prefix`` is
+    older than ``revision``.
+
+    As in etcd, one predecessor is watched at a time.
 
     ``then`` is called when the caller is first in the queue. ``leave`` is called if the caller disconnects or an error
     occurs, and must remove the caller's key from the queue.

@@ -12,7 +12,8 @@ from pyetcd.transport.http2.call import Call
 
 
 class InternalWatch:
-    """Calls ``deliver`` with each response that has events or that cancels the watcher after a compaction.
+    """An in-process watcher. ``deliver`` is called with each response that has events or that cancels the watcher after
+    a compaction.
 
     Responses are delivered in a separate event loop iteration, so ``deliver`` can read, propose and watch.
 
@@ -49,7 +50,7 @@ class InternalWatch:
             self._stream.close()
 
     def drained(self) -> None:
-        """Resume, because the call can accept more data."""
+        """Resume delivering events, because the client has read the pending data."""
         self._stream.drained()
 
     # -- the sink of a watch stream ------------------------------------------------------------------------------

@@ -1,4 +1,6 @@
-"""v3lockpb.Lock: the oldest key under ``name/`` holds the lock (docs/protocol/concurrency.md#lock)."""
+"""The v3lockpb.Lock service, in which the oldest key under ``name/`` holds the lock
+(docs/protocol/concurrency.md#lock).
+"""
 
 from __future__ import annotations
 
@@ -19,7 +21,9 @@ SESSION_EXPIRED: Final = "mutex: session is expired"
 
 
 class LockService:
-    """Lock waits until the caller holds the lock. Unlock deletes any key that it is given."""
+    """The Lock service. The Lock RPC waits until the caller holds the lock, and the Unlock RPC deletes whichever key
+    the request names.
+    """
 
     def __init__(self, client: InternalClient) -> None:
         self.client = client
@@ -46,7 +50,7 @@ class LockService:
 
 
 class Locking:
-    """A Lock call."""
+    """Handles one Lock request, from joining the queue of waiters to acquiring the lock."""
 
     __slots__ = ("_client", "_key", "_lease", "_prefix", "call")
 
@@ -58,7 +62,9 @@ class Locking:
         self._lease = lease
 
     def start(self) -> None:
-        """Join the queue or find the caller's existing key, and read the current lock holder."""
+        """Put the caller's key in the lock's queue or find the caller's existing key, and read the current lock
+        holder.
+        """
         first = rpc.RequestOp(request_range=holder_range(self._prefix))
         put = rpc.PutRequest(key=self._key, lease=self._lease)
         request = rpc.TxnRequest(
@@ -79,7 +85,10 @@ class Locking:
             QueueWait(self._client, self.call, self._prefix, revision, self._first, self._leave).start()
 
     def _first(self) -> None:
-        """Check that the caller's key still exists after all older keys are gone. Its lease may have expired."""
+        """Check that the caller's key still exists now that it is first in the queue.
+
+        The key's lease may have expired during the wait.
+        """
         self.call.on_cancel = self._leave
         self._client.read(self.call, rpc.RangeRequest(key=self._key), self._check, self._lost)
 

@@ -1,4 +1,6 @@
-"""Election.Observe: streams the leader, its proclamations and its successors (docs/protocol/concurrency.md#observe)."""
+"""The Election.Observe RPC, which streams the current leader, each value that it proclaims, and each later leader
+(docs/protocol/concurrency.md#observe).
+"""
 
 from __future__ import annotations
 
@@ -21,7 +23,7 @@ def leader_response(header: bytes, kv: Any) -> bytes:
 
 
 class LeaderObserver:
-    """An Observe request, which watches the leader's key, or the entire queue while there is no leader.
+    """Handles one Observe request by watching the leader's key, or all candidate keys while there is no leader.
 
     As in etcd, the stream ends with status OK if the election can no longer be read or watched.
     """
@@ -59,7 +61,9 @@ class LeaderObserver:
         self._open_watch(leader.key, b"", result.revision, self._changed)
 
     def _candidate(self, response: rpc.WatchResponse) -> None:
-        """Report and watch the first key that is put, which is the new leader.
+        """Handle new candidate keys while there is no leader.
+
+        The first key that is put belongs to the new leader, so report and watch that key.
 
         Within a revision, the first put wins.
         """
