@@ -40,7 +40,10 @@ def token_provider(text: str, simple_ttl: float, now: Callable[[], float]) -> To
 
 
 def split(text: str) -> tuple[str, dict[str, str]]:
-    """Return the token type and its options. Each option must have the form name=value and appear only once."""
+    """Split the value of --auth-token into the token type and its options.
+
+    Each option must have the form name=value and appear only once.
+    """
     kind, *pairs = text.split(",")
     options: dict[str, str] = {}
     for pair in pairs:

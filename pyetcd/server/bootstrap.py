@@ -223,13 +223,15 @@ CHECKPOINT_SECONDS = 300.0
 
 
 def initialize(backend: Backend) -> None:
-    """Write the rows that etcd's buckets contain before the first entry is applied."""
+    """Write the initial database rows, which etcd's buckets contain before the first log entry is applied."""
     backend.put(Bucket.AUTH, AUTH_REVISION, (1).to_bytes(8, "big"))
     backend.commit()
 
 
 def minimum_ttl(config: Config) -> int:
-    """Return the minimum lease TTL in seconds. Shorter TTLs are raised to it (docs/protocol/lease.md#minimum-ttl)."""
+    """Return the minimum lease TTL in seconds. A shorter TTL is raised to this minimum
+    (docs/protocol/lease.md#minimum-ttl).
+    """
     ticks = 3 * config.election_ticks // 2
     return -(-ticks * config.heartbeat_interval // 1000)
 
@@ -253,7 +255,10 @@ def load_state(
 
 
 def attachments(index: Index) -> Iterator[tuple[bytes, int]]:
-    """Yield the key and lease ID of every live key that has a lease. Like etcd, pyetcd does not store these pairs."""
+    """Yield the key and the lease ID of every existing key that has a lease.
+
+    Like etcd, pyetcd does not store these pairs separately.
+    """
     for leaf in index.live.leaves:
         for key, framed in zip(leaf.keys, leaf.framed, strict=True):
             if lease := lease_of(framed):

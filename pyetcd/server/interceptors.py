@@ -6,7 +6,7 @@ from enum import IntEnum, auto
 
 
 class Layer(IntEnum):
-    """The positions at which a request can be intercepted, outermost first.
+    """The positions in the interceptor chain of a request, outermost first.
 
     The module named in each comment registers its interceptor with ``ServiceRouter.intercept``, and only when it is
     needed. A single node has only the observers.

@@ -10,7 +10,9 @@ from pyetcd.server.corruption.checks import CorruptionChecks
 
 
 class LeaderDuties:
-    """Runs on every member, so that the schedules survive leader changes.  Each task acts only on the leader.
+    """Schedules lease expiry, auto-compaction and corruption checks.
+
+    The schedules run on every member so that they survive leader changes, but each task acts only on the leader.
 
     A migration stops the duties while another cluster accepts the writes, and starts them again afterward.
     """

@@ -1,4 +1,4 @@
-"""Builds and connects the components of a member, lowest layer first. server.py starts them afterward."""
+"""Builds and connects the components of a member, lowest layer first. server.py starts the components afterward."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.limits import UNLIMITED_STREAMS, ConnectionSettings
 from pyetcd.transport.tls.identity import peer_common_name
 
-GRPC_OVERHEAD_BYTES = 512 * 1024  # how much larger than its log entry a request may be
+GRPC_OVERHEAD_BYTES = 512 * 1024  # the number of bytes by which a gRPC request may be larger than its log entry
 
 Crash = Callable[[BaseException], object]
 """Called with the fatal error of a member. The state may be partially updated, so nothing may be written afterward."""

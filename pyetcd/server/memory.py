@@ -26,7 +26,7 @@ class MemoryStorage:
         self.checkpoints = NoCheckpoints()
 
     def close(self) -> None:
-        """Do nothing: no file is open."""
+        """Do nothing, because no file is open."""
 
 
 class MemoryWal:
@@ -68,11 +68,13 @@ class MemoryState(MemoryBackend):
         return self._account.high_water
 
     def size_in_use(self) -> int:
-        """Return the number of bytes in the file that would be in use."""
+        """Return the number of bytes that would be in use in etcd's database file."""
         return self._account.in_use
 
     def compact_files(self) -> None:
-        """Remove the free pages from the reported size. There are no files to rewrite."""
+        """Simulate a defragmentation by removing the free pages from the reported size. There are no files to
+        rewrite.
+        """
         self._account.shrink()
 
     def snapshot(self) -> MemorySnapshot:
@@ -86,7 +88,7 @@ class MemoryState(MemoryBackend):
 
 
 class MemorySnapshot:
-    """A point-in-time copy of the buckets."""
+    """A point-in-time copy of the database buckets."""
 
     def __init__(self, buckets: dict[Bucket, Rows]) -> None:
         self._buckets = buckets
@@ -104,11 +106,11 @@ class NoCheckpoints:
         self.saving_timings = Histogram()
 
     def applied(self, index: int, term: int, members: Callable[[], ConfState]) -> None:
-        """Do nothing: there is nothing to flush."""
+        """Do nothing, because there is nothing to flush."""
 
 
 class TurnWorker:
-    """A Worker without a thread. Each job is scheduled on the event loop."""
+    """A Worker that schedules each job on the event loop instead of running the job on a thread."""
 
     def __init__(self, soon: Callable[..., object]) -> None:
         self._soon = soon

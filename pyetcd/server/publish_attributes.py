@@ -23,7 +23,7 @@ RETRY_SECONDS = 0.05
 
 
 class Publisher:
-    """Publishes the attributes of this member, and then calls a callback."""
+    """Publishes this member's name and client URLs through Raft, and then calls a callback."""
 
     def __init__(self, member: Member, versions: VersionMonitor, config: Config, log: Logger) -> None:
         self.member = member
@@ -33,7 +33,8 @@ class Publisher:
         self._done: Callable[[EtcdError | None], object] | None = None
 
     def start(self, done: Callable[[EtcdError | None], object]) -> None:
-        """Start as soon as there is a leader, and call ``done`` with None when the proposals have been applied.
+        """Propose the member's attributes as soon as there is a leader, and call ``done`` with None when the proposals
+        have been applied.
 
         ``done`` receives an error if the disk fails or the server stops. All other errors are retried.
         """
@@ -41,7 +42,7 @@ class Publisher:
         self._attributes()
 
     def stop(self) -> None:
-        """Cancel the publication if it has not finished."""
+        """Stop publishing the member's attributes if that has not finished yet."""
         self._end(Stopped())
 
     def _end(self, error: EtcdError | None) -> None:
@@ -50,7 +51,7 @@ class Publisher:
             done(error)
 
     def _attributes(self) -> None:
-        """Propose the name and the client URLs, once the member appears in its own membership.
+        """Propose the member's name and client URLs, once the member appears in its own copy of the member list.
 
         If a joining member published its name earlier, it might receive no entries before the leader's snapshot.
         """

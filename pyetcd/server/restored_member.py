@@ -1,4 +1,7 @@
-"""An in-memory member that starts from a past state. It accepts writes, which are lost when it stops."""
+"""An in-memory member that starts from the data of a past revision.
+
+The member accepts writes, which are lost when it stops.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,7 @@ def in_memory(state: PastState) -> MemoryState:
 
 
 def load_from(backend: MemoryState) -> Load:
-    """Return the ``Load`` function with which ``build`` creates a server on this backend."""
+    """Return a ``Load`` function that makes ``server.build`` create the server on the given backend."""
 
     def load(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState:
         own_id, cluster_id, members = first_members(config)
@@ -50,7 +53,7 @@ def load_from(backend: MemoryState) -> Load:
 
 
 class PastServer:
-    """A server that calls ``serving`` when it begins to accept clients."""
+    """A server for restored data, which calls ``serving`` when it begins to accept clients."""
 
     def __init__(self, server: Server, serving: Callable[[], object]) -> None:
         self.server = server

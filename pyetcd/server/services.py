@@ -40,7 +40,7 @@ from pyetcd.transport.http2.send_buffer import Traffic
 
 
 class Service(Protocol):
-    """A service in api/rpc, which provides a list of methods."""
+    """A gRPC service from api/rpc, which provides a list of methods."""
 
     def methods(self) -> list[Method]: ...
 

@@ -18,7 +18,10 @@ from pyetcd.version import build, go_arch, go_os, runtime
 
 
 def starting_fields(config: Config, *, member_initialized: bool, initial_cluster: str) -> dict[str, Any]:
-    """Return the fields of ``starting an etcd server``. ``initial_cluster`` is empty for an existing member."""
+    """Return the fields of the log message ``starting an etcd server``.
+
+    ``initial_cluster`` is empty for an existing member.
+    """
     return {
         **_program(config),
         "member-initialized": member_initialized,
@@ -37,7 +40,7 @@ def starting_fields(config: Config, *, member_initialized: bool, initial_cluster
 
 
 def closing_fields(config: Config) -> dict[str, Any]:
-    """Return the fields of ``closing etcd server`` and ``closed etcd server``."""
+    """Return the fields of the log messages ``closing etcd server`` and ``closed etcd server``."""
     return {
         "name": config.name,
         "data-dir": config.data_dir,
@@ -47,7 +50,7 @@ def closing_fields(config: Config) -> dict[str, Any]:
 
 
 def serving_fields(config: Config, member_id: int) -> dict[str, Any]:
-    """Return the fields of ``now serving peer/client/metrics``."""
+    """Return the fields of the log message ``now serving peer/client/metrics``."""
     return {
         "local-member-id": f"{member_id:x}",
         "initial-advertise-peer-urls": _texts(config.initial_advertise_peer_urls),
@@ -59,7 +62,7 @@ def serving_fields(config: Config, member_id: int) -> dict[str, Any]:
 
 
 def compaction_fields(compaction: Compaction, seconds: float, space: StorageUsage) -> dict[str, Any]:
-    """Return the fields of ``finished scheduled compaction``."""
+    """Return the fields of the log message ``finished scheduled compaction``."""
     size, in_use = space.size(), space.size_in_use()
     return {
         "compact-revision": compaction.revision,

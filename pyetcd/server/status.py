@@ -16,7 +16,10 @@ HEALTH = rpc.RangeRequest(key=b"health")
 
 
 class MemberStatus:
-    """Implements http.member_view.StatusSource, metrics.server_collectors.ServerSource and RareEventSource."""
+    """Provides the member's status to the health checks and the metrics.
+
+    Implements http.member_view.StatusSource, metrics.server_collectors.ServerSource and RareEventSource.
+    """
 
     def __init__(self, member: Member, *, unversioned_storage: bool = False) -> None:
         self.member = member

@@ -27,7 +27,7 @@ DEFAULT_SNAPSHOT_COUNT = 10_000
 
 
 class Snapshot(Protocol):
-    """A point-in-time view of the buckets."""
+    """A point-in-time view of the database buckets."""
 
     @property
     def rows(self) -> Callable[[str], Iterator[tuple[bytes, bytes]]]:
@@ -44,7 +44,7 @@ class StateBackend(Backend, Protocol):
         """Return the size in bytes that etcd's database file would have."""
 
     def size_in_use(self) -> int:
-        """Return the number of bytes in that file that would be in use."""
+        """Return the number of bytes that would be in use in etcd's database file."""
 
     def snapshot(self) -> Snapshot: ...
 
@@ -159,7 +159,7 @@ class DiskStorage:
         self._log.info("saved snapshot to disk", {"snapshot-index": index})
 
     def _checkpoint_failed(self, error: BaseException) -> None:
-        """Log the failure. The WAL keeps all entries, and the next checkpoint retries."""
+        """Log a failed database checkpoint. The WAL keeps all entries, so the next checkpoint can try again."""
         self._log.error("failed to save a checkpoint of the database", error=str(error))
 
 

@@ -11,7 +11,10 @@ from pyetcd.storage.worker import Worker
 
 
 class StorageUsage:
-    """Implements rpc.maintenance.DiskUsage on the database."""
+    """Reports the size of the database, and provides snapshots and defragmentation.
+
+    Implements rpc.maintenance.DiskUsage.
+    """
 
     def __init__(self, backend: StateBackend, worker: Worker) -> None:
         self._worker = worker
@@ -21,7 +24,7 @@ class StorageUsage:
         self._backend = backend
 
     def rows(self) -> Callable[[str], Iterator[tuple[bytes, bytes]]]:
-        """Return a function that reads a snapshot of the current buckets."""
+        """Return a function that reads the rows of each database bucket from a snapshot."""
         return self._backend.snapshot().rows
 
     def defragment_at_start(self, threshold: int, log: Logger) -> None:
@@ -37,5 +40,8 @@ class StorageUsage:
         log.info("Skipping defragmentation", fields)
 
     def defragment(self, done: Callable[[BaseException | None], object]) -> None:
-        """Rewrite the tables on the background thread. As in etcd, writes wait for this. Reads continue."""
+        """Rewrite the RocksDB tables on the background thread.
+
+        As in etcd, writes wait until the rewrite has finished. Reads continue.
+        """
         self._worker.submit(self._compact_files, done)

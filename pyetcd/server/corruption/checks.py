@@ -137,7 +137,9 @@ class CorruptionChecks:
     # -- compactions ----------------------------------------------------------------------------------------------
 
     def _check_compact_hashes(self, done: Callable[[], None]) -> None:
-        """Compare compaction hashes, newest first, until one has been compared with all members."""
+        """Compare this member's compaction hashes with those of its peers, newest first, until a hash has been compared
+        with all members.
+        """
         if not self._member.is_leader:
             done()
             return
@@ -146,7 +148,10 @@ class CorruptionChecks:
         self._check_compaction(unchecked, len(unchecked), done)
 
     def _check_compaction(self, unchecked: list[HashResult], count: int, done: Callable[[], None]) -> None:
-        """Compare the last hash in ``unchecked``. ``count`` is the original length of the list."""
+        """Compare the last compaction hash in the list ``unchecked`` with the peers' hashes.
+
+        ``count`` is the original length of the list.
+        """
         if not unchecked:
             self._finish_compactions(count, done)
             return

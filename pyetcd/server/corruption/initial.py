@@ -1,4 +1,4 @@
-"""Compares the data of a restarting member with its peers before any other peer communication."""
+"""Compares the data of a restarting member with the data of its peers, before any other peer communication."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from pyetcd.transport.tls.client_contexts import ClientContexts
 
 
 def count_mismatches(member: Member, config: Config, own: HashResult, log: Logger) -> int:
-    """Return the number of peers whose data differs at the revision of ``own``. This blocks.
+    """Return the number of peers whose data differs from this member's at the revision of the local hash ``own``.
+
+    This call blocks.
 
     Peers that do not respond, are lagging, or have compacted further are not counted.
     """

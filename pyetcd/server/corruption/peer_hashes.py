@@ -28,12 +28,12 @@ AskHashes = Callable[[int, Callable[[PeerHashes], object]], object]
 
 
 def no_peers(_revision: int, on_response: Callable[[PeerHashes], object]) -> None:
-    """Implement AskHashes for a single node by responding immediately with no hashes."""
+    """Stand in for the hash request to peers (AskHashes) on a single node, by responding immediately with no hashes."""
     on_response({})
 
 
 def request_body(revision: int) -> bytes:
-    """Return the body of a request for ``PATH``."""
+    """Return the body of a hash request to a peer."""
     return json.dumps({"revision": revision}).encode()
 
 
@@ -74,7 +74,10 @@ def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes,
 
 
 class CompactionComparison(NamedTuple):
-    """The result of comparing one compaction. If ``is_final`` is true, older compactions need not be compared."""
+    """The result of comparing the members' hashes for one compaction.
+
+    If ``is_final`` is true, older compactions need not be compared.
+    """
 
     is_final: bool
     corrupt: tuple[int, ...] = ()  # member IDs, or 0 if the corrupt member cannot be identified

@@ -50,7 +50,9 @@ SERVED = frozenset((DirKind.EMPTY, DirKind.STRANGE, DirKind.MEMBER, DirKind.OFFI
 MIGRATED = frozenset((DirKind.EMPTY, DirKind.MIRROR, DirKind.SUCCESSOR))
 EXPORTED = frozenset((DirKind.EMPTY, DirKind.EXPORT))
 REPLACED = frozenset((DirKind.EMPTY, DirKind.REPLACEMENT))
-"""The kinds that a normal start, ``migrate start``, ``migrate export`` and ``migrate replace`` accept."""
+"""Each of these sets lists the directory kinds that one command accepts: a normal start, ``migrate start``,
+``migrate export`` and ``migrate replace``.
+"""
 
 
 class Contents(NamedTuple):
@@ -69,7 +71,7 @@ class Contents(NamedTuple):
 
     @property
     def is_plain(self) -> bool:
-        """True if the directory contains neither etcd's data nor an import of it."""
+        """True if the directory contains neither upstream etcd's data nor data that was imported from etcd."""
         return self.kind not in (DirKind.OFFICIAL, DirKind.UNCLEAR) and self.member == os.path.join(self.path, "member")
 
     def refusal(self, allowed: frozenset[DirKind]) -> str:
@@ -101,7 +103,7 @@ def classify_directory(path: str, wal_dir: str = "") -> Contents:
 
 
 def _member(path: str, directory: str, wal: str) -> Contents:
-    """Classify one member directory."""
+    """Classify the ``member`` directory of a data directory by its contents."""
     state = os.path.join(directory, "snap", "rocks")
     has_state = os.path.exists(os.path.join(state, "CURRENT"))
     if os.path.exists(os.path.join(directory, "snap", "db")):
@@ -154,7 +156,9 @@ def _has_unknown_files(directory: str, left: re.Pattern[str]) -> bool:
 
 
 def _with_migration(found: Contents) -> Contents:
-    """Refine the classification with the migration's state file (migrate/journal.py, migrate/states.py)."""
+    """Refine the classification of a data directory by reading the migration's state file (migrate/journal.py,
+    migrate/states.py).
+    """
     if found.kind is DirKind.EMPTY and os.path.exists(os.path.join(found.path, REPLACEMENT)):
         return found._replace(kind=DirKind.REPLACEMENT)
     directory = os.path.join(found.path, MIGRATION)

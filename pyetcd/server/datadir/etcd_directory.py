@@ -38,7 +38,7 @@ class InUse(Exception):
 
 
 class UnusableDirectory(Exception):
-    """The directory cannot be imported as it is. The message says why, where, and what to do."""
+    """The directory cannot be imported in its current state. The message gives the reason, the path and the remedy."""
 
 
 def etcd_database_path(data_dir: str) -> str:
@@ -69,7 +69,10 @@ class EtcdDirectory:
         self.close()
 
     def read(self) -> ImportedMemberInfo:
-        """Read everything except the rows. Raises BrokenFile, CorruptWal, UnusableDirectory or OSError."""
+        """Read the member's state, except for the database rows.
+
+        Raises BrokenFile, CorruptWal, UnusableDirectory or OSError.
+        """
         if not list_segments(self.wal):
             raise UnusableDirectory(
                 f"no WAL found in {self.wal} for the database {self.database}. If etcd used --wal-dir, pass "
@@ -95,7 +98,9 @@ class EtcdDirectory:
         return found
 
     def _forget_removed(self, found: ImportedMemberInfo) -> None:
-        """Drop the members that are not in the Raft configuration, if the WAL goes back far enough to determine it."""
+        """Drop the members that are no longer in the Raft configuration, if the WAL goes back far enough to reconstruct
+        that configuration.
+        """
         snapshot = newest_snapshot(self.snap, found.applied)
         try:
             contents, _ = read_tail(self.wal, snapshot.index)
@@ -112,7 +117,11 @@ class EtcdDirectory:
             return 0
 
     def _received(self) -> str:
-        """Return the newest received snapshot that etcd recorded but did not rename to ``db``, or ""."""
+        """Return the path of the newest snapshot from the leader that etcd recorded in the WAL but did not rename to
+        ``db``.
+
+        Return "" if there is no such snapshot.
+        """
         applied = self._applied(self.database)
         indexes = (int(name[:16], 16) for name in os.listdir(self.snap) if _RECEIVED.fullmatch(name))
         for index in sorted((index for index in indexes if index > applied), reverse=True):
@@ -193,7 +202,7 @@ def number(reader: BboltReader, name: bytes) -> int:
 
 
 def read_tail(wal: str, after: int, applied: int = 0) -> tuple[WalContents, TornTail | None]:
-    """Return what read_wal() returns and the torn tail, if there is one, without modifying the WAL."""
+    """Read the WAL without modifying it. Return its contents, and the torn tail (an incomplete last record) or None."""
     try:
         return read_wal(wal, after, applied), None
     except TornTail as torn:
@@ -233,7 +242,7 @@ def check_revisions(path: str, raws: Sequence[bytes], bodies: Sequence[bytes], s
 
 
 def _are_puts(raws: Sequence[bytes], bodies: Sequence[bytes], skip: int) -> bool:
-    """Return whether all rows are puts of keys shorter than 128 bytes.
+    """Return whether every row is a put of a key that is shorter than 128 bytes.
 
     This is nearly always true, and the test takes a fifth of the time needed to check each row.
     """

@@ -1,4 +1,5 @@
-"""Implements --force-new-cluster, which turns a member of a lost cluster into a single-node cluster.
+"""Implements --force-new-cluster, which turns a member of a cluster that has lost its quorum into a single-node
+cluster.
 
 As in etcd, the other members are removed by membership changes that are marked as committed without a quorum.
 Uncommitted entries in etcd's WAL are dropped (import_etcd.py). Those in pyetcd's WAL are kept, because a single
@@ -24,7 +25,7 @@ _PEER_URL = "http://localhost:2380"  # etcd's default, for a member that is miss
 
 
 def members_after(members: Mapping[int, MemberInfo], entries: Iterable[Entry]) -> dict[int, MemberInfo]:
-    """Return the members after the membership changes among ``entries`` are applied to ``members``."""
+    """Apply the membership changes in ``entries`` to ``members``, and return the resulting members."""
     found = dict(members)
     for entry in entries:
         if entry.type == EntryType.CONF_CHANGE:
@@ -42,7 +43,7 @@ def _change(members: dict[int, MemberInfo], change: ConfChange) -> None:
 
 
 def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) -> None:
-    """Append entries that remove all other members to the WAL of a stopped member.
+    """Append membership changes to the WAL of a stopped member, so that all other members are removed.
 
     Raises CorruptWal, DiskFailure or OSError.
     """
@@ -64,7 +65,9 @@ def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) ->
 
 
 def standalone_changes(members: Iterable[int], own_id: int, term: int, index: int) -> list[Entry]:
-    """Return the entries after ``index`` that remove all other members and add ``own_id`` if it is missing."""
+    """Return new log entries, numbered after ``index``, that remove all other members and add ``own_id`` if it is
+    missing.
+    """
     ids = sorted(members)
     changes = [ConfChange(ConfChangeType.REMOVE_NODE, other) for other in ids if other != own_id]
     if own_id not in ids:

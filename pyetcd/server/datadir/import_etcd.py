@@ -55,12 +55,15 @@ _PROGRESS_SECONDS = 2.0
 
 
 def import_path(data_dir: str) -> str:
-    """Return the path of the import in ``data_dir``, whether or not it exists."""
+    """Return the directory in ``data_dir`` that holds the data imported from etcd, whether or not the directory
+    exists.
+    """
     return os.path.join(data_dir, IMPORT_DIRECTORY)
 
 
 def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluster: bool = False) -> DataDirectory:
-    """Open the data directory. If it contains etcd's data, open the import of that data, importing it if necessary.
+    """Open the data directory. If it contains etcd's data, open the imported copy of that data, and run the import
+    first if necessary.
 
     Raises InUse, UnusableDirectory, BrokenFile, CorruptWal, DirectoryInUse, DiskFailure or OSError.
     """
@@ -149,7 +152,10 @@ def _import(etcd_directory: EtcdDirectory, data_dir: str, wal_dir: str, log: Log
 
 
 def _remove_leftovers(partial: str, import_dir: str, import_wal: str) -> None:
-    """Remove only the leftovers of an interrupted import. Raises UnusableDirectory if a target has other files."""
+    """Remove the files that an interrupted import left behind.
+
+    Raises UnusableDirectory if a destination directory contains any other files.
+    """
     try:
         with open(os.path.join(partial, RECORD), encoding="utf-8") as file:
             partial_wal = json.load(file)["log"]
@@ -182,7 +188,7 @@ def _announce(found: ImportedMemberInfo, log: Logger) -> None:
 
 
 def _tail(found: ImportedMemberInfo, force_new_cluster: bool, log: Logger) -> tuple[list[Entry], HardState]:
-    """Return the entries after the consistent index, and the matching hard state."""
+    """Return the WAL entries after the database's consistent index, and the matching Raft hard state."""
     identity = metadata.Metadata.FromString(found.contents.metadata)
     old = found.contents.hard_state
     state = raise_term(HardState(old.term, old.vote, found.commit), found.term)
@@ -203,7 +209,7 @@ def _tail(found: ImportedMemberInfo, force_new_cluster: bool, log: Logger) -> tu
 
 
 class CopyProgress(Protocol):
-    """Reports the progress of a copy. Both arguments are in bytes."""
+    """Reports the progress of copying a database. Sizes are passed in bytes."""
 
     def checked(self, in_use: int) -> None: ...
     def copied(self, size: int) -> None: ...
@@ -274,7 +280,7 @@ def _record(found: ImportedMemberInfo, state: HardState) -> dict[str, object]:
 
 
 class _Progress:
-    """Logs the size of a long copy once, and then its progress periodically."""
+    """Logs the total size at the start of a long database copy, and then logs the progress periodically."""
 
     def __init__(self, size: int, log: Logger, now: Callable[[], float] = time.monotonic) -> None:
         self._size = size
@@ -298,7 +304,7 @@ class _Progress:
         )
 
     def copied(self, size: int) -> None:
-        """Count another ``size`` bytes of keys and values."""
+        """Record that another ``size`` bytes of keys and values have been copied."""
         self._copied += size
         now = self._now()
         if now - self._logged_at >= _PROGRESS_SECONDS:

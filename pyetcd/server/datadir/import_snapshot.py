@@ -1,4 +1,4 @@
-"""Creates the data directory of a mirror from a snapshot of the source cluster or from its keys."""
+"""Creates the data directory of a migration's mirror member, from a snapshot of the source cluster or from its keys."""
 
 from __future__ import annotations
 
@@ -32,7 +32,8 @@ MAX_SCANNED_ROWS = 10_000  # the maximum number of rows to search for those chan
 
 @dataclass(frozen=True, slots=True)
 class MirrorBuilder:
-    """Creates the data directory of a mirror.
+    """Creates the data directory of a mirror, which is the member that replicates the source cluster during a
+    migration.
 
     ``config`` is the configuration of the mirror. As with any new member, its identity comes from its own flags.
     """

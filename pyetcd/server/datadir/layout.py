@@ -52,7 +52,10 @@ def lock_and_check(config: Config, log: Logger) -> int:
 
 
 def _check_contents(config: Config, log: Logger) -> None:
-    """Reject a directory based on its contents. The etcd-compatible messages above use only directory names."""
+    """Reject a data directory whose contents cannot be served.
+
+    The earlier checks, which match etcd's, look only at directory names.
+    """
     found = classify_directory(config.data_dir, config.wal_dir)
     if problem := found.refusal(SERVED):
         raise _startup_error(log, problem)
@@ -64,7 +67,7 @@ def _startup_error(log: Logger, problem: str) -> FatalExit:
 
 
 def identify(path: str, log: Logger) -> str:
-    """Return ``empty``, ``member`` or ``proxy``."""
+    """Classify a data directory as etcd does, and return ``empty``, ``member`` or ``proxy``."""
     try:
         names = sorted(os.listdir(path))
     except FileNotFoundError:

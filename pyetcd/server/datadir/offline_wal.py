@@ -14,7 +14,7 @@ from pyetcd.storage.worker import SteppedWorker
 
 
 class OfflineWal:
-    """A WAL whose writes are on disk when they return. Raises DiskFailure, WalLocked or OSError."""
+    """A WAL writer whose methods return only after the data is on disk. Raises DiskFailure, WalLocked or OSError."""
 
     def __init__(self, contents: WalContents, files: Files) -> None:
         self._files = files
@@ -23,7 +23,7 @@ class OfflineWal:
         self._wal = WriteAheadLog.open(contents, self._worker, lambda action, *args: action(*args), files=files)
 
     def append(self, entries: Sequence[Entry], state: HardState) -> None:
-        """Write the entries, followed by the hard state."""
+        """Write the log entries, followed by the Raft hard state."""
         self._wal.save(Ready(1, state, list(entries), [], True), self._errors.append)
         self._finish()
 

@@ -17,7 +17,10 @@ from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord
 
 
 def newest_snapshot(directory: str, applied: int) -> SnapshotRecord:
-    """Return the newest readable .snap file at or before index ``applied``, or a record with index 0."""
+    """Return the record of the newest readable .snap file at or before index ``applied``.
+
+    If there is no such file, return a record with index 0.
+    """
     found = SnapshotRecord(0, 0, ConfState())
     for name in os.listdir(directory):
         if name.endswith(".snap"):

@@ -43,7 +43,7 @@ class RestoreError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Restore:
-    """The values of etcdutl's flags of the same names."""
+    """The options of a snapshot restore. Each field corresponds to the etcdutl flag of the same name."""
 
     snapshot: str
     data_dir: str
@@ -123,7 +123,9 @@ def _write(plan: Restore, member_id: int, cluster_id: int, members: list[MemberI
 
 
 def _mark_unfinished(backend: RocksBackend) -> None:
-    """Prevent a server from starting on the database until the WAL, which is written last, exists.
+    """Mark the restored database as incomplete, so that no server starts on it before the WAL exists.
+
+    The WAL is written last.
 
     Otherwise a server could start with only some of the keys after a restore was killed.
     """
@@ -133,7 +135,7 @@ def _mark_unfinished(backend: RocksBackend) -> None:
 
 
 def _copy(plan: Restore, backend: RocksBackend) -> None:
-    """Copy all rows except the member records of the old cluster."""
+    """Copy all database rows from the snapshot, except for the member records of the old cluster."""
     last = 0
     with BboltReader(plan.snapshot) as reader:
         for bucket in Bucket:
@@ -153,13 +155,16 @@ def _copy(plan: Restore, backend: RocksBackend) -> None:
 
 
 def _bump(backend: RocksBackend, revision: int) -> None:
-    """Raise the revision by writing an empty row. The row must match etcdutl's, so that all members agree."""
+    """Increase the revision for --bump-revision by writing an empty row.
+
+    The row must match etcdutl's row, so that all members agree.
+    """
     backend.put(Bucket.KEY, main_key(revision), b"")
     backend.put(Bucket.META, SCHEDULED, main_key(revision))
 
 
 def _join(backend: RocksBackend, cluster_id: int, members: list[MemberInfo]) -> Membership:
-    """Update the database as if the WAL's membership changes had been applied."""
+    """Record the members of the new cluster in the database, as if the WAL's membership changes had been applied."""
     membership = Membership(backend, cluster_id)
     for member in members:
         membership.add(member)

@@ -32,7 +32,9 @@ def require_raft_extension(data_dir: str) -> None:
 
 
 def find_segment_directory(wal: str) -> str:
-    """Return the directory that contains the segments of ``wal``, whether or not they have been moved aside."""
+    """Return the directory that contains the segment files of ``wal``, whether or not ``retire_wal`` has moved them to
+    a subdirectory.
+    """
     directory = os.path.join(wal, RETIRED_DIRECTORY)
     return directory if not list_segments(wal) and os.path.isdir(directory) else wal
 

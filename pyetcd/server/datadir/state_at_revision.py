@@ -1,4 +1,6 @@
-"""Reconstructs the state at a past revision, as rows of etcd's buckets, from a snapshot and the changes after it.
+"""Reconstructs the database at a past revision from a snapshot and the changes after it.
+
+The result is rows of etcd's bbolt buckets.
 
 Revisions only increase, so the rows of the changes follow the rows of the snapshot. The compact revision is recorded as
 scheduled but not finished. Any server that starts on the rows, including etcd, then finishes the compaction.
@@ -62,7 +64,8 @@ def key_rows(snapshot: Path) -> Iterator[tuple[bool, KeyValue]]:
 
 
 def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
-    """Return what ``revision`` wrote to ``key``, or None if the snapshot file has no such put.
+    """Return the key-value record that the put at ``revision`` wrote to ``key``, or None if the snapshot file has no
+    such put.
 
     Raises BrokenFile or OSError.
     """
@@ -114,7 +117,9 @@ class PastState:
         return sorted({**dict(rows), SCHEDULED: main_key(self.compacted)}.items()) if self.compacted else rows
 
     def _dense_keys(self) -> Iterator[Row]:
-        """Yield the rows after the compact revision, and the latest row of each key that existed at that revision."""
+        """Yield only the rows that compaction keeps: the rows after the compact revision, and the latest row of each
+        key that existed at that revision.
+        """
         begin, stop = main_key(self.compacted), main_key(self.compacted + 1)
         if self._newest is None:
             old = takewhile(lambda row: row[0] < stop, self._keys())
@@ -137,7 +142,10 @@ class PastState:
             yield from self._rows_of(revision, events)
 
     def _rows_of(self, revision: int, events: Iterable[Any]) -> Iterator[Row]:
-        """Yield the rows of a transaction. The position of an event in the transaction is its sub-revision."""
+        """Yield the database rows for the events of one transaction.
+
+        The position of an event in the transaction is its sub-revision.
+        """
         head = revision.to_bytes(8, "big") + b"_"
         for sub, event in enumerate(events):
             kv = event.kv
@@ -155,7 +163,7 @@ class PastState:
             self._bound.pop(key, None)
 
     def _leases(self, rows: list[Row]) -> Iterator[Row]:
-        """Yield the leases that existed, and every lease that a live key refers to.
+        """Yield the leases that existed at the restored revision, and every lease to which an existing key is attached.
 
         Without its lease, a key would never expire.
         """
@@ -167,7 +175,7 @@ class PastState:
 
 
 def state_in(snapshot: Path) -> PastState:
-    """Return the newest state of a snapshot file.  Raises BrokenFile, OSError."""
+    """Return the state at the latest revision of a snapshot file. Raises BrokenFile or OSError."""
     return PastState(snapshot, list, *read_revision_range(snapshot))
 
 

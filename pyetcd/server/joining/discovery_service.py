@@ -48,7 +48,7 @@ class DiscoveryService:
     """A client that is used during startup. Every request blocks and is retried indefinitely."""
 
     def __init__(self, config: Config, log: Logger) -> None:
-        """Raises ConfigError for endpoints and certificates that cannot be used."""
+        """Create the client. Raises ConfigError if an endpoint or a certificate cannot be used."""
         self._config = config
         self._log = log
         self._prefix = f"/_etcd/registry/{config.discovery_token}"
@@ -87,7 +87,7 @@ class DiscoveryService:
         self._log.warn("failed to connect to the discovery service", error=error)
 
     def join(self, own_id: int, own: str) -> str:
-        """Register as ``own``, wait for all members, and return the initial cluster.  Raises ConfigError."""
+        """Register this member (``own``), wait for all members, and return the initial cluster. Raises ConfigError."""
         try:
             cluster = self._join(f"{self._prefix}/members/{format_id(own_id)}", own)
         except ConfigError as error:
@@ -112,9 +112,9 @@ class DiscoveryService:
         return ",".join(list(members.values())[:size])
 
     def _check(self, key: str) -> tuple[int, dict[str, str]]:
-        """Return the cluster size and the registered members.
+        """Return the expected cluster size and the members that have registered so far.
 
-        Raises ConfigError if the cluster is full without ``key``.
+        Raises ConfigError if the cluster is full and does not include the member that registered under ``key``.
         """
         size, members = self._size(), self._members()
         if len(members) >= size and key not in list(members)[:size]:

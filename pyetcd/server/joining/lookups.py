@@ -50,7 +50,7 @@ def addresses(host: str, timeout: float = LOOKUP_TIMEOUT) -> list[str]:
 
 
 class Lookups:
-    """A Resolver that looks up all its host names concurrently on the first call.
+    """Resolves host names to addresses. The first call looks up all of the given host names concurrently.
 
     A name is returned unchanged if it has no address or if its lookup times out.
     """

@@ -14,7 +14,7 @@ LONGEST_NAME = 254
 
 
 class Resolvers(NamedTuple):
-    """Resolver settings. The defaults are those of Go's resolver, which etcd uses."""
+    """The DNS resolver settings. The defaults are those of Go's resolver, which etcd uses."""
 
     servers: Sequence[str] = ("127.0.0.1", "::1")
     search: Sequence[str] = ()
@@ -69,7 +69,7 @@ def _is_address(fields: Sequence[str]) -> bool:
 
 
 def _own_domain() -> list[str]:
-    """Return the domain of this machine, if its name has one."""
+    """Return the domain part of this machine's host name, if the host name has a domain."""
     _, _, domain = socket.gethostname().partition(".")
     return [domain] if domain else []
 

@@ -96,7 +96,7 @@ def _check_never_started(own: MemberInfo, members: Sequence[MemberInfo]) -> None
 def _match(
     name: str, cluster: Mapping[str, Sequence[Url]], members: Sequence[MemberInfo], resolve: Resolver
 ) -> MemberInfo:
-    """Return the member whose URLs match the entry for ``name``.
+    """Return the cluster member whose peer URLs match the --initial-cluster entry for ``name``.
 
     All other members must also be in --initial-cluster.
     """

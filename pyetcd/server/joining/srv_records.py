@@ -33,7 +33,7 @@ class InvalidResponse(OSError):
 
 
 def find_members(config: Config, log: Logger) -> tuple[list[str], str]:
-    """Return ``name=URL`` for each member, and the text of any errors. This blocks."""
+    """Look up the SRV records, and return ``name=URL`` for each member and the text of any errors. This call blocks."""
     nodes: list[str] = []
     problems = []
     suffix = f"-{config.discovery_srv_name}" if config.discovery_srv_name else ""
@@ -58,7 +58,7 @@ def find_members(config: Config, log: Logger) -> tuple[list[str], str]:
 
 
 def _nodes(config: Config, scheme: str, service: str) -> Iterator[str]:
-    """Yield the members of a service.
+    """Yield the cluster members that the SRV records of one service list.
 
     The member at an advertised address gets the local name, and others are numbered.
     """
@@ -104,7 +104,10 @@ def lookup(name: str) -> list[tuple[str, int]]:
 
 
 def _lookup_one(name: str, resolvers: Resolvers) -> list[tuple[str, int]]:
-    """Query the records of exactly this name. Raises NotFound with the server and the reason."""
+    """Query the SRV records of exactly this name, without the search list.
+
+    Raises NotFound with the name server and the reason.
+    """
     problem = ""
     for server in [*resolvers.servers] * resolvers.attempts:
         server_label = f"[{server}]" if ":" in server else server
@@ -121,7 +124,7 @@ def _lookup_one(name: str, resolvers: Resolvers) -> list[tuple[str, int]]:
 
 
 def _records(response: dns.Message) -> list[tuple[str, int]]:
-    """Return the targets in a response, or an empty list for an unknown name.
+    """Return the SRV targets in a DNS response, or an empty list if the name does not exist.
 
     Raises OSError if another server should be tried.
     """

@@ -1,4 +1,7 @@
-"""A local proxy to a TLS server. The gRPC client cannot skip certificate verification, but OpenSSL can."""
+"""A local proxy to a TLS server, for connecting without certificate verification.
+
+The gRPC client cannot skip verification, but OpenSSL can.
+"""
 
 from __future__ import annotations
 
@@ -25,10 +28,15 @@ _CONNECT_TIMEOUT = 60.0
 
 
 class TLSTunnel:
-    """Forwards each connection to ``address`` to ``host:port`` over TLS. Runs on its own thread."""
+    """Accepts local connections at ``address``, and forwards each connection to ``host:port`` over TLS.
+
+    The tunnel runs on its own thread.
+    """
 
     def __init__(self, host: str, port: int, context: ssl.SSLContext, failed: Callable[[Exception], object]) -> None:
-        """``failed`` is called on the tunnel's thread with the error of each failed connection attempt."""
+        """Create the tunnel. ``failed`` is called on the tunnel's thread with the error of each failed connection
+        attempt.
+        """
         context.set_alpn_protocols(["h2"])
         self._directory = TemporaryDirectory(prefix="pyetcd-")  # not accessible to other users
         path = str(Path(self._directory.name) / "tls")
@@ -84,7 +92,9 @@ class _TunnelFactory(Factory):
 
 
 class _End(Proxy):
-    """One end of the tunnel. When it closes, the other end is closed after its last byte has been sent."""
+    """One of the two connections of a tunnel. When this connection closes, the other connection is closed after it has
+    sent all pending data.
+    """
 
     transport: Any
 

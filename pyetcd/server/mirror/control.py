@@ -32,10 +32,13 @@ DEACTIVATE = 2
 
 
 class MirrorControl:
-    """Controls a mirror member. migrate/mirror_interface.py documents the contract of each method."""
+    """Controls a mirror, which is the member that replicates the source cluster during a migration.
+
+    migrate/mirror_interface.py documents the contract of each method.
+    """
 
     def __init__(self, mirror: MirroredMember, end: Callable[[], object]) -> None:
-        """``end`` stops the server."""
+        """Create the control interface. ``end`` is the function that stops the server."""
         self._mirror = mirror
         self._parts = mirror.parts
         self._member = mirror.parts.member
@@ -67,7 +70,9 @@ class MirrorControl:
         return self._member.store.compact_revision
 
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
-        """Apply all requests with one WAL write, and return the keys whose results differ from the source cluster's."""
+        """Apply replicated requests with a single WAL write, and return the keys whose results differ from those in the
+        source cluster.
+        """
         futures: list[Future[ApplyResult]] = []
 
         def propose() -> None:

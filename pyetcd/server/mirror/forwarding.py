@@ -1,4 +1,5 @@
-"""Forwards the writes of a fenced member to the source cluster, and returns the responses.
+"""Forwards client writes to the source cluster while this member may not accept writes itself, and relays the
+responses.
 
 A response is delayed until the mirror has reached its revision, so a client can read its own writes. Reads are as
 current as reads from the source cluster (source_reads.py). Each response gets this member's header. Writes are not
@@ -39,7 +40,7 @@ class Outbound(SourceCluster, Protocol):
 
 
 class Forwarding:
-    """Implements mirror.write_gate.Forwarder. Runs on the event loop."""
+    """Forwards writes to the source cluster. Implements mirror.write_gate.Forwarder, and runs on the event loop."""
 
     def __init__(self, member: Member, outbound: Outbound, loop: ServerLoop) -> None:
         self.member = member
@@ -79,7 +80,9 @@ class Forwarding:
             each.end(Code.UNAVAILABLE, text)
 
     def end_waiting(self) -> None:
-        """Cancel the requests that are waiting for other clients, because they would wait forever."""
+        """Cancel the forwarded requests that are waiting for other clients, such as Lock requests, because they would
+        wait forever.
+        """
         for path, cancel in list(self._in_flight.values()):
             if path in WAITS_FOR_OTHERS:
                 cancel()
@@ -97,7 +100,7 @@ class Forwarding:
         call.reply(self.member.header(revision) + without_header(body))
 
     def when(self, revision: int, action: Callable[[], object]) -> None:
-        """Run ``action`` once the mirror has this revision."""
+        """Run ``action`` once this member has replicated the source cluster up to ``revision``."""
         if self.member.store.revision >= revision:
             action()
         else:
@@ -105,7 +108,7 @@ class Forwarding:
             heappush(self._waiting, (revision, self._order, action))
 
     def arrived(self) -> None:
-        """Run the actions that were waiting for the mirror to reach its current revision."""
+        """Run the actions that were waiting for a revision that this member has now replicated."""
         revision = self.member.store.revision
         while self._waiting and self._waiting[0][0] <= revision:
             action = heappop(self._waiting)[2]

@@ -1,4 +1,7 @@
-"""A member that replicates another cluster behind a write gate until the cutover makes it the primary."""
+"""A member that replicates another cluster until the cutover makes it the primary.
+
+Until then, an interceptor (the write gate) rejects, holds or forwards client writes.
+"""
 
 from __future__ import annotations
 
@@ -36,18 +39,23 @@ class MirroredMember:
         self.gate.set(WritePolicy.OPEN if takes_writes else WritePolicy.HOLD)
 
     def _add_member(self, start: Callable[[Call, bytes], object], call: Call, message: bytes) -> None:
-        """Reject new members while this member may still need to replicate the other cluster, as after a rollback."""
+        """Reject a MemberAdd request while this member may still need to replicate the other cluster, such as after a
+        rollback.
+        """
         if self.admits_others:
             start(call, message)
         else:
             fail(call, Migrating())
 
     def forward_to(self, forwarding: Forwarding) -> None:
-        """Set the destination for the writes that the gate forwards."""
+        """Set the destination to which client writes are forwarded."""
         self.gate.forwarder = self.forwarding = forwarding
 
     def take_over(self) -> None:
-        """Accept writes, and start lease expiry and auto-compaction. This is idempotent."""
+        """Become the primary: accept writes, and start lease expiry and auto-compaction.
+
+        Repeated calls have no further effect.
+        """
         if not self.takes_writes:
             self.takes_writes = True
             self._duties.start()

@@ -1,4 +1,7 @@
-"""A server for a mirror member, which notifies the migration when it begins to serve and when it stops."""
+"""The server of a member that mirrors another cluster.
+
+The server notifies the migration when it begins to serve and when it stops.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,9 @@ HAS_OTHERS = (
 
 
 class MirrorServer:
-    """Starts and stops a Server together with its mirror. Implements process.serve.ServerLike."""
+    """Starts and stops a Server that mirrors another cluster during a migration. Implements
+    process.serve.ServerLike.
+    """
 
     def __init__(
         self,
@@ -31,7 +36,7 @@ class MirrorServer:
         stopping: Callable[[], object],
         end: Callable[[], object],
     ) -> None:
-        """Wrap ``server`` as a mirror.
+        """Wrap ``server`` so that it can mirror another cluster.
 
         - ``takes_writes`` says whether the member accepts writes from the start.
         - ``serving`` is called with the member's MirrorControl when the member begins to serve.

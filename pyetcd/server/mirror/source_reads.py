@@ -27,11 +27,13 @@ class SourceCluster(Protocol):
     """The cluster that is being replicated."""
 
     def latest(self, known: Known) -> None:
-        """Request a revision that includes every write acknowledged so far."""
+        """Ask the source cluster for a revision that includes every write acknowledged so far."""
 
 
 class SourceReads:
-    """The reads that are waiting for the mirror to catch up. Runs on the event loop.
+    """The linearizable reads that are waiting for this member to catch up with the source cluster.
+
+    Runs on the event loop.
 
     ``when(revision, action)`` runs an action once the mirror has reached a revision.
     """
@@ -46,7 +48,10 @@ class SourceReads:
         self._requesting = False
 
     def read(self, call: Call, action: Callable[[], object]) -> None:
-        """Run ``action`` once the mirror has every write acknowledged so far, or fail the request if it cannot."""
+        """Run ``action`` once this member has replicated every write acknowledged so far.
+
+        If that is not possible, fail the request.
+        """
         self._next.append((call, action))
         if not self._requesting:
             self._request_revision()

@@ -1,4 +1,7 @@
-"""The write gate of a mirror, which lets reads pass and rejects, holds or forwards writes.
+"""The write gate, an interceptor that rejects, holds or forwards client writes while this member mirrors another
+cluster.
+
+Reads are allowed.
 
 The gate is an interceptor, so a member without a gate has no overhead. Held writes proceed in arrival order when the
 gate opens, and are rejected if the policy changes to REFUSE. While writes are forwarded, reads wait until the mirror
@@ -48,7 +51,7 @@ MAX_HELD_REQUESTS = 10_000
 
 
 class WritePolicy(Enum):
-    """What the gate does with writes."""
+    """How client writes are handled during a migration: accepted, rejected, held, throttled or forwarded."""
 
     OPEN = "open"  # all requests pass
     REFUSE = "refuse"
@@ -80,7 +83,9 @@ def _raise(error: Exception, _call: WaitingCall | None) -> None:
 
 
 class WriteGate:
-    """Applies the current WritePolicy to each write. For ``failed``, see member.loop.Loop."""
+    """An interceptor that applies the current WritePolicy to each client write. member.loop.Loop documents the
+    ``failed`` callback.
+    """
 
     def __init__(
         self,
@@ -93,7 +98,9 @@ class WriteGate:
         self._waiting: list[tuple[Start, Call, bytes]] = []
 
     def intercept(self, method: Method, start: Start) -> Start:
-        """Wrap the handler of a method in INTERCEPTED, so that each request passes through the gate."""
+        """Wrap the handler of a gRPC method that is listed in INTERCEPTED, so that the write policy applies to each
+        request.
+        """
         if method.path in READS:
             return partial(self._read, range_is_serializable, start)
         return partial(self._stream if method.kind is Kind.BIDI else self._unary, method, start)

@@ -36,7 +36,7 @@ class ConnectionPool:
         self._idle.clear()
 
     def _take(self, url: str) -> PeerConnection | None:
-        """Return an open connection, or None."""
+        """Take an open connection from the pool, or return None if there is no idle connection."""
         connections = self._idle.get(url, [])
         while connections:
             if (connection := connections.pop()).is_open:

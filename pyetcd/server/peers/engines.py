@@ -29,7 +29,9 @@ Chance = Callable[[int], int]
 def first_engine(
     config: Config, own_id: int, members: Sequence[MemberInfo], chance: Chance = random.randrange
 ) -> Engine:
-    """Create the engine of a new member, whose first entries add ``members``. Raises ConfigError."""
+    """Create the Raft engine of a new member. The first log entries add ``members`` to the cluster. Raises
+    ConfigError.
+    """
     entries = bootstrap_entries([(member.id, member.to_json()) for member in members])
     if len(members) == 1:
         return SoloEngine.bootstrap(own_id, entries)
@@ -83,7 +85,7 @@ def next_engine(
 
 
 class _Settings(TypedDict):
-    """The arguments that every ClusterEngine is given."""
+    """The constructor arguments that every ClusterEngine receives."""
 
     chance: Chance
     election_ticks: int
@@ -95,7 +97,8 @@ def _settings(config: Config, chance: Chance) -> _Settings:
 
 
 def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> bool:
-    """Return whether the cluster has other members, or had any during ``entries``.
+    """Return whether the cluster has other members now, or had other members at any point in the log entries
+    ``entries``.
 
     A joining member that has received only a term does not know any member yet, not even itself. It also counts as
     having peers, and waits for the leader's log.

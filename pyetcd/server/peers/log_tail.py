@@ -11,7 +11,10 @@ _LOADING_SHARE = 4  # for slow disks, the limit is at least this multiple of the
 
 
 class LogTail:
-    """Truncates the log after every ``every`` entries, and keeps ``spare`` entries for peers that lag slightly.
+    """Decides when to truncate the in-memory Raft log.
+
+    ``every`` is the number of entries between truncations, and ``spare`` is the number of entries that are kept for
+    peers that lag slightly.
 
     A peer that receives a snapshot needs all later entries after it has loaded the snapshot, and loading takes longer
     for a larger database. Without those entries, the peer would need one snapshot after another. The entries are sent
@@ -32,14 +35,19 @@ class LogTail:
         self._began[member] = now
 
     def state_sent(self, member: int, arrived: bool, now: float) -> None:
-        """Record the result of a transfer. This is not called for a member that is removed during the transfer."""
+        """Record the result of a snapshot transfer. This method is not called for a member that is removed during the
+        transfer.
+        """
         was_sent = self._waiting.pop(member, None) is not None
         took = now - self._began.pop(member, now)
         if arrived and was_sent:
             self._waiting[member] = now + max(_LOADING_SECONDS, _LOADING_SHARE * took)
 
     def next_cut(self, applied: int, now: float, matched: Callable[[], Mapping[int, int]]) -> int | None:
-        """Return the index up to which to truncate the log, or None if it is too early. For ``matched``, see Engine."""
+        """Return the index up to which to truncate the log, or None if no truncation is due yet.
+
+        The Engine interface documents ``matched``.
+        """
         last = applied - self._spare
         if last < self._cut + self._every:
             return None

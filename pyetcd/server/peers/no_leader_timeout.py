@@ -14,7 +14,10 @@ MAX_LEADERLESS_ELECTIONS = 2.5
 
 
 class Leaderless:
-    """Lets watch and keep-alive streams with the ``hasleader`` header survive an election, but not a loss of quorum."""
+    """Ends watch and keep-alive streams with the ``hasleader`` header if there is no leader for too long.
+
+    The streams survive an election, but not a loss of quorum.
+    """
 
     def __init__(self, member: Member, services: Services, election_seconds: float) -> None:
         self._member = member

@@ -50,14 +50,17 @@ class PeerCalls:
         self._begin(self._ask_leader(path, body, on_response, headers or {}))
 
     def follow_leader(self) -> None:
-        """Send waiting lease requests to the new leader.  A lease could expire while a paused leader holds them."""
+        """Resend the pending lease requests to the new leader.
+
+        Otherwise, a lease could expire while its renewal waits on a paused former leader.
+        """
         if self._member.leader:
             waiting, self._interruptible = self._interruptible, set()
             for attempt in waiting:
                 attempt.cancel()
 
     def ask_releases(self, on_response: ReleasesKnown) -> None:
-        """Call ``on_response`` with the releases of the peers, or with None if any peer does not respond."""
+        """Call ``on_response`` with the etcd versions that the peers run, or with None if any peer does not respond."""
         self._begin(self._ask_releases(on_response))
 
     def ask_hashes(self, revision: int, on_response: Callable[[PeerHashes], object]) -> None:
@@ -66,7 +69,7 @@ class PeerCalls:
     async def ask(
         self, member: int, method: str, path: str, body: bytes = b"", headers: Mapping[str, str] | None = None
     ) -> HTTPResponse:
-        """Send a request to each URL of the member until one responds. Raises OSError."""
+        """Send a request to a member, trying each of its peer URLs until a response arrives. Raises OSError."""
         known = self._member.membership.members.get(member)
         failure: OSError = ConnectionError(f"member {member:x} has no peer URL")
         for url in known.peer_urls if known is not None else ():

@@ -1,4 +1,4 @@
-"""The files of snapshots from other members: receiving them, loading them, and removing those that Raft ignores."""
+"""Receives and loads the snapshot files from other members, and removes the files of snapshots that Raft ignores."""
 
 from __future__ import annotations
 
@@ -36,13 +36,18 @@ class ReceivedFiles:
 
     @property
     def _storage(self) -> DiskStorage:
-        """The storage, which is on disk.  An in-memory member founds its cluster, so it only sends snapshots."""
+        """The member's on-disk storage. An in-memory member is always the first member of its cluster, so it sends
+        snapshots but never receives them.
+        """
         storage = self._parts.state.storage
         assert isinstance(storage, DiskStorage), "an in-memory member cannot install a snapshot"
         return storage
 
     def begin(self, message: bytes) -> IncomingState:
-        """Return the sink for the database or the tables that follow this raftpb.Message."""
+        """Return the object that receives the snapshot data after this raftpb.Message.
+
+        The data is a bbolt database or a set of RocksDB tables.
+        """
         storage, transfer = self._storage, object()
         index = raft_pb2.Message.FromString(message).snapshot.metadata.index
         self._transfers.add(transfer)
@@ -104,7 +109,7 @@ def _remove(storage: DiskStorage, index: int) -> None:
 
 
 class StateOnDisk:
-    """Implements snapshot_installer.NewState with RocksDB."""
+    """Stores a snapshot from the leader in RocksDB. Implements snapshot_installer.NewState."""
 
     _backend: RocksBackend
 
@@ -140,11 +145,14 @@ class StateOnDisk:
         storage.background.submit(partial(previous.retire, remove), _ignore)
 
     def _remove_previous(self, path: str) -> None:
-        """Remove the previous state, unless a later snapshot is about to make this state the previous one."""
+        """Remove the database that the snapshot has replaced.
+
+        The removal is skipped if a later snapshot is about to replace the current database as well.
+        """
         self._storage.files.may_change()
         if os.path.samefile(path, current_state(self._snap)):
             remove_replaced(self._snap)
 
 
 def _ignore(error: BaseException | None) -> None:
-    """Do nothing, because the next start removes whatever is left."""
+    """Ignore the result of a cleanup, because the next startup removes any files that remain."""

@@ -38,7 +38,7 @@ from pyetcd.storage.worker import Done, Worker
 
 
 class Loaded(NamedTuple):
-    """A received state that is loaded beside the previous state."""
+    """The state from a received snapshot, which is loaded while the member still serves its previous state."""
 
     index: Index  # type: ignore[assignment]  # shadows tuple.index
     unfinished: int | None  # revision of an unfinished compaction
@@ -46,24 +46,30 @@ class Loaded(NamedTuple):
 
 
 class NewState(Protocol):
-    """The storage of one received state.  All methods except ``activate`` run on the background thread."""
+    """The storage for the state from one received snapshot.
+
+    All methods except ``activate`` run on the background thread.
+    """
 
     def read(self) -> tuple[Index, int | None]:
-        """Load the state, and return its index and the revision of an unfinished compaction."""
+        """Load the snapshot's data, and return its key index and the revision of any unfinished compaction."""
 
     def save(self) -> None:
-        """Return when the state is on disk."""
+        """Block until the new state is on disk."""
 
     def accept(self) -> None:
-        """Make this the state that a restart opens."""
+        """Make the new state the state that the member opens after a restart."""
 
     def activate(self) -> None:
-        """Have the member's backend serve this state."""
+        """Switch the member's backend to the new state."""
 
 
 @dataclass(frozen=True, slots=True)
 class SnapshotInstaller:
-    """Installs the snapshots that Raft accepts, one at a time.  ``new_state`` finds the data of a snapshot."""
+    """Installs the snapshots that Raft accepts, one at a time.
+
+    The function ``new_state`` returns the storage for a snapshot's data.
+    """
 
     member: Member
     compactor: Compactor
@@ -125,7 +131,10 @@ def _load(record: SnapshotRecord, state: NewState) -> Loaded:
 
 
 def check_index(consistent_index: int, snapshot_index: int) -> None:
-    """Raise ValueError if a received state is not at the index of its snapshot, because entries would apply twice."""
+    """Raise ValueError if the applied index of a received database differs from the index of its snapshot.
+
+    With such a mismatch, entries could be applied twice.
+    """
     if consistent_index != snapshot_index:
         raise ValueError(
             f"the received database is at entry {consistent_index}, but the snapshot message is for entry "
@@ -134,7 +143,7 @@ def check_index(consistent_index: int, snapshot_index: int) -> None:
 
 
 def read_state(database: str, index: Index) -> int | None:
-    """Fill a new index and its empty backend in one pass over the file. See rebuild.load.
+    """Fill a new key index and an empty backend in one pass over a received bbolt file. See rebuild.load.
 
     Raises BrokenFile or ValueError if the file is corrupt. The rows that were read until then must be discarded.
     """
@@ -148,7 +157,7 @@ def read_state(database: str, index: Index) -> int | None:
 
 
 def read_tables(index: Index) -> int | None:
-    """Fill a new index from the tables of another member. See rebuild.load.
+    """Fill a new key index from the RocksDB tables that another member has sent. See rebuild.load.
 
     All tables are read, which also verifies them. Raises DamagedState, BrokenFile or ValueError, as read_state does.
     """
@@ -167,7 +176,7 @@ def _checked(batches: Iterator[Rows], skip: int) -> Iterator[Rows]:
 
 
 def _stored(reader: BboltReader, backend: Backend, bucket: Bucket) -> Iterator[Rows]:
-    """Store the rows of a bucket in batches, and yield each once it is in the backend."""
+    """Store the rows of a bucket in batches, and yield the rows after they have been written to the backend."""
     for batch in checked_rows(reader, bucket):
         keys, values = zip(*batch, strict=True)
         backend.put_all(bucket, keys, values)
@@ -183,7 +192,8 @@ def replace_state(
     unfinished: int | None,
     attached: Iterable[tuple[bytes, int]],
 ) -> None:
-    """Reload every part of the member from its backend, which now has a later state of the same history.
+    """Reload every component of the member from the backend, after a snapshot has brought the backend to a later state
+    of the same history.
 
     The last three arguments are those of Loaded.  They are computed beforehand, because a pass over a million keys
     takes a second.

@@ -25,7 +25,7 @@ class OutgoingSnapshotLog:
         self._fields: dict[int, dict[str, object]] = {}
 
     def begins(self, to: int, index: int) -> None:
-        """Record the start of a transfer, whose size is not known yet."""
+        """Record the start of a snapshot transfer, whose size is not known yet."""
         self._fields[to] = {"snapshot-index": index, "remote-peer-id": f"{to:x}"}
 
     def measured(self, to: int, size: int) -> None:
@@ -37,7 +37,7 @@ class OutgoingSnapshotLog:
         self._log.info("sending database snapshot", fields)
 
     def ended(self, to: int, arrived: bool) -> None:
-        """Log the result of a transfer. If no connection could be made, the size is unknown."""
+        """Log the result of a snapshot transfer. If no connection could be made, the size is unknown."""
         fields = self._fields.pop(to, {})
         if arrived:
             self._log.info("sent database snapshot to writer", {name: fields.get(name) for name in ("bytes", "size")})
@@ -47,7 +47,8 @@ class OutgoingSnapshotLog:
 
 
 class IncomingState(ReceivedSnapshot):
-    """Receives the database or the tables that follow a raftpb.Message, and logs the transfer.
+    """Receives the snapshot data (a bbolt database or RocksDB tables) that follows a raftpb.Message, and logs the
+    transfer.
 
     verify  runs on the worker with the path of the stored snapshot, and raises an error to refuse the snapshot
     ended   is called when the transfer has succeeded or failed, and can be called twice

@@ -26,7 +26,7 @@ FIRST_WITH_STORAGE_VERSION = ClusterVersion(3, 6)
 
 
 def complete(message: bytes, membership: Membership) -> bytes:
-    """Add the members to a MsgSnap, where releases before 3.7 look for them."""
+    """Add the member list to a MsgSnap message, because etcd releases before 3.7 read the members from that message."""
     snapshot = raft_pb2.Message.FromString(message)
     snapshot.snapshot.data = json.dumps(v2_store(membership), separators=(",", ":")).encode()
     return snapshot.SerializeToString()
@@ -38,7 +38,7 @@ async def database(
     turn: Callable[[], Awaitable[object]],
     measured: Callable[[int], object] = lambda size: None,
 ) -> AsyncIterator[bytes]:
-    """Yield the bbolt file in chunks, and await ``turn`` between them to let the event loop run.
+    """Yield the bbolt file in chunks. ``turn`` is awaited between chunks, so that the event loop can run other work.
 
     ``measured`` is called with the file size before the first chunk.
     """
@@ -57,7 +57,9 @@ async def database(
 
 
 async def or_failure(pieces: AsyncIterator[bytes], failed: Callable[[Exception], object]) -> AsyncIterator[bytes]:
-    """Yield the chunks. After a read error, call ``failed`` and end the transfer as if the connection were lost."""
+    """Yield the chunks of a snapshot. After a read error, call ``failed`` and end the transfer as if the connection
+    were lost.
+    """
     try:
         async for piece in pieces:
             yield piece
@@ -69,7 +71,7 @@ async def or_failure(pieces: AsyncIterator[bytes], failed: Callable[[Exception],
 
 
 def _joined(pages: Iterator[bytes]) -> Iterator[bytes]:
-    """Combine pages into larger chunks."""
+    """Combine bbolt pages into larger chunks."""
     held: list[bytes] = []
     size = 0
     for page in pages:
@@ -83,7 +85,7 @@ def _joined(pages: Iterator[bytes]) -> Iterator[bytes]:
 
 
 def _fitting(rows: Iterable[Row], cluster_version: str) -> Iterator[Row]:
-    """Set the storage version to the cluster version.
+    """Set the storage version in an outgoing snapshot to the cluster version.
 
     A member cannot start with a newer storage version, and releases before 3.6 do not have one.
     """
@@ -98,7 +100,7 @@ def _fitting(rows: Iterable[Row], cluster_version: str) -> Iterator[Row]:
 
 
 def v2_store(membership: Membership) -> dict[str, object]:
-    """Return the smallest v2 store that all releases accept."""
+    """Return the smallest serialized v2 store that every etcd release accepts in a snapshot message."""
     members = [_member(member) for member in membership.sorted()]
     removed = [_node(f"/0/removed_members/{id:x}") for id in sorted(membership.removed)]
     top = [_directory_node("/0/members", members), _directory_node("/0/removed_members", removed)]

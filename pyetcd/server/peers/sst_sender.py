@@ -1,4 +1,7 @@
-"""Prepares a snapshot for another pyetcd member: the RocksDB tables, and the message that gives their index."""
+"""Prepares a snapshot for another pyetcd member.
+
+The snapshot consists of the RocksDB table files and a Raft message with their log index.
+"""
 
 from __future__ import annotations
 
@@ -21,14 +24,14 @@ PIECE_BYTES = 512 << 10
 
 
 class Copied(NamedTuple):
-    """Tables that are ready to be sent, and the raftpb.Message that precedes them."""
+    """RocksDB table files that are ready to be sent, and the raftpb.Message that precedes them."""
 
     message: bytes
     tables: SentTables
 
 
 def copy_state(backend: RocksBackend, directory: str, message: bytes) -> Copied:
-    """Copy the state into a new directory.  This blocks, and may run on any thread.
+    """Copy the member's database into a new directory. This call blocks, and may run on any thread.
 
     Entries are applied in the meantime, so the returned message can have a higher index than ``message``.  Raises
     DiskFailure, or LookupError if the membership has changed.
@@ -43,7 +46,10 @@ def copy_state(backend: RocksBackend, directory: str, message: bytes) -> Copied:
 
 
 def _with_position(message: bytes, directory: str) -> bytes:
-    """Return the message with the index and term of the copy in ``directory``, and remove the copy's unused tables."""
+    """Return the snapshot message with the Raft index and term of the database copy in ``directory``.
+
+    Also remove the RocksDB tables that the copy does not use.
+    """
     state = RocksBackend(directory, read_only=True)
     try:
         index, term, members = (state.get(Bucket.META, key) or b"" for key in (CONSISTENT_INDEX, TERM, CONF_STATE))
@@ -67,7 +73,9 @@ def _with_position(message: bytes, directory: str) -> bytes:
 
 
 async def pieces(tables: SentTables, reactor: Reactor) -> AsyncIterator[bytes]:
-    """Yield the tables in chunks. They are read on a thread, so a slow disk does not block the event loop."""
+    """Yield the RocksDB table files in chunks. The files are read on a thread, so that a slow disk does not block the
+    event loop.
+    """
     pool = reactor.getThreadPool()
     while piece := await deferToThreadPool(reactor, pool, tables.read, PIECE_BYTES):
         yield piece

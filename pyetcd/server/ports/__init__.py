@@ -1,1 +1,1 @@
-"""Binds the sockets and opens the ports, each with its protocols."""
+"""Binds the member's sockets, and serves the appropriate protocols on each port."""

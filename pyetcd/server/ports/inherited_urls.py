@@ -37,7 +37,10 @@ class InheritedAddresses:
             self._poll()
 
     def stop(self) -> None:
-        """Stop polling. Ports that are open are closed together with the other ports."""
+        """Stop checking whether the inherited URLs are free.
+
+        Ports that are already open are closed together with the member's other ports.
+        """
         self._cancel()
 
     def _poll(self) -> None:
@@ -50,7 +53,7 @@ class InheritedAddresses:
             self._close_listeners()
 
     def _are_free(self) -> bool:
-        """Return whether the other member has been removed.
+        """Return whether the member that used the inherited URLs has been removed from the cluster.
 
         A member that is only down will need its addresses again.
         """
@@ -61,7 +64,7 @@ class InheritedAddresses:
         return not any(self._from.intersection(each.peer_urls) for each in members.values())
 
     def _take(self, url: Url) -> None:
-        """Open a port on one address if it is free. The old process may not have exited yet."""
+        """Listen on one inherited address if it is free. The process of the removed member may not have exited yet."""
         try:
             self._open[url] = self._ports.open_client(self._listeners.bind_client(url))
         except (CannotListen, ListenError) as error:

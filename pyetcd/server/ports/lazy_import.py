@@ -11,7 +11,7 @@ from pyetcd.transport.net.reactor_loop import Reactor
 
 
 class LoadedOnThread:
-    """Calls ``load``, which imports the library, once on first use."""
+    """Imports a library on a background thread at first use. ``load`` performs the import, and is called only once."""
 
     def __init__(self, load: Callable[[], object], reactor: Reactor) -> None:
         self._load = load

@@ -33,7 +33,7 @@ class ListenError(Exception):
 
 
 class ServingError(ListenError):
-    """The addresses are valid, but TLS cannot be set up."""
+    """The listen addresses are valid, but TLS cannot be set up."""
 
 
 @dataclass(slots=True)
@@ -76,11 +76,11 @@ class Listeners:
 
     @property
     def split(self) -> bool:
-        """True if HTTP has separate sockets, in which case the other client sockets serve only gRPC."""
+        """True if HTTP is served on separate sockets, in which case the other client sockets serve only gRPC."""
         return bool(self._config.listen_client_http_urls)
 
     def bind(self) -> None:
-        """Bind all sockets, or none.  Raises ListenError."""
+        """Bind all sockets. If any socket cannot be bound, no socket stays bound. Raises ListenError."""
         try:
             self._bind_peers()
             self._bind_clients()
@@ -139,7 +139,9 @@ class Listeners:
                 raise
 
     def _bind_peer(self, listener: BoundListener, info: TLSInfo) -> None:
-        """Bind a socket without listening yet, so that connections from peers are refused instead of waiting."""
+        """Bind a peer socket without listening yet, so that early connections from peers are refused instead of
+        queued.
+        """
         self._bind(listener, listen=False)
         if listener.url.is_secure:
             if info.empty:
@@ -167,7 +169,7 @@ class Listeners:
             self._secure_clients(secure, info)
 
     def bind_client(self, url: Url) -> BoundListener:
-        """Bind one more socket for clients, while the member serves.  Raises CannotListen, ListenError."""
+        """Bind an additional client socket while the member is running. Raises CannotListen or ListenError."""
         listener = BoundListener(url, plain=not url.is_secure, secure=url.is_secure)
         self._bind(listener)
         if url.is_secure:
@@ -246,7 +248,9 @@ class Listeners:
             raise ListenError(str(problem)) from None
 
     def _with_own(self, info: TLSInfo, wanted: bool, side: str, urls: Iterable[Url]) -> TLSInfo:
-        """Return ``info``, with a self-signed certificate if automatic TLS is enabled and no certificate is set."""
+        """Return the TLS settings ``info``, with a self-signed certificate added if automatic TLS is enabled and no
+        certificate is set.
+        """
         if not wanted:
             return info
         if not info.empty:

@@ -66,7 +66,7 @@ def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | Non
 
 
 def _peers(parts: MemberParts, current: Callable[[], Transport | None]) -> list[PeerStatus]:
-    """Return the status of each peer. Without a transport, each added member has an empty status."""
+    """Return the status of each peer. Without a peer transport, each member that has been added has an empty status."""
     transport = current()
     if transport is not None:
         return [*transport.departed, *(peer.status for peer in transport.peers.values() if not peer.remote)]

@@ -12,7 +12,9 @@ _OPEN_MAX = 10_240
 
 
 def raise_file_limit(log: Logger) -> bool:
-    """Raise the limit. If it is still too low for a member, log etcd's message and return False."""
+    """Raise the limit on open files. If the limit is still too low for a member, log etcd's message and return
+    False.
+    """
     _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))

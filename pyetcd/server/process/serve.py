@@ -33,7 +33,7 @@ from pyetcd.storage.worker import SWITCH_INTERVAL
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.reactor_loop import Reactor
 
-SHUTDOWN_TIMEOUT = 20.0  # the shutdown time limit, in case the disk or a thread hangs; Kubernetes waits 30 seconds
+SHUTDOWN_TIMEOUT = 20.0  # seconds allowed for shutdown, in case the disk or a thread hangs; Kubernetes waits 30
 
 
 class ServerLike(Protocol):
@@ -118,7 +118,9 @@ class Process:
     # -- failures -------------------------------------------------------------------------------------------------
 
     def _fail(self, error: Exception) -> None:
-        """Prepare the final log message. etcd uses one of three messages, depending on the stage that failed."""
+        """Prepare the final log message of a failed server. etcd uses one of three messages, depending on the stage
+        that failed.
+        """
         message, error_text = messages.START_FAILED, readable(error)
         if isinstance(error, ServingError):
             self.log.error("setting up serving from embedded etcd failed.", error=error_text)
@@ -149,7 +151,7 @@ def serve(
     build: Callable[[Process], ServerLike] = Process.plain_server,
     failed: Callable[[Exception], object] = lambda _: None,
 ) -> int:
-    """Run the server that ``build`` creates until it stops, and return the status for end_process().
+    """Run the server that ``build`` creates until the server stops, and return the exit status for end_process().
 
     If the server fails to start or to keep running, ``failed`` is called with the error after the last log message.
     """

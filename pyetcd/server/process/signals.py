@@ -20,7 +20,9 @@ def go_name(number: int) -> str:
 
 
 def end_at_once() -> None:
-    """Let SIGTERM and SIGINT kill the process immediately until on_stop_signals() is called, as etcd does at startup.
+    """Let SIGTERM and SIGINT kill the process immediately, as they do during etcd's startup.
+
+    This lasts until on_stop_signals() is called.
 
     Startup can take minutes. No data is lost, because the files on disk are consistent at all times.
     """
@@ -77,7 +79,10 @@ def end_process(status: int) -> NoReturn:
 
 
 def end_by_signal(number: int) -> NoReturn:
-    """Kill this process with the signal that stopped it. PID 1 cannot be killed that way, so it exits with status 0."""
+    """Kill this process with the signal that requested the shutdown.
+
+    PID 1 cannot be killed in that way, so it exits with status 0.
+    """
     try:
         if os.getpid() != 1:
             _restore_default_handler(number)

@@ -1,4 +1,4 @@
-"""systemd's readiness protocol: one datagram to the socket that NOTIFY_SOCKET names."""
+"""Implements systemd's readiness notification, which is one datagram to the socket that NOTIFY_SOCKET names."""
 
 from __future__ import annotations
 

@@ -14,6 +14,9 @@ a new version of cryptography.
 
 
 def block_unused_libraries() -> None:
-    """Make the imports of these libraries fail. Call this before Twisted is imported, and only in a pyetcd process."""
+    """Make imports of Twisted's optional TLS and HTTP/2 libraries fail.
+
+    Call this function before Twisted is imported, and only in a pyetcd process.
+    """
     for name in _UNUSED:
         sys.modules.setdefault(name, None)  # type: ignore[arg-type]  # None makes the import fail

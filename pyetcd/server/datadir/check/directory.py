@@ -33,7 +33,7 @@ from pyetcd.storage.wal_reader import CorruptWal, WalContents
 
 
 class CannotCheck(Exception):
-    """The directory contains nothing to check, or is in use. The message says which."""
+    """The directory contains nothing to check, or is in use. The message gives the reason."""
 
 
 def check_directory(path: str, wal_dir: str = "", *, original: bool = False, progress: Progress) -> Report:
@@ -96,7 +96,10 @@ def _check_pyetcd(path: str, member: str, wal_dir: str, progress: Progress) -> R
 
 
 def _applied_index(backend: RocksBackend) -> int:
-    """Return the applied index, or 0 if its table is corrupt. The database check reports that corruption."""
+    """Return the applied index, or 0 if the RocksDB table that stores it is corrupt.
+
+    The database check reports that corruption.
+    """
     try:
         return _number(backend, CONSISTENT_INDEX)
     except DiskFailure:
@@ -169,7 +172,7 @@ class _Pages:
 def _check_state(
     backend: RocksBackend, contents: WalContents | None, report: Report, state: Part, progress: Progress
 ) -> None:
-    """Read every row of every bucket. An unreadable table or page ends the check."""
+    """Read every row of every database bucket. An unreadable RocksDB table or bbolt page ends the check."""
     try:
         part = report.part("revisions")
         skip, batches = backend.columns(Bucket.KEY, BATCH)
@@ -190,7 +193,7 @@ def _check_state(
 
 
 def _check_store(backend: RocksBackend, part: Part) -> None:
-    """Check the invariants of a store that is loaded from these rows."""
+    """Load a key-value store from the database rows, and check the store's invariants."""
     store = Store(backend)
     try:
         store.load()

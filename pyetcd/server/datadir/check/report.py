@@ -1,4 +1,4 @@
-"""Data classes for the results of a check."""
+"""Data classes for the results of a data directory check."""
 
 from __future__ import annotations
 
@@ -13,7 +13,9 @@ Progress = Callable[[str, int], object]
 
 @dataclass(slots=True)
 class Part:
-    """The results for one part of the directory: a summary of its contents and any problems."""
+    """The check results for one part of the data directory, such as the WAL: a summary of its contents and any
+    problems.
+    """
 
     name: str
     detail: str = ""
@@ -42,7 +44,7 @@ class Report:
     parts: list[Part] = field(default_factory=list)
 
     def part(self, name: str) -> Part:
-        """Add a part and return it."""
+        """Add a section for one checked part of the data directory, and return the section."""
         self.parts.append(Part(name))
         return self.parts[-1]
 

@@ -1,4 +1,6 @@
-"""Checks that each row of the ``key`` bucket matches its revision and follows from the key's previous row."""
+"""Checks that each row of the ``key`` bucket matches its revision and is consistent with the previous row for the same
+key.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_revision, text
 
 
 class RowHistory:
-    """A summary of the rows that have been checked so far.
+    """A summary of the rows of the ``key`` bucket that have been checked so far.
 
     ``newest`` maps every live key to its (create revision, version, lease).
     """
@@ -23,7 +25,7 @@ class RowHistory:
 
 
 def check_rows(skip: int, batches: Iterable[Rows], part: Part, progress: Progress) -> RowHistory:
-    """Check every row. The first ``skip`` bytes of each row key are a prefix that is ignored."""
+    """Check every row of the ``key`` bucket. The first ``skip`` bytes of each row key are a prefix that is ignored."""
     history = RowHistory()
     for raws, bodies in batches:
         for raw, body in zip(raws, bodies, strict=True):

@@ -68,7 +68,7 @@ def check_position(contents: WalContents, applied: int, term: int, part: Part) -
 
 
 def check_snapshots(snap: str, part: Part) -> None:
-    """Check that every .snap file can be read and has the right name."""
+    """Check that every .snap file can be read, and that its name matches its index and term."""
     names = sorted(name for name in os.listdir(snap) if name.endswith(".snap")) if os.path.isdir(snap) else []
     for name in names:
         path = os.path.join(snap, name)
