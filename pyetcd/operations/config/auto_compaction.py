@@ -50,7 +50,10 @@ class AutoCompactor(Protocol):
 
 
 class PeriodicCompactor:
-    """Keeps the history of the last ``period``. A failed compaction is retried at the next sample."""
+    """Compacts periodically, and keeps the history of the most recent ``period``.
+
+    A failed compaction is retried the next time the revision is sampled.
+    """
 
     def __init__(self, period: Retention, now: float, revision: int) -> None:
         if period <= 0:

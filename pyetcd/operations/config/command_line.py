@@ -25,7 +25,7 @@ class HelpRequested(Exception):
 
 
 def parse_command_line(arguments: Sequence[str]) -> Settings:
-    """Read the arguments (without the program's name).  Raises UsageError or HelpRequested."""
+    """Parse the arguments, which do not include the program name. Raises UsageError or HelpRequested."""
     settings = Settings()
     position = 0
     while position < len(arguments):

@@ -181,7 +181,7 @@ def build_config(settings: Settings) -> Config:
 
 
 def _keepalive(settings: Settings) -> dict[str, float]:
-    """Return the keepalive times, with gRPC's defaults for values that are not positive.
+    """Return the gRPC keepalive durations. A value that is not positive is replaced with gRPC's default.
 
     If either the interval or the timeout is not positive, both get their defaults.
     """

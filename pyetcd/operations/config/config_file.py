@@ -95,7 +95,10 @@ def _load(path: str) -> Any:
 
 
 def _has_key(flag: Flag) -> bool:
-    """Return whether a flag has a top-level key. Other flags are in a section, or cannot be set in the file."""
+    """Return whether a flag has a top-level key in the configuration file.
+
+    The other flags belong to a section, or cannot be set in the file.
+    """
     if flag.group in ("Security", ""):
         return flag.name in _TLS_KEYS
     if flag.name.startswith("discovery-"):
@@ -127,7 +130,7 @@ def _read_key(settings: Settings, key: str, value: Any) -> None:
 
 
 def _store(settings: Settings, flag: Flag, value: Any) -> None:
-    """Store a value.
+    """Store a value from the configuration file in the settings.
 
     Numbers and plain strings are stored unchanged, and structured strings are parsed like the flag.
     """

@@ -14,7 +14,7 @@ from pyetcd.operations.config.urls import Url
 
 
 def default_host() -> str:
-    """Return the address. Raises OSError if there is no default route."""
+    """Return the source address of the default route. Raises OSError if there is no default route."""
     for family, routes, probe in (
         (socket.AF_INET, _has_default_route4, "192.0.2.1"),
         (socket.AF_INET6, _has_default_route6, "2001:db8::1"),

@@ -24,7 +24,10 @@ KNOWN_GATES = ("AllAlpha", "AllBeta", *sorted(DEFAULTS))
 
 
 def parse_gates(text: str, current: dict[str, bool]) -> dict[str, bool]:
-    """Return ``current`` updated from a text such as ``"A=true,B=false"``. Raises ValueSyntaxError."""
+    """Return the feature gates in ``current``, updated from a string such as ``"A=true,B=false"``.
+
+    Raises ValueSyntaxError.
+    """
     wanted: dict[str, bool] = {}
     for part in text.split(","):
         if part:
@@ -36,7 +39,7 @@ def parse_gates(text: str, current: dict[str, bool]) -> dict[str, bool]:
             raise ValueSyntaxError(f"unrecognized feature gate: {name}")
         gates[name] = on
         for member in _STAGES.get(name, ()):
-            # A gate that is set by name overrides its stage, regardless of the order.
+            # A gate that is set by name overrides AllAlpha and AllBeta, regardless of the order.
             gates.setdefault(member, wanted.get(member, on))
     return gates
 

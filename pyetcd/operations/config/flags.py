@@ -102,12 +102,12 @@ class Flag(NamedTuple):
 
     @property
     def field(self) -> str:
-        """Name of the Config field."""
+        """The name of the Config field that holds this flag's value."""
         return self.name.replace("-", "_").replace(".", "_")
 
     @property
     def variable(self) -> str:
-        """Name of the environment variable."""
+        """The name of the ETCD_* environment variable that sets this flag."""
         return "ETCD_" + self.name.upper().replace("-", "_")
 
 
@@ -421,7 +421,7 @@ _group(
         STRING,
         "simple",
         S,
-        "Type of auth token, either simple or jwt. Options for jwt follow after commas.",
+        "Type of auth token, either simple or jwt. Append jwt options as jwt,NAME=VALUE,NAME=VALUE.",
     ),
     ("bcrypt-cost", UINT, 10, S, "Cost factor for bcrypt password hashes. Each increment doubles the hashing time."),
     ("auth-token-ttl", UINT, 300, S, "Time to live of a simple auth token, in seconds."),
@@ -518,7 +518,7 @@ _group(
         UINT,
         0,
         S,
-        "Defragment at startup if that frees at least this many megabytes. 0 disables this.",
+        "Defragment at startup if that frees at least this many megabytes. 0 disables defragmentation at startup.",
     ),
     ("max-learners", INT, 1, S, "Maximum number of learners (non-voting members) in the cluster."),
     (

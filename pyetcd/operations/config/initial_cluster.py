@@ -19,12 +19,18 @@ ClusterUrls = dict[str, tuple[Url, ...]]
 
 
 def member_id(peer_urls: Iterable[str], token: str) -> int:
-    """Return the ID of an initial member, which is a hash of only its sorted peer URLs and the cluster token."""
+    """Return the ID of a member of the initial cluster.
+
+    The ID is a hash of only the member's sorted peer URLs and the cluster token.
+    """
     return _first_eight("".join(sorted(peer_urls)).encode() + token.encode())
 
 
 def added_member_id(peer_urls: Iterable[str], unix_seconds: int) -> int:
-    """Return the ID of a member that is added at run time. The current time is hashed instead of the token."""
+    """Return the ID of a member that is added at run time.
+
+    The hash includes the current time instead of the cluster token.
+    """
     return _first_eight("".join(sorted(peer_urls)).encode() + str(unix_seconds).encode())
 
 
@@ -137,7 +143,7 @@ def _verify_advertised(listed: Sequence[Url], name: str, advertised: Sequence[Ur
 
 
 def _difference(own: list[str], initial: list[str], what: str = "") -> str:
-    """Describe the first difference, or return an empty string if there is none."""
+    """Describe the first difference between two lists of URLs, or return an empty string if the lists match."""
     if len(own) != len(initial):
         return f"len({_listed(own)}) != len({_listed(initial)})"
     different = ((a, b) for a, b in zip(own, initial, strict=True) if a != b)

@@ -10,7 +10,7 @@ _PACKAGES = ("opentelemetry.sdk.trace", "opentelemetry.exporter.otlp.proto.grpc.
 
 
 def check_packages() -> None:
-    """Raise ConfigError when the libraries are not installed."""
+    """Raise ConfigError if the optional tracing libraries are not installed."""
     for name in _PACKAGES:
         try:
             found = find_spec(name) is not None

@@ -1,4 +1,4 @@
-"""Serves ``/debug/pprof/heap``, which shows what uses memory.
+"""Serves ``/debug/pprof/heap``, which reports the memory usage of the server.
 
 With ``?seconds=``, it shows the memory that is allocated during that time and not freed. Otherwise it counts the
 objects that the garbage collector tracks, and blocks all other work while it does so. Objects that were loaded at
@@ -22,7 +22,10 @@ _BUSY = "Could not enable heap profiling: already in use\n"
 
 
 class HeapProfiler:
-    """The handler for ``heap``, which runs one recording at a time. ``later`` calls back on the event loop's thread."""
+    """The handler for ``/debug/pprof/heap``, which records one heap profile at a time.
+
+    ``later`` schedules a callback on the event loop's thread.
+    """
 
     def __init__(self, later: Callable[[float, Callable[[], object]], object]) -> None:
         self._later = later

@@ -35,7 +35,7 @@ Later = Callable[[float, Callable[[], object]], object]
 
 
 def profile_handlers(later: Later) -> Mapping[str, Handler]:
-    """Return the handlers by path.
+    """Return the handlers of the profiling endpoints by path.
 
     ``later`` must call back on the thread that runs the handlers, because that thread is profiled.
     """
@@ -72,7 +72,10 @@ def _threads(request: Request, done: Done) -> None:
 
 
 class Profiler:
-    """The handler for ``profile``. As in Go, only one profile can run at a time."""
+    """The handler for ``/debug/pprof/profile``, which records a CPU profile.
+
+    As in Go, only one profile can run at a time.
+    """
 
     def __init__(self, later: Later) -> None:
         self._later = later

@@ -9,7 +9,7 @@ from pyetcd.operations.logs.logger import Logger
 
 
 def log_exceptions(log: Logger, write: Callable[..., object]) -> Callable[..., None]:
-    """Wrap ``write``: its exceptions are logged instead of raised."""
+    """Wrap the logging callback ``write`` so that its exceptions are logged instead of raised."""
 
     def written(*arguments: Any) -> None:
         try:

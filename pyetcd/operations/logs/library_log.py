@@ -10,7 +10,10 @@ _LEVELS = ((logging.ERROR, Level.ERROR), (logging.WARNING, Level.WARN), (logging
 
 
 class LibraryHandler(logging.Handler):
-    """Forwards warnings and errors at their own level. Other messages are logged only at the debug level."""
+    """Forwards messages from Python's logging module to the server's log.
+
+    Warnings and errors keep their level, and other messages are logged at the debug level.
+    """
 
     def __init__(self, log: Logger) -> None:
         super().__init__(logging.INFO if log.debugging else logging.WARNING)

@@ -53,7 +53,10 @@ class Seconds(float):
 
 
 def timestamp(now: float) -> str:
-    """Return ``2006-01-02T15:04:05.000000Z0700`` in local time, ``Z`` for UTC."""
+    """Format a log timestamp in local time with Go's layout ``2006-01-02T15:04:05.000000Z0700``.
+
+    The offset is ``Z`` for UTC.
+    """
     micros = int(now * 1e6)
     local = time.localtime(micros // 1_000_000)
     offset = time.strftime("%z", local)
@@ -97,13 +100,13 @@ def console_line(level: Level, ts: str, name: str, caller: str, text: str, field
 
 
 class Sink(Protocol):
-    """Receives complete lines, and never raises an exception."""
+    """A log destination that receives complete lines and never raises an exception."""
 
     def write(self, data: bytes) -> None: ...
 
 
 class LogOutput:
-    """The file descriptors and sinks that receive log lines, and the format of the lines."""
+    """The destinations of the log lines (file descriptors and Sink objects), and the format of the lines."""
 
     def __init__(self, descriptors: Sequence[int], console: bool = False, sinks: Sequence[Sink] = ()) -> None:
         self.descriptors = tuple(descriptors)
@@ -155,7 +158,9 @@ def _caller(depth: int) -> str:
 
 
 class Logger:
-    """Writes messages at or above ``level``. Pass fields as a mapping, as keywords (``_`` becomes ``-``), or both."""
+    """Writes log messages at or above ``level``. Pass fields as a mapping, as keyword arguments, or both. In keyword
+    names, ``_`` becomes ``-``.
+    """
 
     __slots__ = ("_clock", "_name", "_output", "_sampler", "debugging", "level")
 
@@ -208,7 +213,9 @@ class Logger:
         depth: int = 2,
         caller: str = "",
     ) -> None:
-        """Write one line. Its source location is ``caller``, or else the frame ``depth`` levels up the stack."""
+        """Write one log line. The reported source location is ``caller`` if given, and otherwise the frame ``depth``
+        levels up the stack.
+        """
         now = self._clock()
         if not self._sampler.admits(level, text, now):
             return
@@ -222,7 +229,9 @@ class Logger:
 
 
 def _add_stack(written: dict[str, Any], fields: Fields | None, more: Fields | None) -> None:
-    """Add the traceback of the first exception among the fields, to show where the error came from."""
+    """If a log field holds an exception, add the traceback of the first such exception to show where the error came
+    from.
+    """
     for value in (*(fields or {}).values(), *(more or {}).values()):
         if isinstance(value, BaseException) and value.__traceback__ is not None:
             written["stacktrace"] = "".join(traceback.format_exception(value)).rstrip()

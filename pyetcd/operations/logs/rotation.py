@@ -86,7 +86,7 @@ def _go_kind(value: Any) -> str:
 
 
 def _syntax(error: json.JSONDecodeError) -> str:
-    """Return an approximation of the error message of Go's decoder."""
+    """Approximate the message that Go's JSON decoder gives for a syntax error."""
     if error.pos >= len(error.doc.rstrip()):
         return "unexpected end of JSON input"
     where = "after top-level value" if error.msg == "Extra data" else "looking for beginning of value"
@@ -94,7 +94,10 @@ def _syntax(error: json.JSONDecodeError) -> str:
 
 
 class RotatingFile:
-    """A sink that writes to a rotating file, whose directory it creates. Raises OSError if it cannot open the file."""
+    """A log destination that writes to a rotating file, and creates the file's directory.
+
+    Raises OSError if the file cannot be opened.
+    """
 
     def __init__(self, path: str, rotation: Rotation) -> None:
         self._path = path
@@ -107,7 +110,7 @@ class RotatingFile:
         self._clean_up()
 
     def write(self, data: bytes) -> None:
-        """Write a line, rotating first if it does not fit.
+        """Write a line. If the line would exceed the file's size limit, rotate the file first.
 
         Errors are ignored, so that logging cannot stop the server.
         """

@@ -15,7 +15,7 @@ _INFO = 6
 
 
 class SystemdJournal:
-    """A sink for the journal. Lines that the journal does not accept go to standard error.
+    """A log destination that writes to systemd's journal. Lines that the journal does not accept go to standard error.
 
     Raises ConfigError with etcd's message if there is no journal.
     """

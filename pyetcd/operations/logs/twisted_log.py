@@ -16,7 +16,10 @@ _LEVELS = {
 
 
 class TwistedObserver:
-    """An observer for globalLogPublisher. Failures are logged as errors with their tracebacks."""
+    """Forwards the events of Twisted's globalLogPublisher to the server's log.
+
+    Failures are logged as errors with their tracebacks.
+    """
 
     def __init__(self, log: Logger) -> None:
         self._log = log.named("twisted")

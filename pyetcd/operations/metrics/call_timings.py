@@ -13,7 +13,10 @@ GRPC_BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 
 
 class CallTimings:
-    """A CallListener that times requests. As with gRPC's interceptor, every method has a histogram from the start."""
+    """A CallListener that records request durations.
+
+    As with gRPC's Prometheus interceptor, every method has a histogram even before its first call.
+    """
 
     def __init__(self, methods: Iterable[Method]) -> None:
         self.by_method = {method: Histogram(GRPC_BOUNDS) for method in methods}

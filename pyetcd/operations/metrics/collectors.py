@@ -1,4 +1,7 @@
-"""One collector for each package. At each scrape, a collector reads the plain counters of its package."""
+"""The Prometheus collectors for the server's components.
+
+At each scrape, a collector reads the plain counters of its component.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +63,7 @@ class _Sum:
 
 
 class WireCollector(Collector):
-    """Reports the calls and messages of each method, and the total bytes of all methods."""
+    """Reports the number of calls and messages for each gRPC method, and the total bytes for all methods."""
 
     def __init__(self, router: ServiceRouter, traffic: Traffic) -> None:
         self._router = router
@@ -96,7 +99,7 @@ class WireCollector(Collector):
 
 
 def is_hidden_until_used(labels: Mapping[str, str]) -> bool:
-    """Return whether a method is omitted until its first call.
+    """Return whether a gRPC method is omitted from the metrics until its first call.
 
     etcd registers some services after it initializes the Prometheus metrics, so their methods have no zero samples.
     """
@@ -178,7 +181,7 @@ class _TTLs:
 
 
 class LogSource(Protocol):
-    """The write-ahead log."""
+    """The write-ahead log, as a source of metrics."""
 
     @property
     def bytes_written(self) -> int: ...

@@ -26,7 +26,10 @@ class Range(NamedTuple):
 
 
 def format_for(accept: str) -> str:
-    """Return the Content-Type of the response. The escaping scheme has no effect on etcd's metric names."""
+    """Return the Content-Type of the /metrics response for an Accept header.
+
+    The requested escaping scheme has no effect on etcd's metric names.
+    """
     escaping = "underscores"
     for kind, parameters in sorted(map(_range, accept.split(",")), key=lambda each: each.rank):
         if parameters.get("escaping") in _ESCAPINGS:

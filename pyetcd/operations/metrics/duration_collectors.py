@@ -41,7 +41,10 @@ class DurationCollector(Collector):
         yield number("etcd_mvcc_db_open_read_transactions", d.open_snapshots)
 
     def _reads(self) -> Iterator[Metric]:
-        """Yield the two read duration families. Fast-path reads are added to the lowest bucket of both."""
+        """Yield the two metric families for read durations.
+
+        Single-key reads on the fast path are added to the lowest bucket of both families.
+        """
         d = self._durations
         ranges = {success: timings for (_, success), timings in d.ranges.timings.items()}
         requests = dict(d.requests.timings)

@@ -25,7 +25,7 @@ class Metrics:
         self._scrapes = {200: 0, 500: 0, 503: 0}
 
     def collect(self) -> Iterator[Metric]:
-        """Yield every family of every collector."""
+        """Yield the metric families of all collectors."""
         for collector in self._collectors:
             yield from collector.collect()
         yield number("promhttp_metric_handler_requests_in_flight", 1)

@@ -18,7 +18,7 @@ FAMILIES: dict[str, Family] = ETCD_FAMILIES | GO_RUNTIME
 
 
 class Buckets(Protocol):
-    """A histogram in the form in which it is recorded.
+    """The raw bucket counts of a histogram, as the server records them.
 
     ``counts[i]`` is the number of values in bucket i, and is not cumulative. The last count is for values above all
     bounds.
@@ -29,7 +29,7 @@ class Buckets(Protocol):
 
     @property
     def total(self) -> float:
-        """Sum of all values."""
+        """The sum of all recorded values."""
 
 
 def bucket_bounds(name: str) -> tuple[float, ...]:
@@ -39,18 +39,18 @@ def bucket_bounds(name: str) -> tuple[float, ...]:
 
 
 def family(name: str) -> Metric:
-    """Return an empty family as defined in the table."""
+    """Return a metric family without samples, as defined in family_table.py."""
     kind, text, *_ = FAMILIES[name]
     return Metric(name, str(text), str(kind))
 
 
 def number(name: str, value: float, labels: Mapping[str, str] | None = None) -> Metric:
-    """Return a family with one sample."""
+    """Return a metric family with one sample."""
     return numbers(name, [(labels or {}, value)])
 
 
 def numbers(name: str, samples: Iterable[tuple[Mapping[str, str], float]]) -> Metric:
-    """Return a family with one sample for each set of labels."""
+    """Return a metric family with one sample for each set of labels."""
     metric = family(name)
     for labels, value in samples:
         metric.add_sample(name, dict(labels), value)
@@ -58,12 +58,15 @@ def numbers(name: str, samples: Iterable[tuple[Mapping[str, str], float]]) -> Me
 
 
 def histogram(name: str, values: Buckets) -> Metric:
-    """Return a family with one histogram."""
+    """Return a metric family with one histogram."""
     return histograms(name, [({}, values)])
 
 
 def histograms(name: str, rows: Iterable[tuple[Mapping[str, str], Buckets]]) -> Metric:
-    """Return a family with a histogram for each set of labels, with the cumulative buckets that Prometheus expects."""
+    """Return a metric family with a histogram for each set of labels.
+
+    The buckets are cumulative, as Prometheus expects.
+    """
     metric, bounds = family(name), [*map(float, bucket_bounds(name)), float("inf")]
     for labels, values in sorted(rows, key=lambda row: sorted(row[0].items())):
         seen = 0
@@ -76,6 +79,6 @@ def histograms(name: str, rows: Iterable[tuple[Mapping[str, str], Buckets]]) -> 
 
 
 def bound_text(bound: float) -> str:
-    """Return a bucket's label as Go prints it."""
+    """Format the upper bound of a histogram bucket as Go prints it in the ``le`` label."""
     text = str(floatToGoString(bound))  # type: ignore[no-untyped-call]
     return text.removesuffix(".0")

@@ -1,4 +1,4 @@
-"""Emulates the counters of etcd's v2 store, to which etcd copies the membership for a snapshot every 100 entries.
+"""Emulates the metrics of etcd's v2 store. etcd copies the membership to that store for a snapshot every 100 entries.
 
 pyetcd makes no such copies. It derives the counts from the entries applied since the last scrape, so writes have no
 overhead.
@@ -42,7 +42,11 @@ class AppliedSource(Protocol):
 
 
 class MembershipCopies(Collector):
-    """Reports the v2 store counters. etcd saves a snapshot every ``snapshot_count`` entries, and restarts from it."""
+    """Reports the emulated counters of etcd's v2 store.
+
+    The counts assume that, as in etcd, a snapshot is saved every ``snapshot_count`` entries and a restart begins from
+    that snapshot.
+    """
 
     def __init__(self, server: AppliedSource, membership: MembershipSource, snapshot_count: int) -> None:
         self._server = server

@@ -12,7 +12,7 @@ from pyetcd.operations.metrics.families import histograms, numbers
 
 
 class PeerCollector(Collector):
-    """Reports the peer metrics. As in etcd, each family appears only when it has something to report.
+    """Reports the peer metrics. As in etcd, each metric family appears only when it has samples.
 
     ``refused`` returns the number of rejected snapshots by sender.
     """
@@ -49,7 +49,7 @@ class PeerCollector(Collector):
 
 
 def _counted(name: str, label: str, values: Mapping[str, int]) -> Metric:
-    """Return a family with the samples that are not zero."""
+    """Return a metric family that contains only the nonzero samples."""
     return numbers(name, (({label: id}, value) for id, value in values.items() if value))
 
 

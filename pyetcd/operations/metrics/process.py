@@ -1,4 +1,4 @@
-"""``process_*`` and ``os_fd_*``: what the operating system knows about this process."""
+"""The ``process_*`` and ``os_fd_*`` metrics, which the operating system reports for this process."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ _UNLIMITED = float(2**64 - 1)
 
 
 class ProcessCollector(Collector):
-    """Reports the metrics of prometheus_client's collector that match Go's, and adds the missing families."""
+    """Reports the process metrics. The metrics that match Go's come from prometheus_client's collector, and this class
+    adds the missing metrics.
+    """
 
     def __init__(self) -> None:
         self._standard = Standard(registry=None)
@@ -37,7 +39,9 @@ class ProcessCollector(Collector):
 
 
 def _network_bytes() -> tuple[int, int]:
-    """Return InOctets and OutOctets from the IpExt counters, which Go's library also uses."""
+    """Return the network bytes received and sent (InOctets and OutOctets) from the kernel's IpExt counters, which Go's
+    Prometheus library also uses.
+    """
     try:
         with open("/proc/self/net/netstat") as file:
             rows = [line.split() for line in file if line.startswith("IpExt:")]

@@ -1,4 +1,5 @@
-"""Writes the Prometheus protobuf format, in which each family is a length and an ``io.prometheus.client.MetricFamily``.
+"""Writes the Prometheus protobuf format, in which each metric family is a length-prefixed
+``io.prometheus.client.MetricFamily``.
 
 Scrapers request this format when they want native histograms. As with the text format, no library encodes it.
 """
@@ -41,7 +42,10 @@ def _metrics(metric: Metric) -> Iterator[bytes]:
 
 
 def _part(name: str, sample: Sample, own_label: str) -> bytes:
-    """Encode one sample as part of its Histogram or Summary. The +Inf bucket equals the count, and is omitted."""
+    """Encode one sample as part of its Histogram or Summary message.
+
+    The +Inf bucket is omitted, because it equals the total count.
+    """
     if sample.name == f"{name}_count":
         return b"\x08" + varint(int(sample.value))
     if sample.name == f"{name}_sum":

@@ -1,4 +1,7 @@
-"""The ``go_*`` metrics that Go dashboards expect, with the closest equivalent in this process, or 0."""
+"""The ``go_*`` metrics that Go dashboards expect.
+
+Each metric reports the closest equivalent in this Python process, or 0.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ _NO_LIMIT = float(2**63 - 1)
 
 
 class Pauses:
-    """Times the runs of Python's garbage collector (gc.callbacks)."""
+    """Measures the pauses of Python's garbage collector. An instance is registered in ``gc.callbacks``."""
 
     def __init__(self) -> None:
         self.recent: deque[float] = deque(maxlen=_KEPT)
@@ -55,7 +58,10 @@ class Pauses:
 
 @cache
 def pauses_of_this_process() -> Pauses:
-    """Return the pauses since the first call. All servers in a process share one garbage collector."""
+    """Return the recorder of garbage collection pauses, which starts at the first call.
+
+    All servers in a process share one garbage collector.
+    """
     pauses = Pauses()
     gc.callbacks.append(pauses)
     return pauses

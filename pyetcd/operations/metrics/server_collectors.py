@@ -65,7 +65,7 @@ class ServerSource(Protocol):
 
     @property
     def peers(self) -> Mapping[int, bool]:
-        """Maps every current or removed member, including this one, to whether it is still a member."""
+        """Maps every current or removed member, including the local member, to whether it is still in the cluster."""
 
 
 class ServerCollector(Collector):
@@ -130,7 +130,7 @@ class RareEventSource(Protocol):
 
 
 class RareEventCollector(Collector):
-    """Reports the families that appear only after their first event."""
+    """Reports the metric families that appear only after the event that they count has occurred."""
 
     def __init__(self, source: RareEventSource) -> None:
         self._source = source

@@ -29,7 +29,8 @@ def times_every_call(config: Config) -> bool:
 
 
 class RequestObservers:
-    """The observers that the configuration enables in addition to the plain counters.
+    """The request observers (logging, histograms and tracing) that the configuration enables in addition to the plain
+    counters.
 
     ``paths`` has the methods for which every request is observed. ``calls`` intercepts those requests, and must be
     notified of slow requests to the other methods.
@@ -43,7 +44,7 @@ class RequestObservers:
         now: Callable[[], float],
         methods: Collection[Method],
     ) -> None:
-        """Create the observers that the flags enable. ``methods`` are all methods that the server has."""
+        """Create the observers that the flags enable. ``methods`` lists all gRPC methods of the server."""
         self._slow_threshold = config.warning_unary_request_duration
         self.calls = CallObserver(now, self._slow_threshold)
         if log.level <= Level.WARN:
@@ -68,7 +69,7 @@ class RequestObservers:
             self.calls.adopt(call, seconds, proposal.message)
 
     def close(self) -> None:
-        """Stop observing. Finished spans are still sent."""
+        """Stop observing requests. Trace spans that have already finished are still exported."""
         if self._spans is not None:
             self._spans.close()
 

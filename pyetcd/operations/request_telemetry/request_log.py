@@ -93,7 +93,10 @@ def _txn_contents(r: Any, size: int, body: bytes | None) -> tuple[int, int, int,
 
 
 def _succeeded(body: bytes) -> bool:
-    """Return ``succeeded`` from an encoded TxnResponse. Decoding a large response would block other requests."""
+    """Return the ``succeeded`` field of an encoded TxnResponse without decoding the rest.
+
+    Decoding a large response would block other requests.
+    """
     if not body:
         return False
     size, at = read_varint(body, 1)  # the header comes first
@@ -105,7 +108,7 @@ def _decoded(message: Any, kind: Any) -> Any:
 
 
 class ApplyLines:
-    """Logs the slow or failed entries and reads that the member's RequestTimings reports."""
+    """Logs slow or failed log entries and reads, as reported by the member's RequestTimings."""
 
     def __init__(self, log: Logger, durations: RequestTimings) -> None:
         self._log = log

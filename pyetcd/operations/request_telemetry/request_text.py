@@ -110,7 +110,7 @@ _SHORT = {0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t", 0x22: '\\"', 0x5C: "\\\\"}
 
 
 def quoted(value: bytes, escape: str) -> str:
-    """Return ``value`` in quotes, with unprintable bytes formatted by ``escape``."""
+    """Return ``value`` in quotes. The function ``escape`` formats the unprintable bytes."""
     found = []
     for character in value.decode("utf-8", "surrogateescape"):
         code = ord(character)

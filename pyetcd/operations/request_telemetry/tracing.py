@@ -46,7 +46,9 @@ def open_provider(address: str, service: str, instance: str, rate: int) -> Trace
 
 
 class Spans:
-    """A CallListener that creates a span for each request, and a child span for its operation."""
+    """A CallListener that creates a trace span for each request, and a child span for the request's KV or Lease
+    operation.
+    """
 
     def __init__(self, provider: TracerProvider) -> None:
         from opentelemetry.trace import SpanKind, Status, StatusCode
@@ -121,7 +123,9 @@ _KEYED = ("put", "range", "delete_range")
 
 
 def _txn(r: Any) -> Attributes:
-    """Return the attributes of a transaction. Empty keys are skipped, and the lease is the first put's, or -1."""
+    """Return the span attributes of a transaction. Empty keys are skipped. The lease attribute is the lease of the
+    first put, or -1.
+    """
     kinds = [(op.WhichOneof("request") or "").removeprefix("request_") for op in r.success]
     keys = [getattr(op, f"request_{kind}").key for op, kind in zip(r.success, kinds, strict=True) if kind in _KEYED]
     leases = [op.request_put.lease for op, kind in zip(r.success, kinds, strict=True) if kind == "put"]
