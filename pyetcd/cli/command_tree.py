@@ -23,7 +23,7 @@ def command_tree(names: Iterable[str] = SUB_COMMANDS) -> CommandParser:
 
 
 def walk_commands(parser: CommandParser) -> Iterator[CommandParser]:
-    """Yield all subcommands of a parser at every depth, each before its own subcommands. Aliases are skipped."""
+    """Yield all subcommands of a parser recursively, each parent before its children. Aliases are skipped."""
     for name in parser.summaries:
         yield parser.commands[name]
         yield from walk_commands(parser.commands[name])

@@ -16,7 +16,7 @@ SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 def on_shutdown(on_signal: Callable[[], object]) -> None:
-    """Call ``on_signal`` for each shutdown signal, and make SIGHUP from a closed terminal shut down gracefully.
+    """Call ``on_signal`` for each shutdown signal. SIGHUP from a closed terminal also causes a graceful shutdown.
 
     Call this function on the main thread, after server/process/signals.py has installed the member's own handler.
     """
@@ -43,7 +43,7 @@ def exit_on_next_signal() -> None:
 
 
 def terminate_after_close(close: Callable[[], object]) -> None:
-    """Terminate a process whose member might not be serving yet.
+    """Terminate this process after calling ``close``, even if its member is not serving yet.
 
     A background thread first calls ``close``, which waits until all pending responses have been sent.
     """

@@ -46,7 +46,10 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _plain_switches(arguments: Sequence[str]) -> list[str]:
-    """Convert ``--switch=true`` to ``--switch`` and drop ``--switch=false``. Raises ValueSyntaxError."""
+    """Convert Boolean flags for argparse: ``--flag=true`` becomes ``--flag``, and ``--flag=false`` is dropped.
+
+    Raises ValueSyntaxError.
+    """
     argv = []
     for argument in arguments:
         name, _, value = argument.partition("=")

@@ -21,7 +21,10 @@ def print_last_line(text: str) -> None:
 
 
 def report_fatal_exit(exit_error: FatalExit, reason: str = "") -> int:
-    """Print the output of a fatal error, and return its exit status. ``reason`` overrides the error's own last line."""
+    """Print the output of a fatal error, and return its exit status.
+
+    If given, ``reason`` replaces the error's own explanation in the final line.
+    """
     sys.stderr.write(exit_error.text)
     print_last_line(reason or exit_error.reason)
     return exit_error.code

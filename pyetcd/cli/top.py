@@ -21,7 +21,10 @@ NOTICE = "Showing writes only. This command cannot show reads or identify client
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Print a table after each interval, until Ctrl-C or ``--count`` tables. Return the exit status."""
+    """Print a table after each interval, until Ctrl-C is pressed or ``--count`` tables have been printed.
+
+    Return the exit status.
+    """
     args = build_parser().parse_args(arguments)
     from pyetcd.backup.errors import BackupError
     from pyetcd.backup.metrics_port import serve_metrics
@@ -97,7 +100,10 @@ def build_parser() -> CommandParser:
 
 
 def table(seconds: float, counts: dict[str, WriteStats], lines: int) -> str:
-    """Format the counts of an interval of ``seconds`` as a table of the ``lines`` most active prefixes."""
+    """Format the write counts of one interval as a table.
+
+    ``seconds`` is the length of the interval, and ``lines`` is the number of most active prefixes to show.
+    """
     from pyetcd.backup.write_stats import total
     from pyetcd.go_compat.sizes import human_bytes
 

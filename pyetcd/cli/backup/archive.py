@@ -1,4 +1,4 @@
-"""Opens the archive that the arguments of a ``pyetcd backup`` subcommand name."""
+"""Opens the archive that is named in the arguments of a ``pyetcd backup`` subcommand."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def open_storage(args: argparse.Namespace) -> Storage:
 
 
 def read_encryption_key(args: argparse.Namespace) -> bytes:
-    """Return the key from ``--encryption-key-file``, or no bytes without that option.
+    """Return the key from ``--encryption-key-file``, or empty bytes if the option is not set.
 
     Raises EncryptionKeyError or OSError.
     """
@@ -25,7 +25,7 @@ def read_encryption_key(args: argparse.Namespace) -> bytes:
 
 
 def is_snapshot_file(args: argparse.Namespace) -> bool:
-    """Return whether ARCHIVE is a single snapshot file.
+    """Return whether the ARCHIVE argument names a single snapshot file instead of an archive.
 
     Raises EncryptionKeyError if a key was passed for such a file.
     """

@@ -1,4 +1,5 @@
-"""Creates a new base snapshot from an archive.
+"""Builds a new base snapshot from an archive. A base snapshot is a full copy of the data to which a restore applies the
+later changes.
 
 The work runs in a child process, so that its CPU and memory usage does not delay the backup.
 ``python -m pyetcd.cli.backup.base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE`` writes the snapshot and prints its
@@ -28,7 +29,7 @@ NICE = 10
 
 
 class BaseMaker:
-    """Creates base snapshots in a child process, one at a time."""
+    """Builds base snapshots (the full copies from which a restore starts) in a child process, one at a time."""
 
     def __init__(self, archive: str, key: bytes = b"") -> None:
         self._key = key

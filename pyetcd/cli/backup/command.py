@@ -44,7 +44,10 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def _exit_on_signal(number: int, _: FrameType | None) -> NoReturn:
-    """Raise SystemExit so that partial files are removed. The status is what a shell reports for the signal."""
+    """Raise SystemExit so that partial files are removed.
+
+    The exit status is the status that a shell reports for the signal.
+    """
     sys.exit(128 + number)
 
 

@@ -72,7 +72,8 @@ def _add_run(group: CommandParser) -> None:
         type=int,
         default=SPOOL_BYTES,
         metavar="N",
-        help="Maximum size of queued changes, and separately of queued snapshots, in bytes (default: 1 GiB).",
+        help="Maximum size of the queued changes, in bytes (default: 1 GiB). The same limit applies separately to "
+        "queued snapshots.",
     )
     access_flags(parser, "", "the cluster")
 
@@ -136,8 +137,8 @@ def _add_ui(group: CommandParser) -> None:
     parser = group.add_command(
         "ui",
         "Browse an archive in a web UI",
-        """Serve a read-only web UI until you press Ctrl-C. The UI shows the keys at any time, the history of a key, and
-        the differences between two points in time. Open the printed URL, which contains the access token.""",
+        """Serve a read-only web UI until you press Ctrl-C. The UI shows the keys at any point in time, the history of a
+        key, and the differences between two points in time. Open the printed URL, which contains the access token.""",
         """
         pyetcd backup ui etcd-backup
         pyetcd backup ui etcd-backup --ui :8080

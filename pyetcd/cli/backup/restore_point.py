@@ -33,14 +33,17 @@ def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevi
 
 
 class ProgressLine:
-    """Shows the progress of a restore on a terminal. The changes are read twice: to count pages and to write them."""
+    """Shows the progress of a restore on a terminal.
+
+    A restore reads the changes twice: first to count the database pages, and then to write the pages.
+    """
 
     def __init__(self) -> None:
         self._next = 0.0
         self._is_shown = sys.stderr.isatty()
 
     def over(self, changes: Iterator[Change], last: int) -> Iterator[Change]:
-        """Yield the changes, and show their progress toward the revision ``last``."""
+        """Yield the changes unmodified, and show the progress toward the final revision ``last``."""
         for each in changes:
             if self._is_shown and time.monotonic() >= self._next:
                 self._next = time.monotonic() + REFRESH_SECONDS

@@ -13,7 +13,10 @@ LOAD_SECONDS = 1800.0
 
 
 class BackupServeProcess(Program):
-    """A temporary server on a free port of 127.0.0.1. ``argv`` select the archive and the restore point."""
+    """Runs ``pyetcd backup serve`` as a child process on a free port of 127.0.0.1.
+
+    The arguments in ``argv`` select the archive and the restore point.
+    """
 
     def __init__(self, argv: Sequence[str]) -> None:
         super().__init__((*PYETCD, "backup", "serve"), None, argv)

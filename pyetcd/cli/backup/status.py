@@ -23,7 +23,9 @@ UPLOAD_LAG_MILLISECONDS = 3000
 
 
 class Status(Collector):
-    """The progress of a backup. Data counts as restorable when it is in the archive, not while it is in the spool."""
+    """The progress of a backup. Data counts as restorable once it is in the archive, and not while it is in the local
+    upload queue (the spool).
+    """
 
     def __init__(self, recorder: Recorder, spool: Spool | None, log: PlainLog) -> None:
         self.recorder = recorder
@@ -41,7 +43,10 @@ class Status(Collector):
         return self.spool.waiting_bytes if self.spool else 0
 
     def report(self) -> None:
-        """Update the status line on a terminal. Otherwise, log it periodically and whenever the phase changes."""
+        """Update the status line if the output is a terminal.
+
+        Otherwise, log the status periodically and whenever the backup enters a new phase.
+        """
         phase = self.recorder.session.has_base, bool(self.safe_until)
         if sys.stderr.isatty():
             line = self._line()[: shutil.get_terminal_size().columns - 1]

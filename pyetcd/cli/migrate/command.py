@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 FAILED = 1
 INTERRUPTED = 130  # The status that a shell reports after Ctrl-C.
-SETTLED_SECONDS = 1.0  # The time after which the startup log lines have been written.
+SETTLED_SECONDS = 1.0  # The delay after which the startup log lines are expected to have been written.
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -232,7 +232,9 @@ def _migration(given: argparse.Namespace, config: Config, flags: Sequence[str], 
 
 
 def _run(migration: Migration, config: Config, log: Logger) -> int:
-    """Copy the source, and then serve until a signal arrives or a new copy requires a restart."""
+    """Copy the source cluster, and then serve the copy until a signal arrives or until a new copy requires a
+    restart.
+    """
     from pyetcd.cli.shutdown_signals import terminate_after_close
     from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
     from pyetcd.migrate.states import PRIMARY_STATES
@@ -272,7 +274,10 @@ def _run(migration: Migration, config: Config, log: Logger) -> int:
 
 
 def _no_page() -> None:
-    """Print nothing, because there is no web UI or the output is not a terminal. The log also contains the URL."""
+    """Skip printing the URL of the web UI, because there is no web UI or the output is not a terminal.
+
+    The log also contains the URL.
+    """
 
 
 def _build(migration: Migration, show_page: Callable[[], object], takes_writes: bool, process: Process) -> ServerLike:

@@ -70,13 +70,16 @@ def _without_data_dir(environ: Mapping[str, str], data_dir: str) -> Mapping[str,
 
 
 def _check_same_directory(data_dir: str, other: str, who: str) -> None:
-    """Raise MigrateError if the setting ``who`` names a different directory than ``--data-dir``."""
+    """Raise MigrateError if another setting names a different directory than ``--data-dir``.
+
+    ``who`` is the name of that setting.
+    """
     if os.path.realpath(data_dir) != os.path.realpath(other):
         raise MigrateError(f"--data-dir is {data_dir}, but {who} specifies {other}; use the same directory in both")
 
 
 def _check_supported(config: Config) -> None:
-    """Raise MigrateError for unsupported settings, so that they fail before the source is copied."""
+    """Raise MigrateError for unsupported settings, so that the command fails before it copies the source cluster."""
     if config.wal_dir:
         raise MigrateError(
             f"a migration does not support --wal-dir ({config.wal_dir}); remove it to keep the WAL in --data-dir"

@@ -90,8 +90,9 @@ def _add_start(group: CommandParser) -> None:
     add(
         "--overwrite",
         action="store_true",
-        help="Accept a source that is a different cluster than before. Before the cutover, the mirror is replaced with "
-        "a copy of that cluster. After the cutover, the keys in that cluster are replaced with the mirror's keys.",
+        help="Resume the migration even if --from now points to a different cluster. Before the cutover, this replaces "
+        "the mirror's data with a copy of that cluster. After the cutover, this replaces the keys in that cluster with "
+        "the mirror's keys.",
     )
     add("--ui", default="", metavar="[HOST]:PORT", help=UI_HELP)
 
@@ -126,9 +127,9 @@ def _add_cutover(group: CommandParser) -> None:
     parser = group.add_command(
         "cutover",
         "Make the mirror the primary",
-        """Block writes to the source with a fence, wait for the mirror to catch up, and make the mirror the primary.
-        The mirror then replicates its writes to the old cluster, so that you can roll back. If a step fails, the
-        cutover is undone. Run 'pyetcd migrate verify' first.""",
+        """Block writes to the source cluster (see --fence), wait for the mirror to catch up, and make the mirror the
+        primary. The mirror then replicates its writes to the old cluster, so that you can roll back. If a step fails,
+        the cutover is undone. Run 'pyetcd migrate verify' first.""",
         """
         pyetcd migrate cutover --data-dir new.etcd --dry-run
         pyetcd migrate cutover --data-dir new.etcd
@@ -147,7 +148,13 @@ def _add_cutover(group: CommandParser) -> None:
         help="How to block writes to the source (default: %(default)s). 'auth' revokes write permissions, and enables "
         "authentication if necessary. 'nospace' and 'corrupt' raise that alarm. 'command' runs --fence-command.",
     )
-    add("--fence-command", dest="command", default="", metavar="COMMAND", help="Command to run for --fence command.")
+    add(
+        "--fence-command",
+        dest="command",
+        default="",
+        metavar="COMMAND",
+        help="Command that blocks writes to the source. Used with '--fence command'.",
+    )
     add("--unfence-command", dest="undo", default="", metavar="COMMAND", help="Command that reverses --fence-command.")
     _switch_limits(parser)
     _limit(parser, "--max-lag-seconds", 5.0, "SECONDS", "Fail if the replication lag is more than this many seconds")
@@ -204,7 +211,11 @@ def _add_export(group: CommandParser) -> None:
     add("--from", dest="source", required=True, metavar="URL[,URL]", help="Client URLs of the source cluster.")
     add("--to", required=True, metavar="URL[,URL]", help="Client URLs of the target cluster.")
     add("--data-dir", required=True, metavar="DIR", help="Directory in which the export saves its progress.")
-    add("--overwrite", action="store_true", help="Replace any other keys that the target contains.")
+    add(
+        "--overwrite",
+        action="store_true",
+        help="Export even if the target already contains other keys, and replace those keys.",
+    )
     access_flags(parser, "", "the source")
     access_flags(parser, "to-", "the target")
 
@@ -267,7 +278,9 @@ def access_from_args(given: argparse.Namespace, prefix: str = "") -> Access:
 
 
 def split_endpoints(text: str) -> list[str]:
-    """Split a comma-separated list of URLs. A password in a URL is redacted, so it is neither used nor saved."""
+    """Split a comma-separated list of URLs. A password in a URL is redacted, so that the password is neither used nor
+    saved.
+    """
     return [each for part in without_url_passwords(text).split(",") if (each := part.strip())]
 
 

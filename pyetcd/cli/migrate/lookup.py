@@ -1,4 +1,7 @@
-"""Contacts the migration in a data directory, whose process can be running, restarting or killed."""
+"""Contacts the migration process that belongs to a data directory.
+
+The process may be running, may be restarting, or may have been killed.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,8 @@ def send_with_retry(data_dir: Path, verb: str, timeout: float | None = None, **a
 
 
 def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool = False) -> dict[str, Any]:
-    """Call ``request`` and return its result. Retry while the migration process restarts on a new copy.
+    """Call ``request`` and return its result. Retry while the migration process restarts to load a new copy of the
+    data.
 
     If ``once`` is true, an interrupted request is not repeated. Raises NotRunning if no process is going to respond.
     """
@@ -49,7 +53,9 @@ def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool 
 
 
 def _is_starting(data_dir: Path) -> bool:
-    """Return whether another process holds the directory of a migration in progress, and will therefore respond."""
+    """Return whether another process has locked the data directory of an unfinished migration, and will therefore
+    respond.
+    """
     from pyetcd.storage.directory import lock_holder
 
     try:
@@ -60,7 +66,8 @@ def _is_starting(data_dir: Path) -> bool:
 
 
 def remove_leftover_fence(data_dir: Path) -> None:
-    """Remove a fence that a killed cutover or rollback left in place, and report this on standard error.
+    """Remove a fence (a block on writes) that a killed cutover or rollback left in place, and report this on standard
+    error.
 
     The function does nothing if the migration is running, because that process removes the fence itself.
     """

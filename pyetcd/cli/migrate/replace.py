@@ -55,7 +55,10 @@ def replace_members(arguments: Sequence[str]) -> int:
 
 
 def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord, towards: str) -> dict[str, Any]:
-    """Return the settings for starting members. Options override the settings that were saved for this direction."""
+    """Return the settings for starting new members.
+
+    Command-line options override the settings that were saved for this direction (migration or rollback).
+    """
     known = record.settings.get(towards, {})
     return {
         "program": given.program or known.get("program", ""),
@@ -65,7 +68,10 @@ def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord,
 
 
 def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberPair]) -> Program:
-    """Return the program of the new members. Raises MigrateError if it is needed on this machine and is missing."""
+    """Return the server program that the new members run.
+
+    Raises MigrateError if the program is needed on this machine and is missing.
+    """
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.command_line import Program
     from pyetcd.migrate.replace.launch import is_local_host
@@ -86,7 +92,9 @@ def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberP
 
 
 def _find_program(name: str) -> list[str]:
-    """Return the command for a program on this machine, or an empty list. pyetcd itself is always found."""
+    """Return the command that runs a program on this machine, or an empty list if the program is not found. pyetcd
+    itself is always found.
+    """
     sibling = Path(sys.executable).parent / name
     if name == "pyetcd":
         return [str(sibling)] if sibling.exists() else list(python_module("pyetcd.cli.main"))
@@ -130,7 +138,10 @@ def _complete(given: argparse.Namespace, rest: list[str]) -> int:
 
 
 def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: PrepareStep | None = None) -> int:
-    """Replace members until all are replaced or a signal arrives. ``prepare`` overrides the preparation step."""
+    """Replace members until all have been replaced or a signal arrives.
+
+    If given, the function ``prepare`` is used instead of the default preparation.
+    """
     from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
     from pyetcd.migrate.replace.launch import Launcher
@@ -182,7 +193,10 @@ def _start_web_ui(address: str, replacement: Replacement, data_dir: Path) -> Web
 def _prepare_replacement(
     record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
 ) -> bool:
-    """Resume the saved replacement or begin a new one. If the preflight checks fail, print them and return False."""
+    """Resume the saved rolling replacement or begin a new replacement.
+
+    If the preflight checks fail, print their results and return False.
+    """
     from pyetcd.migrate.replace.listen_addresses import with_addresses
     from pyetcd.migrate.replace.plan import make_replace_plan
     from pyetcd.migrate.replace.state_file import resolve_pairs

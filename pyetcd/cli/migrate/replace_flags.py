@@ -124,7 +124,9 @@ def _replacement_flags(parser: argparse.ArgumentParser) -> None:
     _cluster_flags(parser)
 
 
-def _common_flags(parser: argparse.ArgumentParser, json_help: str = "Has no effect on this command.") -> None:
+def _common_flags(
+    parser: argparse.ArgumentParser, json_help: str = "This option has no effect on this command."
+) -> None:
     add = parser.add_argument
     add(
         "--data-dir",

@@ -21,7 +21,7 @@ FLAG = "--data-dir="
 
 
 def restart(command: Sequence[str]) -> int:
-    """Replace this process with the member's command. The function returns only if that fails."""
+    """Replace this process with the member's command. The function returns only if the command cannot be executed."""
     path = next((arg.removeprefix(FLAG) for arg in command if arg.startswith(FLAG)), "")
     if not os.path.isdir(path):
         print(f"Error: cannot restart the member: {FLAG}{path} is not a directory", file=sys.stderr)
@@ -35,7 +35,8 @@ def restart(command: Sequence[str]) -> int:
 
 
 def _stop_holder_and_lock(path: str) -> int:
-    """Send SIGTERM to the process that holds the directory, wait for the lock, and return its file descriptor.
+    """Send SIGTERM to the process that has locked the data directory, acquire the lock, and return the lock's file
+    descriptor.
 
     Raises DirectoryInUse if the directory is still locked after ``TIMEOUT_SECONDS``.
     """

@@ -1,4 +1,7 @@
-"""The ``pyetcd migrate replace status`` command. It queries the replacement process, or the cluster if none runs."""
+"""The ``pyetcd migrate replace status`` command.
+
+It queries the replacement process, or the cluster if that process is not running.
+"""
 
 from __future__ import annotations
 

@@ -23,7 +23,9 @@ MAX_HASHES = 5
 
 
 class RecordedHash(NamedTuple):
-    """A hash that the cluster reported, and the timeline to which its revision belongs."""
+    """A hash that the cluster reported during the backup, and the archive timeline (revision history) to which the
+    hashed revision belongs.
+    """
 
     history: int
     answer: SourceHash
@@ -45,7 +47,7 @@ def check_archive(archive: Archive, findings: Findings) -> None:
 
 
 def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> bool:
-    """Return whether the archive's timeline includes all revisions that the hash covers."""
+    """Return whether the archive has all revisions that the hash covers, so that a restore can reproduce the hash."""
     try:
         return archive.timeline.plan_restore(answer.revision, history).base.compacted <= answer.compacted
     except NotRestorable:
@@ -88,7 +90,10 @@ def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], obje
 
 
 def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]:
-    """Restore the revision of each hash with the source's compaction revision, and yield each error or mismatch."""
+    """Restore the revision of each recorded hash, compacted as the source cluster was.
+
+    Yield a message for each error or hash mismatch.
+    """
     for history, answer in hashes:
         try:
             restored = restored_hash(archive, answer, history)
@@ -103,7 +108,10 @@ def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]
 
 
 def restored_hash(archive: Archive, answer: SourceHash, history: int = 0) -> int:
-    """Restore the revision of ``answer``, and return its HashKV value. Raises BackupError, BrokenFile or OSError."""
+    """Restore the revision of the cluster's hash response ``answer``, and return the HashKV value of the restored data.
+
+    Raises BackupError, BrokenFile or OSError.
+    """
     with open_restore_point(archive, archive.timeline.plan_restore(answer.revision, history)) as found:
         store = Store(in_memory(to_server_state(dataclasses.replace(found, compacted=answer.compacted))))
     store.load()

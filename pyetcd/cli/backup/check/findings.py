@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 
 class Findings:
-    """Prints each result immediately, and counts the failures in ``problems``."""
+    """Prints each result of the backup check immediately, and counts the failures in ``problems``."""
 
     def __init__(self) -> None:
         self.problems = 0
@@ -19,7 +19,9 @@ class Findings:
         self.print_result("FAILED", problem)
 
     def report_step(self, part: str, problems: Iterable[str]) -> None:
-        """Print each problem as a failure. If there are no problems, print ``part`` as passed."""
+        """Print each problem as a failure. If there are no problems, print the description ``part`` as a passed
+        check.
+        """
         before = self.problems
         for problem in problems:
             self.fail(problem)

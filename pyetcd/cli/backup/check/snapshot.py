@@ -19,7 +19,7 @@ LINES = 30
 
 
 def check_snapshot(path: Path, findings: Findings) -> None:
-    """Read the entire file, and load it as a server would. Raises BrokenFile or OSError."""
+    """Read the entire snapshot file, and load it as a server would. Raises BrokenFile or OSError."""
     _check_file(str(path), findings)
     state = state_in(path)
     store = Store(in_memory(state))
@@ -39,7 +39,7 @@ def _check_file(path: str, findings: Findings) -> None:
 
 
 def count_keys(path: Path, findings: Findings) -> Counter[str]:
-    """Print the number and size of the current keys by prefix, and return the numbers."""
+    """Print the number and size of the current keys by prefix, and return the key counts."""
     keys, sizes = _by_prefix(path)
     largest = [(name, count, sizes[name]) for name, count in keys.most_common(LINES)]
     for name, count, size in [("all", keys.total(), sizes.total()), *largest]:
