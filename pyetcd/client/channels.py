@@ -105,7 +105,9 @@ class Status(Protocol):
 
 
 def to_call_failed(status: Status, target: Target) -> CallFailed:
-    """Convert a grpcio status to CallFailed. The message is the server's own, or describes the connection failure."""
+    """Convert a grpcio status to CallFailed. The error message either comes from the server or describes the connection
+    failure.
+    """
     code, text = status.code().value[0], status.details() or ""
     if text.startswith(CONNECT_FAILURES):
         return NotSent(code, f"{target.endpoint} cannot be reached: {REASON_PREFIX.sub('', text)}")

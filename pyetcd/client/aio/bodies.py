@@ -22,14 +22,14 @@ class Body:
         await self._time.__aenter__()
 
     def cancel(self) -> None:
-        """Cancel the block if it is still running."""
+        """Cancel the ``async with`` block if it is still running."""
         with suppress(RuntimeError):
             self._time.reschedule(0)
 
     async def leave(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Exit the scope.
+        """Exit the cancel scope at the end of the ``async with`` block.
 
         Raises LeaseLost if ``cancel`` cancelled the block, even if the block suppressed the CancelledError.
         """

@@ -8,7 +8,7 @@ from pyetcd.client.core.transport import limit
 
 
 class TaskGate:
-    """A local mutex that admits one task at a time."""
+    """An in-process mutex that one asyncio task can hold at a time."""
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()

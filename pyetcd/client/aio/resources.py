@@ -240,7 +240,7 @@ class AsyncLease(AsyncReusable):
 
     @property
     def left(self) -> float:
-        """The seconds until the lease expires. This is the original name of ``remaining``."""
+        """The seconds until the lease expires. This is an alias of ``remaining``."""
         return self._grant.left
 
     def keep_alive(self) -> None:
@@ -248,11 +248,11 @@ class AsyncLease(AsyncReusable):
         self.keep()
 
     def keep(self) -> None:
-        """Renew the lease in the background. This is the original name of ``keep_alive``."""
+        """Renew the lease in the background. This is an alias of ``keep_alive``."""
         self._grant.keep()
 
     async def renew(self) -> None:
-        """Reset the lease to its full TTL, once.
+        """Renew the lease once, which resets its remaining time to the full TTL.
 
         Raises:
             LeaseLost: If the lease has expired or was revoked.

@@ -1,4 +1,4 @@
-"""The transport that waits in the asyncio event loop."""
+"""The gRPC transport of the asyncio client, which waits for responses in the event loop."""
 
 from __future__ import annotations
 

@@ -52,7 +52,10 @@ def seconds(value: object, name: str) -> float:
 
 
 def text(value: str | bytes, name: str) -> str:
-    """Return the argument ``name`` as a string. Raises TypeError or ValueError, without the possibly secret value."""
+    """Return the argument ``name`` as a string.
+
+    Raises TypeError or ValueError, whose message omits the value because it can be a secret.
+    """
     if not isinstance(value, str | bytes):
         raise TypeError(f"{name} must be str or bytes, got {type(value).__name__}")
     try:

@@ -11,7 +11,7 @@ FIRST, LONGEST = 0.1, 1.0  # seconds
 
 
 def backoff_delays(chance: Callable[[], float], longest: float = LONGEST) -> Iterator[float]:
-    """Yield exponentially growing delays in seconds.
+    """Yield exponentially growing retry delays, in seconds.
 
     ``chance`` adds jitter, so that clients that fail together do not retry together.
     """
@@ -22,7 +22,10 @@ def backoff_delays(chance: Callable[[], float], longest: float = LONGEST) -> Ite
 
 
 class Outage:
-    """A period in which no member responds. ``answers`` probes the members and returns whether any is usable."""
+    """Lets requests wait together while no member responds.
+
+    The callback ``answers`` probes the members and returns whether any member is usable.
+    """
 
     def __init__(self, transport: Transport, answers: Callable[[], Awaitable[bool]]) -> None:
         self.is_active = False  # true from a failure on every member until the next success
@@ -37,7 +40,7 @@ class Outage:
             await self._transport.share("outage", self._probe_until_available, max(0.0, until - self._transport.now()))
 
     async def _probe_until_available(self) -> None:
-        """Probe the members until one responds or no request is waiting."""
+        """Probe the members until a member responds or no request is waiting anymore."""
         for pause in backoff_delays(self._transport.chance):
             left = self._deadline - self._transport.now()
             if left <= 0:

@@ -19,7 +19,9 @@ class Unanswered(errors.Unavailable):
 
 
 class ClientClosed(errors.EtcdError):
-    """The client or the resource was closed before or during the request, or it belongs to the parent process."""
+    """The client or the resource was closed before or during the request, or it was inherited from the parent process
+    through a fork.
+    """
 
 
 class LeaseLost(errors.LeaseNotFound):

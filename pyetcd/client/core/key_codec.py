@@ -55,7 +55,9 @@ class Range(NamedTuple):
 
 
 class KeyCodec:
-    """The namespace of one client. Every key is stored under ``prefix``, which is hidden from the user."""
+    """Adds the client's namespace ``prefix`` to keys and removes it from results, so that the user never sees the
+    prefix.
+    """
 
     def __init__(self, prefix: Text) -> None:
         self.prefix = to_bytes(prefix)

@@ -26,7 +26,7 @@ class LeaderWatch:
         self._closed = False
 
     async def open(self) -> None:
-        """Read the current leader. No later change is missed. Raises EtcdError."""
+        """Read the current leader and start watching, so that no later change is missed. Raises EtcdError."""
         self._last_reported = await self._read()
 
     def close(self) -> None:

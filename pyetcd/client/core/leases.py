@@ -31,7 +31,8 @@ def require_granted(grant: Grant | None) -> Grant:
 
 
 class Grant:
-    """One lease. ``on_lost`` is called if a lease that is being kept alive is lost, or if its client is closed.
+    """A lease and its renewal. ``on_lost`` is called if the lease is lost while it is being kept alive, or if its
+    client is closed.
 
     The TTL is counted from before a renewal is sent, so the lease expires locally before it expires on the server.
     """
@@ -95,7 +96,10 @@ class Grant:
         ended.ids.discard(self.id)
 
     async def _renew_in_time(self) -> None:
-        """Retry the renewal after any other error until the lease expires. Raises LeaseNotFound or ClientClosed."""
+        """Renew the lease, retrying until the lease expires.
+
+        Only LeaseNotFound and ClientClosed are raised without a retry.
+        """
         transport = self._session.transport
         for pause in backoff_delays(transport.chance):
             try:

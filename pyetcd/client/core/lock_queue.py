@@ -22,7 +22,10 @@ from .watching import ResumingWatch
 
 
 class Candidate:
-    """One position in the queue. ``on_lost`` is called if the candidate holds the lock and loses its lease."""
+    """One contender in the queue for a lock or an election.
+
+    ``on_lost`` is called if the candidate holds the lock and loses its lease.
+    """
 
     def __init__(self, space: Namespace, name: Text, value: Text, on_lost: Callable[[], None]) -> None:
         self.key = b""  # without the client's prefix
@@ -36,11 +39,13 @@ class Candidate:
 
     @property
     def holds_lock(self) -> bool:
-        """Whether the acquired lock has been neither lost nor released."""
+        """Whether this candidate has acquired the lock and has neither lost nor released it."""
         return not self._closed and not self._grant.lost and self._grant.left > 0
 
     async def open(self, ttl: int, wait: float | None) -> None:
-        """Wait in the queue for up to ``wait`` seconds, or indefinitely for None, until this candidate is first.
+        """Wait until this candidate is first in the queue.
+
+        ``wait`` is the timeout in seconds, or None to wait indefinitely.
 
         Raises EtcdError, such as NotAcquired on a timeout or after ``close``.
         """
@@ -77,7 +82,9 @@ class Candidate:
             raise NotAcquired("the lock or campaign was closed before it was acquired")
 
     async def close(self) -> None:
-        """Leave the queue or release the lock. This interrupts ``open``, even on another thread."""
+        """Leave the queue or release the lock. A waiting ``open`` call is interrupted, even if it runs on another
+        thread.
+        """
         if self._session.is_inherited:  # the parent process owns this resource
             return
         self._closed = True
@@ -112,11 +119,16 @@ class Candidate:
         )
 
     def leads(self) -> Condition:
-        """Return a condition that holds while the candidate's key exists, which means that it still holds the lock."""
+        """Return a transaction condition that is true while the candidate's key exists, which means that the candidate
+        still holds the lock.
+        """
         return create_revision(self.key) == self.token
 
     async def _predecessor(self) -> rpc.RangeResponse | None:
-        """Return the key directly ahead in the queue, or None. Raises LeaseLost if this candidate's key was deleted."""
+        """Return the key directly ahead of this candidate in the queue, or None.
+
+        Raises LeaseLost if this candidate's key was deleted.
+        """
         first, end = self._names.under(self._name)
         older = rpc.RangeRequest(
             key=first, range_end=end, max_create_revision=self.token - 1, limit=1, keys_only=True,
@@ -131,7 +143,11 @@ class Candidate:
         return found if found.kvs else None
 
     async def _wait_for_deletion(self, older: rpc.RangeResponse, until: float | None) -> None:
-        """Wait until the given key is deleted, or may have been deleted. Raises NotAcquired or another EtcdError."""
+        """Wait until the given key has been deleted or might have been deleted, so the caller must check the queue
+        again.
+
+        Raises NotAcquired or another EtcdError.
+        """
         key, revision = Range(older.kvs[0].key), older.header.revision
         self._watching = watching = ResumingWatch(self._space, key, after=revision, until=until)
         try:

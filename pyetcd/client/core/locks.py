@@ -1,4 +1,4 @@
-"""A reusable lock or leadership that one thread or task holds at a time."""
+"""A reusable distributed lock or election candidacy that only one local thread or task can hold at a time."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ class Event(Protocol):
 
 
 class Gate(Protocol):
-    """A local mutex. Other threads or tasks of this process wait for it instead of queueing on the server."""
+    """An in-process mutex. Other threads or tasks of this process wait for the mutex instead of queueing on the
+    server.
+    """
 
     async def enter(self, within: float | None) -> bool:
         """Acquire the mutex. Return False after ``within`` seconds, or wait indefinitely if ``within`` is None."""
@@ -72,7 +74,7 @@ class ReusableLock(Generic[E]):
 
     @property
     def leader(self) -> Candidate:
-        """The candidate that holds the lock or held it last. Raises NotHeld."""
+        """The Candidate (queue entry) through which this object holds the lock or last held it. Raises NotHeld."""
         self._space.session.check_process()
         if self._latest is None:
             raise NotHeld(NEVER_TAKEN)

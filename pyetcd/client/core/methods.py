@@ -17,7 +17,7 @@ class Message(Protocol):
 
 
 class Method(NamedTuple, Generic[A]):
-    """One etcd RPC. ``repeatable`` is true if the RPC is safe to retry, and false if it modifies keys."""
+    """One etcd RPC. ``repeatable`` is true if the RPC is safe to retry, and false if the RPC modifies keys."""
 
     path: str
     read: Callable[[bytes], A]

@@ -71,11 +71,14 @@ class PrefixCache(Generic[V]):
         self._watch(revision)
 
     def follow(self) -> None:
-        """Apply the changes since ``open`` in the background."""
+        """Start a background task that applies all changes made since ``open`` to the cache."""
         self._task = self._space.session.transport.start(self._follow())
 
     def present(self) -> dict[str, V]:
-        """Return the latest contents. Raises ClientClosed in a forked child, where the cache is never updated."""
+        """Return the latest contents of the cache.
+
+        Raises ClientClosed in a forked child, where the cache is never updated.
+        """
         self._space.session.check_process()
         return self.data
 
@@ -106,7 +109,7 @@ class PrefixCache(Generic[V]):
         return to_bytes(item.key)[len(self._prefix) :].decode("utf-8", "surrogateescape")
 
     async def _follow(self) -> None:
-        """Apply changes until ``close`` is called."""
+        """Apply the watched changes to the cache until ``close`` is called."""
         assert self._watching is not None
         while True:
             try:

@@ -72,7 +72,7 @@ class RegisteredKey:
         await self._grant.close()
 
     async def _put(self, patient: bool) -> None:
-        """Put the key with a new lease, which is kept only if this succeeds.  Raises EtcdError."""
+        """Put the key with a new lease. The lease is kept only if the put succeeds. Raises EtcdError."""
         self._grant = grant = Grant(self._session)
         try:
             await grant.open(self._ttl, patient=patient)

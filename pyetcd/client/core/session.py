@@ -84,7 +84,7 @@ class Session:
     async def open(
         self, method: Method[A], request: Message, accept: Callable[[A], None], *, until: float | None = None
     ) -> Stream:
-        """Open a stream that ends at the deadline ``until``. Raises EtcdError.
+        """Open a streaming RPC that ends at the deadline ``until``. Raises EtcdError.
 
         ``accept`` checks the first response. It raises CallFailed if a retry might help.
         """
@@ -106,7 +106,8 @@ class Session:
         )
 
     async def _first(self, stream: Stream, target: Target) -> bytes:
-        """Return the first response within the attempt's timeout, because an unresponsive member never sends one.
+        """Return the first response of a stream. The attempt's timeout applies, because an unresponsive member never
+        sends a response.
 
         Raises CallFailed.
         """
@@ -138,7 +139,7 @@ class Session:
         writes: bool = False,
         patient: bool = False,
     ) -> A:
-        """Return the result of the first successful attempt.
+        """Try a request until an attempt succeeds, and return the result of that attempt.
 
         Raises EtcdError, which is Unanswered if any attempt may have applied a write.
         """
@@ -170,13 +171,18 @@ class Session:
                 await self._outage.over(end - PAUSE / 2)  # leave time for one last attempt
 
     async def _wait_for_recovery(self, end: float) -> None:
-        """Wait for the shared probe. Raises Unavailable if no member has responded by ``end``."""
+        """Wait until the probe that all requests share finds a usable member.
+
+        Raises Unavailable if no member has responded by the deadline ``end``.
+        """
         await self._outage.over(end)
         if self._outage.is_active:
             raise to_client_error(NotSent(UNAVAILABLE, f"{self.endpoint} cannot be reached"))
 
     async def _probe_members(self) -> bool:
-        """Return whether any member is usable, and select that member as the current endpoint."""
+        """Probe the members, and make a usable member the current endpoint. Return whether a usable member was
+        found.
+        """
         for _ in self.endpoints:
             endpoint = self.endpoint
             try:
@@ -194,7 +200,10 @@ class Session:
         return left / 2 if repeatable and len(self.endpoints) > 1 else left
 
     def _handle_failure(self, failure: CallFailed, endpoint: str, repeatable: bool) -> RetryAction:
-        """Prepare the next attempt and return the action that it needs. Raises EtcdError if there is no retry."""
+        """Handle a failed attempt, and return the RetryAction for the next attempt.
+
+        Raises EtcdError if the request is not retried.
+        """
         action = classify_failure(failure, repeatable)
         if action is RetryAction.LOG_IN and self.has_credentials:
             return action

@@ -60,7 +60,7 @@ class Field:
         self._key, self._target, self._field = one_key(key), target, field
 
     def _compared(self, result: rpc.Compare.CompareResult, with_: Text | int) -> Condition:
-        """Return a condition.  Raises TypeError, ValueError."""
+        """Return the transaction condition that compares this field with a value. Raises TypeError or ValueError."""
         is_number = self._field != "value"
         operand = validate_int(with_, self._field) if is_number else to_bytes(with_)  # type: ignore[arg-type]
 
@@ -241,7 +241,7 @@ def delete_prefix(prefix: Text) -> Operation:
 def delete_all(prefix: Text) -> Operation:
     """Create a transaction operation that deletes all keys with a prefix.
 
-    This is the original name of ``delete_prefix``.
+    This is an alias of ``delete_prefix``.
     """
     argument = to_bytes(prefix)
 
@@ -274,7 +274,7 @@ class Result:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """The result of a transaction. It is true if the transaction's conditions held."""
+    """The result of a transaction. The object is truthy if the transaction's conditions held."""
 
     succeeded: bool
     """True if all conditions held and the ``then`` operations ran. False if the ``otherwise`` operations ran."""
@@ -295,7 +295,10 @@ OPERATION = (
 
 
 def callables(given: Sequence[F], sentence: str) -> Sequence[F]:
-    """Return ``given``. Raises TypeError if an element is not callable, such as the result of ``client.put``."""
+    """Validate and return the arguments in ``given``.
+
+    Raises TypeError if an argument is not callable, such as the result of ``client.put``.
+    """
     for each in given:
         if not callable(each):
             raise TypeError(f"{sentence}, and not {short(each)}")

@@ -1,4 +1,4 @@
-"""The interface through which the core sends requests, opens streams and reads the time."""
+"""The interface through which the client logic sends requests, opens streams and reads the time."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ LONGEST = 1e9  # approximately the longest timeout, in seconds, that threading a
 
 
 def limit(seconds: float | None) -> float | None:
-    """Return a timeout in the form that libraries accept, where None means no limit."""
+    """Convert a timeout to the form that threading and grpcio accept, in which None means no limit."""
     return None if seconds is None or seconds > LONGEST else seconds
 
 
 class CallFailed(Exception):
-    """A request failed with a gRPC status. The core catches this exception and raises an EtcdError instead."""
+    """A request failed with a gRPC status. The client logic catches this exception and raises an EtcdError instead."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -26,12 +26,15 @@ class CallFailed(Exception):
 
 
 class NotSent(CallFailed):
-    """The request cannot have reached a server."""
+    """The request failed before it could have reached a server."""
 
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """The endpoint, auth token and timeout of one attempt. The timeout is in seconds, or None for no limit."""
+    """The endpoint, auth token and timeout for one attempt to send a request.
+
+    The timeout is in seconds, or None for no limit.
+    """
 
     endpoint: str
     token: str
@@ -52,7 +55,7 @@ class Task(Protocol):
     """A background task."""
 
     def cancel(self) -> object:
-        """Cancel the task at its next wait. A request that is in flight may finish first."""
+        """Cancel the task the next time it waits. A request that is in flight may finish first."""
 
 
 class Transport(Protocol):
@@ -69,7 +72,10 @@ class Transport(Protocol):
         """Run ``work`` in the background until it finishes or is cancelled, or until the client is closed."""
 
     async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
-        """Wait up to ``seconds`` for the work identified by ``key``, and start it if it is not already running.
+        """Run one shared operation for all callers that pass the same ``key``, and wait up to ``seconds`` for its
+        result.
+
+        The operation is started only if it is not already running.
 
         The work continues if a caller is cancelled or times out. Raises TimeoutError, or any exception from the work.
         """

@@ -44,7 +44,7 @@ class ResumingWatch:
         self._in_background = False  # whether a background task reads, because a caller has set a timeout
 
     async def open(self) -> None:
-        """Create the watch on the server. No later change is missed. Raises EtcdError."""
+        """Create the watch on the server, so that no later change is missed. Raises EtcdError."""
         self._token_may_be_expired = self._session.has_credentials
         self._stream = await self._session.open(WATCH, self._request(), self._accept, until=self._until)
         if self._closed:
@@ -120,13 +120,15 @@ class ResumingWatch:
         return rpc.WatchRequest(create_request=create)
 
     def _accept(self, response: rpc.WatchResponse) -> None:
-        """Check the first response. Raises CallFailed or Compacted."""
+        """Check the first response of the watch stream. Raises CallFailed or Compacted."""
         if response.canceled:
             raise compacted(response) if response.compact_revision else self._refusal(response.cancel_reason)
         self._next = self._next or response.header.revision + 1
 
     def _refusal(self, reason: str) -> CallFailed:
-        """Treat the first "permission denied" as an expired token, so that it is renewed. Then trust the server."""
+        """Return the error for a rejected watch. The first "permission denied" can count as an expired token, so that
+        the token is renewed. Later rejections are reported unchanged.
+        """
         failure = watch_rejection(reason)
         if self._token_may_be_expired and KNOWN.get(failure.text) is errors.PermissionDenied:
             self._token_may_be_expired = False
@@ -134,7 +136,7 @@ class ResumingWatch:
         return failure
 
     def _changes(self, response: rpc.WatchResponse) -> list[Change]:
-        """Return the changes of a response after the first. Raises EtcdError."""
+        """Return the changes in a watch response other than the first response of the stream. Raises EtcdError."""
         if response.canceled:
             self._stream = None
             raise (
@@ -150,7 +152,10 @@ class ResumingWatch:
 
 
 def compacted(response: rpc.WatchResponse) -> errors.Compacted:
-    """Return the error for missed changes that were compacted, with the same message as for other requests."""
+    """Return the Compacted error for a watch whose undelivered changes were compacted.
+
+    The message is the same as for other requests.
+    """
     error = errors.Compacted("etcdserver: mvcc: required revision has been compacted")
     error.revision = response.compact_revision
     return error

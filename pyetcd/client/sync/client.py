@@ -216,7 +216,7 @@ class Client:
         return self.put_new(key, value, lease=lease, ttl=ttl)
 
     def put_new(self, key: Text, value: Text, *, lease: LeaseOrId = None, ttl: int | None = None) -> bool:
-        """Create a key if it does not exist. This is the original name of ``put_if_absent``."""
+        """Create a key if it does not exist. This is an alias of ``put_if_absent``."""
         return run(self._store.put_new(key, value, lease=lease, ttl=ttl))
 
     def delete(self, key: Text) -> bool:
@@ -248,7 +248,7 @@ class Client:
         return self.delete_all(prefix)
 
     def delete_all(self, prefix: Text) -> int:
-        """Delete all keys with a prefix. This is the original name of ``delete_prefix``."""
+        """Delete all keys with a prefix. This is an alias of ``delete_prefix``."""
         return run(self._store.delete_all(prefix))
 
     def txn(self) -> Txn:

@@ -6,7 +6,7 @@ import threading
 
 
 class ThreadGate:
-    """A local mutex that admits one thread at a time."""
+    """An in-process mutex that one thread can hold at a time."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()

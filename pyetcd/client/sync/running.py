@@ -1,4 +1,4 @@
-"""Run the core's coroutines without an event loop."""
+"""Run the coroutines of ``pyetcd.client.core`` without an event loop."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ class Cancelled(BaseException):
 
 
 class SyncTask:
-    """Runs a core coroutine on its own thread."""
+    """Runs a coroutine of ``pyetcd.client.core`` on its own thread."""
 
     def __init__(self, work: Coroutine[object, object, None]) -> None:
         self.cancelled = threading.Event()

@@ -1,4 +1,4 @@
-"""The transport that blocks the calling thread."""
+"""The gRPC transport of the synchronous client, which blocks the calling thread until a response arrives."""
 
 from __future__ import annotations
 
