@@ -41,7 +41,10 @@ FROM_TEXT: Mapping[str, Callable[[str], object]] = {
 
 
 class Control:
-    """A test server with its actions and faults, addressed by path. ``make`` creates a server on the same address."""
+    """Controls a test server through HTTP paths, each of which runs an action or injects a fault.
+
+    ``make`` creates a new server on the same address.
+    """
 
     def __init__(self, make: Callable[[], Etcd]) -> None:
         self._make = make
@@ -110,7 +113,9 @@ class ControlRequest(BaseHTTPRequestHandler):
         super().__init__(*connection)
 
     def do_GET(self) -> None:
-        """Return the state. GET must not change anything, because images and links on other sites also send it."""
+        """Return the state of the test server. GET must not change anything, because images and links on other websites
+        can also trigger GET requests.
+        """
         self._do(lambda body: None)
 
     def do_POST(self) -> None:

@@ -41,7 +41,10 @@ def _before() -> None:
 
 
 def _in_parent() -> None:
-    """Wait until the child has released its copies, so that closing a descriptor takes effect from now on."""
+    """In the parent, wait until the forked child has released its copies of the file descriptors.
+
+    Closing a descriptor in the parent then takes effect.
+    """
     try:
         if _pipe:
             os.close(_pipe.pop())
@@ -96,7 +99,10 @@ def _files(config: Config) -> Iterator[tuple[int, int]]:
 
 
 class _Ports:
-    """Recognizes the servers' sockets by port. The kernel never assigns a listening port to another connection."""
+    """Recognizes the sockets of the embedded servers by their ports.
+
+    The kernel never assigns a listening port to another connection.
+    """
 
     def __init__(self, configs: list[Config]) -> None:
         peers = [url for config in configs for url in config.listen_peer_urls]
@@ -109,7 +115,9 @@ class _Ports:
         self._of_members = {url.port for url in peers}
 
     def have(self, descriptor: int) -> bool:
-        """Return whether a socket is a listener, an accepted connection, or a connection between members."""
+        """Return whether a socket belongs to an embedded server: a listener, an accepted connection, or a connection
+        between members.
+        """
         sock = socket.socket(fileno=descriptor)
         try:
             if _port(sock.getsockname()) in self._own:

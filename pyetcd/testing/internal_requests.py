@@ -34,7 +34,7 @@ async def propose(parts: MemberParts, field: str, request: Message) -> ApplyResu
 
 
 async def put_all(parts: MemberParts, items: Iterable[tuple[bytes, bytes]]) -> None:
-    """Put all items, one revision each, in this order."""
+    """Put all items in the given order, with a separate revision for each item."""
     await asyncio.gather(*(propose(parts, "put", rpc.PutRequest(key=key, value=value)) for key, value in items))
 
 

@@ -18,7 +18,9 @@ from pyetcd.storage.worker import Done
 
 
 class RetainedWal(MemoryWal):
-    """An in-memory WAL with what a restart needs: the hard state, and the entries that may not be applied yet."""
+    """An in-memory WAL that keeps what a restart needs: the Raft hard state, and the entries that might not have been
+    applied yet.
+    """
 
     def __init__(self) -> None:
         super().__init__()

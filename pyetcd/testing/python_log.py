@@ -19,7 +19,10 @@ _LEVELS = {
 
 
 class PythonLog(Logger):
-    """Logs at the level that the ``pyetcd`` logger has when this object is created, which defaults to WARNING."""
+    """Sends the server log to Python's ``pyetcd`` logger.
+
+    The level is read from that logger when this object is created, and defaults to WARNING.
+    """
 
     __slots__ = ("_target",)
 

@@ -41,7 +41,8 @@ def peer_flags(name: str, peers: Mapping[str, str]) -> list[str]:
 
 
 def cross_site_protection_flags(port: int, flags: Sequence[str]) -> list[str]:
-    """Return flags that prevent websites from reading the server's data through a browser, which etcd's defaults allow.
+    """Return flags that prevent websites from reading the server's data through a browser. etcd's defaults allow such
+    reads.
 
     If ``flags`` sets the listen URLs, the host names are not restricted, because only the user knows which names apply.
     """

@@ -1,1 +1,3 @@
-"""Fault injection that shows a test's clients the failures of a real cluster (docs/guides/testing/pytest.md#faults)."""
+"""Fault injection that exposes a test's clients to the failures of a real cluster
+(docs/guides/testing/pytest.md#faults).
+"""

@@ -1,4 +1,6 @@
-"""``etcd.faults``: one method for each failure that the clients of a cluster can experience."""
+"""The fault injection API ``etcd.faults``, with one method for each failure that the clients of a cluster can
+experience.
+"""
 
 from __future__ import annotations
 

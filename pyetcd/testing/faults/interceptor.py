@@ -22,7 +22,7 @@ class Planned(NamedTuple):
 
 
 class CallGate:
-    """Applies each planned fault to one request.
+    """An interceptor that injects each scheduled fault into one request.
 
     ``chance`` can choose a fault for requests that have no planned fault.
     """
@@ -67,7 +67,10 @@ def lose_answer(cut: Callable[[], object]) -> Act:
 
 
 class _Cutter:
-    """Implements Observed. Nothing that is written after ``ended`` reaches the client."""
+    """Resets the connection when a request ends, so that nothing written after ``ended`` reaches the client.
+
+    Implements Observed.
+    """
 
     def __init__(self, before: Observed | None, cut: Callable[[], object]) -> None:
         self._before = before

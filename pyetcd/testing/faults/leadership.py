@@ -1,4 +1,6 @@
-"""Leadership faults. A single node acts as if it had lost its quorum, and a cluster member is partitioned."""
+"""Injects leader failures. A single node acts as if it had lost its quorum, and a cluster member is partitioned from
+its peers.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,10 @@ from pyetcd.testing.embedded_member import POLL_SECONDS, EmbeddedMember
 
 
 async def lose(embedded: EmbeddedMember) -> None:
-    """Make reads and writes block. Requests with the ``hasleader`` header are rejected."""
+    """Simulate the loss of the leader, so that reads and writes block.
+
+    Requests with the ``hasleader`` header are rejected.
+    """
     if embedded.server.peers is None:
         await _step_down(embedded)
     else:
@@ -21,7 +26,9 @@ async def lose(embedded: EmbeddedMember) -> None:
 
 
 async def elect(embedded: EmbeddedMember) -> None:
-    """Undo ``lose``. A single node becomes the leader immediately, and blocked reads fail with ``leader changed``."""
+    """End the simulated loss of the leader. A single node becomes the leader immediately, and blocked reads fail with
+    ``leader changed``.
+    """
     if embedded.server.peers is None:
         embedded.parts.member.engine.campaign()
         await _wait_for_leader_change(embedded)
@@ -31,7 +38,7 @@ async def elect(embedded: EmbeddedMember) -> None:
 
 
 async def change(embedded: EmbeddedMember) -> None:
-    """Start a new term. Raises NotLeader, or Timeout if no other member takes over."""
+    """Start a new Raft term. Raises NotLeader, or Timeout if no other member becomes the leader."""
     member = embedded.parts.member
     if not member.is_leader:
         raise NotLeader
@@ -69,7 +76,9 @@ async def _wait_for_leader_change(embedded: EmbeddedMember) -> None:
 
 
 async def _partition(embedded: EmbeddedMember) -> None:
-    """Drop peer messages in both directions, and tick until the member notices that it has no leader."""
+    """Drop peer messages in both directions, and advance the Raft ticks until the member notices that it has no
+    leader.
+    """
     peers: Any = embedded.server.peers
     peers.send = peers.received = lambda *_: None
     member = embedded.parts.member

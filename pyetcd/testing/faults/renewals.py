@@ -52,7 +52,10 @@ class RenewalStreams:
         return [stream for stream in self._streams if stream.session in self._open]
 
     def tell_ended(self, leases: Collection[int]) -> None:
-        """Send the response that etcd would send to the next renewal of each lease, which has no TTL."""
+        """Report expired leases on their keepalive streams.
+
+        Each lease gets a response without a TTL, as etcd would send for the next renewal.
+        """
         head = self._member.header(self._member.store.revision)
         for stream in self._open_streams():
             for lease in stream.leases.intersection(leases):
