@@ -79,7 +79,11 @@ class Authority:
         usages: Sequence[x509.ObjectIdentifier] = BOTH,
         days: tuple[int, int] = (-1, 30),
     ) -> SignedPair:
-        """Write or replace ``stem``.crt and ``stem``.key. ``days`` is the validity period, relative to now."""
+        """Issue a certificate and its key, and write them to ``<stem>.crt`` and ``<stem>.key``, replacing existing
+        files.
+
+        ``days`` is the validity period, relative to now.
+        """
         key = ec.generate_private_key(ec.SECP256R1())
         builder = self._builder(_name(common_name), key, days)
         builder = builder.add_extension(x509.ExtendedKeyUsage(list(usages)), False)
@@ -93,7 +97,7 @@ class Authority:
         return self.issue(stem, "server", dns=["localhost"], ips=["127.0.0.1"])
 
     def revoke(self, *serials: int, encoding: serialization.Encoding = serialization.Encoding.DER) -> str:
-        """Write a revocation list of these serial numbers; return its path."""
+        """Write a certificate revocation list with the given serial numbers, and return its path."""
         now = datetime.datetime.now(datetime.UTC)
         builder = x509.CertificateRevocationListBuilder().issuer_name(self._name)
         builder = builder.last_update(now - DAY).next_update(now + DAY)

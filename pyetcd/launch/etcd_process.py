@@ -101,7 +101,7 @@ class EtcdProcess(Program):
         ]
 
     def is_ready(self) -> bool:
-        """Return whether the server serves clients and has decided its cluster and storage versions."""
+        """Return whether the server is serving clients and has determined its cluster and storage versions."""
         versions = self._versions()
         return bool(versions) and all(versions.get(name) not in UNDECIDED[name] for name in UNDECIDED)
 

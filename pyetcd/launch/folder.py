@@ -1,4 +1,4 @@
-"""A temporary directory that only the process that created it deletes."""
+"""A temporary directory that is deleted only by the process that created it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Find free ports for servers that are stopped and started again."""
+"""Find free ports that stay reserved while a server is stopped and started again."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ def _ports() -> _Ports:
 
 
 def _in_child() -> None:
-    """Make a forked child reserve its own blocks."""
+    """Reset the allocator in a forked child, so that the child reserves its own blocks of ports."""
     _ports.cache_clear()
     _lock.release()
 

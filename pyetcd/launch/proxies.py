@@ -10,7 +10,10 @@ EXCEPTIONS = ("no_proxy", "NO_PROXY", "no_grpc_proxy")
 
 
 def exceptions(environment: Mapping[str, str]) -> dict[str, str]:
-    """Return the ``no_proxy`` variables to set. Without them, libraries such as grpcio also proxy 127.0.0.1."""
+    """Return the ``no_proxy`` variables that exempt local servers.
+
+    Without these variables, libraries such as grpcio also use the proxy for 127.0.0.1.
+    """
     if not any(name.lower() in PROXIES and value for name, value in environment.items()):
         return {}
     known = {name: environment[name] for name in EXCEPTIONS if name in environment}
