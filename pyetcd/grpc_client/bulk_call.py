@@ -89,7 +89,10 @@ class BulkCall:
         raise self._parser.ending
 
     def _receive(self) -> bytes:
-        """Return the data that arrives until ``pause`` seconds after the first byte. Raises OSError."""
+        """Read from the socket until ``pause`` seconds after the first byte arrives, and return the data.
+
+        Raises OSError.
+        """
         if self._last_read_size < MAX_READ_BYTES:
             self._wait()
         if self._last_read_size < LARGE_READ_BYTES:
@@ -145,7 +148,7 @@ def _connect_unix(endpoint: Endpoint) -> socket.socket:
 
 
 def _encode_request(endpoint: Endpoint, path: str, request: bytes, metadata: Iterable[tuple[str, str]]) -> bytes:
-    """Return the connection preface followed by the complete request."""
+    """Return the HTTP/2 connection preface followed by the complete request."""
     fields = [
         (":method", "POST"),
         (":scheme", "https" if endpoint.secure else "http"),

@@ -25,7 +25,10 @@ def channel_credentials(ca: File = None, certificate: File = None, key: File = N
 
 
 def check_files(ca: File, certificate: File, key: File) -> tuple[bytes | None, bytes | None, bytes | None]:
-    """Validate the files and return their contents in a form for a C library. Raises BadCertificate or OSError."""
+    """Validate the TLS files, and return their contents in a form that a C library such as grpcio can parse.
+
+    Raises BadCertificate or OSError.
+    """
     if certificate and not key:
         raise BadCertificate(
             f"{certificate}: a client certificate needs its key, but no private key file was specified"

@@ -68,7 +68,7 @@ class ResponseParser:
         self._headers = b""
 
     def take(self, data: bytes) -> list[bytes]:
-        """Consume ``data`` and return the messages that it completes."""
+        """Parse the received bytes in ``data``, and return the gRPC messages that are now complete."""
         try:
             consumed = self._parse_frames(self._rest + data)
             messages = list(iter(self._messages.next, None))
