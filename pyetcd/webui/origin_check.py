@@ -1,4 +1,5 @@
-"""Access control for local HTTP ports, which allows programs and the port's own web UI but rejects other websites.
+"""Access control for local HTTP ports. Requests from programs and from the port's own web UI are allowed, and requests
+from other websites are rejected.
 
 Any web page can make a browser send requests to 127.0.0.1. The browser reveals the source of a request in ``Origin``
 and ``Sec-Fetch-Site``, and the host name that the page used in ``Host``.
@@ -65,7 +66,11 @@ class LocalPort:
         return ""
 
     def _is_local_host(self, host: str) -> bool:
-        """Return whether ``host`` is this machine. IP addresses are safe, but another site's name can resolve here."""
+        """Return whether the Host header value ``host`` names this machine.
+
+        Any IP address is accepted, but unknown names are not, because another website's name can resolve to this
+        machine.
+        """
         name = host.rpartition(":")[0] if not host.endswith("]") and ":" in host else host
         try:
             ipaddress.ip_address(name.strip("[]"))

@@ -91,7 +91,9 @@ class PageHandler(BaseHTTPRequestHandler):
         """Keep requests out of the log."""
 
     def if_allowed(self, answer: Callable[[], object], content_type: str = "") -> None:
-        """Call ``answer`` if the request has the access token, and otherwise reject the request."""
+        """Call the handler function ``answer`` if the request has the access token, and otherwise reject the
+        request.
+        """
         if refusal := self.access.refusal(self.headers, content_type):
             self.refuse(*refusal)
             return
@@ -101,7 +103,7 @@ class PageHandler(BaseHTTPRequestHandler):
             self.refuse(HTTPStatus.CONFLICT, str(error))
 
     def send_page(self) -> None:
-        """Send the HTML document, which contains no data."""
+        """Send the HTML document of the web UI. The document itself contains no cluster data."""
         self.answer(HTTPStatus.OK, self.page.text.encode(), "text/html; charset=utf-8")
 
     def send_json(self, content: Mapping[str, Any]) -> None:
