@@ -21,7 +21,7 @@ class ClusterVersion(NamedTuple):
     minor: int
 
     def __str__(self) -> str:
-        """Return the form that is stored and sent, which has a patch level of zero."""
+        """Return the version as etcd stores and sends it, with a patch level of zero."""
         return f"{self.major}.{self.minor}.0"
 
     @property
@@ -44,7 +44,10 @@ def parse_release(text: str) -> ClusterVersion:
 
 
 def parse_target(text: str) -> ClusterVersion:
-    """Parse ``X.Y`` or a semantic version. Raises WrongDowngradeVersionFormat."""
+    """Parse the target version of a downgrade, which is ``X.Y`` or a semantic version.
+
+    Raises WrongDowngradeVersionFormat.
+    """
     for written in (text, text + ".0"):
         with suppress(ValueError):
             return parse_release(written)
@@ -62,9 +65,10 @@ FIRST_VERSION: Final = ClusterVersion(3, 0)
 
 
 class Downgrade(NamedTuple):
-    """A downgrade job, which allows servers of version ``target``, such as ``3.6.0``.
+    """The state of a cluster downgrade. While the downgrade is enabled, servers of version ``target``, such as
+    ``3.6.0``, are allowed.
 
-    The target is empty if disabled.
+    The target is empty if no downgrade is enabled.
     """
 
     enabled: bool = False

@@ -1,4 +1,4 @@
-"""Files that survive power loss. They are replaced atomically and are readable only by their owner."""
+"""Write files that survive a power loss. The files are replaced atomically and are readable only by their owner."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ def write_atomically(path: Path, text: str) -> None:
 
 
 def replace(path: Path, text: str) -> None:
-    """Replace ``path`` with a synced file. Raises OSError, in which case ``path`` is unchanged."""
+    """Replace the file at ``path`` with a new file that is synced to disk.
+
+    Raises OSError, in which case ``path`` is unchanged.
+    """
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     scratch = path.with_name(path.name + ".new")
     descriptor = os.open(scratch, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)

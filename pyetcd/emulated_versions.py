@@ -13,7 +13,10 @@ RANGE_STREAM = b"/etcdserverpb.KV/RangeStream"
 
 
 class Release(NamedTuple):
-    """One etcd version and its differences from 3.7. For 3.7 itself, all differences are False or empty."""
+    """One etcd version and its behavioral differences from 3.7.
+
+    For 3.7 itself, every field that describes a difference is False or empty.
+    """
 
     version: str
     absent: frozenset[bytes] = frozenset()

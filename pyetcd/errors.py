@@ -299,7 +299,7 @@ class Unavailable(EtcdError):
 
 
 class NoLeader(Unavailable):
-    """The member has no leader, and the request required one."""
+    """The member knows of no leader, and the request requires a leader."""
 
 
 class LeaderChanged(Unavailable):
@@ -307,7 +307,7 @@ class LeaderChanged(Unavailable):
 
 
 class ProposalDropped(Unavailable):
-    """The leader dropped the proposal because it is transferring leadership. This is sent with status Unknown."""
+    """The leader dropped the proposal because it is transferring leadership. The error is sent with status Unknown."""
 
 
 class DeadlineExceeded(Unavailable):
@@ -354,7 +354,10 @@ class Fenced(Unavailable):
 
 
 class Migrating(Unavailable):
-    """Members cannot be added to a mirror. etcd members would crash on the mirror's log entries, at every start."""
+    """A member cannot be added while this member mirrors another cluster for a migration.
+
+    An etcd member would crash on the mirror's log entries at every start.
+    """
 
 
 # -- error formatting -------------------------------------------------------------------------------------------
@@ -378,7 +381,8 @@ def sentence(error: BaseException) -> str:
 
 @contextmanager
 def naming(path: object) -> Iterator[None]:
-    """Add a file name to any ``OSError`` in the block that has none, such as an error from a write.
+    """Add a file name to any ``OSError`` that is raised in the ``with`` block without a file name, such as a write
+    error.
 
     Args:
         path: File name to add.

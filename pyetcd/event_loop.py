@@ -73,7 +73,9 @@ def run_in_slices(
     done: Callable[[T | EtcdError], object],
     call: WaitingCall | None = None,
 ) -> None:
-    """Run one of ``steps`` per event loop iteration, so that other work can run, until a step yields a result.
+    """Run the incremental work in ``steps`` until a step yields a result.
+
+    One step runs per event loop iteration, so that other work can run in between.
 
     ``done`` receives the result, or the EtcdError that a step raised. If the request ``call`` ends first, the remaining
     steps and ``done`` are skipped.

@@ -1,4 +1,7 @@
-"""Duration histograms with the buckets of etcd's metrics. They hold plain counters, which the metrics export."""
+"""Duration histograms with the same buckets as etcd's metrics.
+
+The histograms hold plain counters, which /metrics exports.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from typing import Final
 
 @cache
 def exponential_buckets(first: float, count: int) -> tuple[float, ...]:
-    """Return ``count`` bounds, each twice the one before."""
+    """Return ``count`` bucket bounds, each twice as large as the previous bound."""
     return tuple(first * 2.0**n for n in range(count))
 
 
@@ -19,7 +22,7 @@ BOUNDS: Final = exponential_buckets(0.001, 14)
 
 
 class Histogram:
-    """A histogram.
+    """A histogram with fixed bucket bounds.
 
     ``counts[i]`` counts the bucket with upper bound ``bounds[i]``, and the last count is the overflow.
     """
@@ -32,7 +35,7 @@ class Histogram:
         self.total = 0.0
 
     def add(self, value: float, times: int = 1) -> None:
-        """Record ``value``, ``times`` times."""
+        """Record ``value`` in the histogram. ``times`` is the number of occurrences."""
         # Almost all values fall in the first bucket. Skipping the search for them takes a third of the instructions.
         at = 0 if value <= self.bounds[0] else bisect_left(self.bounds, value)
         self.counts[at] += times
@@ -40,5 +43,5 @@ class Histogram:
 
     @property
     def count(self) -> int:
-        """The number of operations counted."""
+        """The total number of recorded values."""
         return sum(self.counts)

@@ -1,4 +1,4 @@
-"""Leases that expired because a test advanced the server's clock.
+"""Tells in-process clients which leases have expired because a test advanced the server's clock.
 
 A client renews its lease every few seconds and would notice the expiry only then. A client in the same process polls
 this module to notice it sooner.
@@ -10,7 +10,7 @@ from math import inf
 
 
 class EndedLeases:
-    """The IDs of the leases that a test has expired.
+    """The IDs of the leases that have expired because a test advanced the server's clock.
 
     Clients poll ``ids`` every ``look_seconds``. The interval is infinite unless pyetcd.testing runs a server in this
     process.

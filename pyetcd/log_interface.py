@@ -1,4 +1,7 @@
-"""The logging interface for the layers below ``logs/``. Each line has a level, a message and fields."""
+"""The logging interface for packages that may not import ``operations/logs``.
+
+Each log line has a level, a message and fields.
+"""
 
 from __future__ import annotations
 
