@@ -109,14 +109,18 @@ def wait_for(is_true: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_revisions_read_after_a_compaction_are_not_treated_as_complete(watch: Callable[[Source], ChangeStream]) -> None:
+def test_catch_up_revisions_are_discarded_if_the_source_may_have_compacted_them(
+    watch: Callable[[Source], ChangeStream],
+) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))
     watching = watch(Source(3, behind, Call(answer(compacted=3))))
     wait_for(lambda: watching.ending)
     assert isinstance(watching.ending, WatchCompacted) and watching.buffer.last == 2
 
 
-def test_revisions_read_late_are_accepted_if_nothing_was_compacted(watch: Callable[[Source], ChangeStream]) -> None:
+def test_catch_up_revisions_are_accepted_if_the_source_has_not_compacted(
+    watch: Callable[[Source], ChangeStream],
+) -> None:
     watching = watch(Source(2, Call(answer(event(2)), answer(event(3), event(4)))))
     wait_for(lambda: watching.buffer.last == 4)
 
@@ -145,7 +149,7 @@ def test_reconnect_in_the_middle_of_a_revision_duplicates_no_events(
     assert len(changes_in(watching.buffer)) == 3
 
 
-def test_compaction_at_last_revision_does_not_start_a_new_timeline(tmp_path: Path) -> None:
+def test_compaction_at_the_last_archived_revision_leaves_no_gap_in_the_archive(tmp_path: Path) -> None:
     with EtcdProcess(str(require_tool("etcd"))) as source, BackupProcess(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         client.put(b"z/again", b"first")

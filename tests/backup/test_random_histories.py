@@ -19,7 +19,9 @@ from tests.examples import examples
 
 @settings(max_examples=examples(40))
 @given(steps=STEPS)
-def test_every_revision_is_given_back_as_it_was_or_refused_because_it_was_lost(steps: list[tuple[str, object]]) -> None:
+def test_every_archived_revision_is_restored_exactly_and_lost_revisions_are_reported_as_gaps(
+    steps: list[tuple[str, object]],
+) -> None:
     with tempfile.TemporaryDirectory() as folder:
         source, recording, lost = replay(steps, Path(folder, "archive"))
         archive = Archive(recording.storage)
@@ -38,7 +40,9 @@ def test_every_revision_is_given_back_as_it_was_or_refused_because_it_was_lost(s
 
 @settings(max_examples=examples(60))
 @given(steps=STEPS, data=st.data())
-def test_a_moment_is_given_back_as_it_was_or_refused(steps: list[tuple[str, object]], data: st.DataObject) -> None:
+def test_point_in_time_restore_selects_the_revision_of_that_time_or_fails_in_a_gap(
+    steps: list[tuple[str, object]], data: st.DataObject
+) -> None:
     with tempfile.TemporaryDirectory() as folder:
         source, recording, lost = replay(steps, Path(folder, "archive"))
         archive = Archive(recording.storage)

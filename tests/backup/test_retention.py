@@ -57,7 +57,9 @@ def test_retention_cleanup_shrinks_archive_and_keeps_newer_revisions(recording: 
     assert [restored_hash(after, question) for question in questions] == hashes
 
 
-def test_retention_cleanup_is_skipped_within_the_slack_period(recording: Recording) -> None:
+def test_retention_cleanup_is_skipped_when_data_is_only_slightly_past_the_retention_period(
+    recording: Recording,
+) -> None:
     before = recording.storage.sizes()
     apply_retention(recording.storage, NOON + 4 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
     assert recording.storage.sizes() == before

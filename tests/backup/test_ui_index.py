@@ -50,7 +50,7 @@ def steps(index: Index) -> dict[int, int]:
 
 @settings(max_examples=examples(40))
 @given(steps_made=STEPS)
-def test_every_revision_is_listed_as_it_was(steps_made: list[tuple[str, object]]) -> None:
+def test_index_has_the_correct_keys_and_values_at_every_revision(steps_made: list[tuple[str, object]]) -> None:
     with tempfile.TemporaryDirectory() as folder:
         source, recording, lost = replay(steps_made, Path(folder, "archive"))
         reading = read(recording.storage)

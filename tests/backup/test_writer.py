@@ -110,7 +110,7 @@ def test_late_file_from_replaced_writer_does_not_affect_restore(recording: Recor
     assert not archive.timeline.gaps()
 
 
-def test_lease_reported_just_after_a_file_is_written_is_kept(recording: Recording) -> None:
+def test_lease_granted_just_after_a_change_file_is_written_is_restored(recording: Recording) -> None:
     recording.second((b"a", b"1"))
     recording.buffer.leases({7: 500}, ())
     recording.write()

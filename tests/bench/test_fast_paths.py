@@ -316,9 +316,7 @@ def rocks(tmp_path: Path) -> Iterator[RocksBackend]:
 
 
 @pytest.mark.parametrize("held", [VALUE, None], ids=["fast", "plain"])
-def test_two_thousand_rows_deleted_whose_values_are_known(
-    benchmark: Any, rocks: RocksBackend, held: bytes | None
-) -> None:
+def test_speed_of_deleting_2000_rows_with_known_values(benchmark: Any, rocks: RocksBackend, held: bytes | None) -> None:
     benchmark.group = "delete_2000_rows_with_known_values"
 
     def delete() -> None:
@@ -330,7 +328,9 @@ def test_two_thousand_rows_deleted_whose_values_are_known(
 
 
 @pytest.mark.parametrize("read", [read_segment, read_bytes], ids=["fast", "plain"])
-def test_a_segment_with_space_behind_its_records(benchmark: Any, tmp_path: Path, read: Callable[[str], Bytes]) -> None:
+def test_speed_of_reading_a_preallocated_wal_segment(
+    benchmark: Any, tmp_path: Path, read: Callable[[str], Bytes]
+) -> None:
     benchmark.group = "read_preallocated_wal_segment"
     path = tmp_path / "segment"
     path.write_bytes(VALUE * 12_000)

@@ -52,14 +52,14 @@ def test_empty_output_or_errors_raise_load_failed(said: str) -> None:
         read_benchmark(said, 1)
 
 
-def test_goals_are_marked_as_met_or_missed() -> None:
+def test_performance_goals_are_marked_as_met_or_missed() -> None:
     assert table.judged(0.41, 0.6) == "**0.41** ≤ 0.6 ✓"
     assert table.judged(0.61, 0.6) == "**0.61** ≤ 0.6 ✗"
     assert table.judged(1.19, 1.2, at_least=True) == "**1.19** ≥ 1.2 ✗"
     assert table.judged(None, 0.6) == "– (≤ 0.6)"
 
 
-def test_the_median_of_the_runs_is_compared() -> None:
+def test_servers_are_compared_by_the_median_of_their_benchmark_runs() -> None:
     samples = {"official": [{"x": 10.0}, {"x": 99.0}, {"x": 10.0}], "ours": [{"x": 4.0}, {"x": 5.0}, {"x": 6.0}]}
     assert table.ratio(samples, "x") == 0.5
     assert table.pair(samples, "x") == "10.0 / 5.00"
@@ -79,7 +79,7 @@ def test_cpu_time_includes_descendant_processes() -> None:
     process.communicate(b"\n")
 
 
-def test_settle_returns_when_process_is_idle() -> None:
+def test_wait_for_an_idle_process_returns_before_the_time_limit() -> None:
     process = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
     started_at = time.monotonic()
     measure.settle(process.pid, limit=600)

@@ -25,7 +25,9 @@ SECRET = "geheim"
         (["--discovery-user=root:geheim"], "--discovery-user=root:***"),
     ],
 )
-def test_a_server_shows_its_command_line_without_the_secret(tmp_path: Path, flags: list[str], shown: str) -> None:
+def test_secret_arguments_are_redacted_in_ps_logs_and_debug_endpoints(
+    tmp_path: Path, flags: list[str], shown: str
+) -> None:
     server = Server(command_under_test(), tmp_path, ["--enable-pprof", *flags])
     server.start()
     try:
@@ -37,7 +39,7 @@ def test_a_server_shows_its_command_line_without_the_secret(tmp_path: Path, flag
 
 
 @pytest.mark.parametrize("name", ["ETCD_DISCOVERY_PASSWORD", "ETCD_ROOT_PASSWORD"])
-def test_a_variable_with_a_password_is_not_repeated_in_the_log(tmp_path: Path, name: str) -> None:
+def test_password_in_an_environment_variable_is_not_logged(tmp_path: Path, name: str) -> None:
     """The value is hidden for both recognized and unrecognized variables."""
     server = Server(command_under_test(), tmp_path, environment={**os.environ, name: SECRET})
     server.start()

@@ -118,7 +118,7 @@ def everything_of(folder: Path) -> list[tuple[str, int, int, bytes]]:
 
 
 @pytest.mark.parametrize("locked_before", [True, False])
-def test_a_check_writes_nothing(data_dir: Path, locked_before: bool) -> None:
+def test_check_does_not_modify_the_data_directory(data_dir: Path, locked_before: bool) -> None:
     lock = data_dir / "member/lock"
     lock.touch() if locked_before else lock.unlink(missing_ok=True)
     before = everything_of(data_dir)

@@ -20,7 +20,7 @@ from pyetcd.server.process.systemd_notify import notify_ready
 SILENT = Logger(LogOutput([]))
 
 
-def test_version_is_four_lines(capfd: pytest.CaptureFixture[str]) -> None:
+def test_version_option_prints_the_same_four_fields_as_etcd(capfd: pytest.CaptureFixture[str]) -> None:
     assert command.main(["--version"]) == 0
     lines = capfd.readouterr().out.splitlines()
     assert lines[0] == "etcd Version: 3.7.1"
@@ -42,7 +42,7 @@ def test_missing_subcommand_module_is_reported(
     assert capfd.readouterr().err == "pyetcd: the migrate command is not included in this installation\n"
 
 
-def test_a_sub_command_gets_its_arguments(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_subcommand_receives_its_arguments(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     (tmp_path / "sub_command_under_test.py").write_text("def main(arguments):\n    return len(arguments)\n")
     monkeypatch.syspath_prepend(str(tmp_path))
     monkeypatch.setitem(command.SUB_COMMANDS, "check", "sub_command_under_test")
@@ -74,7 +74,7 @@ def test_version_option_imports_no_large_libraries() -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_signal_stops_once_and_shows_in_the_exit_status(number: signal.Signals) -> None:
+def test_repeated_signal_triggers_one_shutdown_and_sets_the_exit_status(number: signal.Signals) -> None:
     script = """
         import os, signal, sys
         from pyetcd.server.process.signals import end_by_signal, go_name, on_stop_signals
@@ -93,7 +93,7 @@ def test_a_signal_stops_once_and_shows_in_the_exit_status(number: signal.Signals
     assert done.stdout == f"1 {'terminated' if number == signal.SIGTERM else 'interrupt'}\n"
 
 
-def test_readiness_is_told_to_whoever_asked(tmp_path: Path) -> None:
+def test_systemd_readiness_notification_is_sent_if_notify_socket_is_set(tmp_path: Path) -> None:
     address = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(address)
@@ -109,7 +109,7 @@ def test_readiness_is_told_to_whoever_asked(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
-def test_a_signal_wakes_the_loop(loop: str) -> None:
+def test_stop_signal_wakes_an_idle_event_loop(loop: str) -> None:
     """As in the server, the event loop has no signal handlers of its own and is idle when the signal arrives."""
     script = """
         import sys

@@ -39,13 +39,13 @@ def given(*argv: str, environ: Mapping[str, str] = NOBODY, prefix: str = "") -> 
         ([], {"ETCDCTL_PASSWORD": "word"}, ("", "")),
     ],
 )
-def test_flags_and_environment_name_the_user_as_for_etcdctl(
+def test_credentials_are_read_from_flags_and_environment_as_in_etcdctl(
     words: list[str], environ: Mapping[str, str], login: tuple[str, str]
 ) -> None:
     assert given(*words, environ=environ) == login
 
 
-def test_environment_does_not_apply_to_prefixed_options() -> None:
+def test_credentials_in_the_environment_are_not_used_for_the_target_cluster() -> None:
     assert given("--to-user=root:there", environ=FROM_THE_ENVIRONMENT, prefix="to-") == ("root", "there")
     assert given(environ=FROM_THE_ENVIRONMENT, prefix="to-") == ("", "")
 

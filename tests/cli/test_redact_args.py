@@ -20,7 +20,7 @@ from pyetcd.command_line.redact_args import program_only, without_secrets
         ("https://root:word@host", "https://root:***@host"),
     ],
 )  # fmt: skip
-def test_a_secret_is_hidden(word: str, shown: str) -> None:
+def test_secret_in_a_flag_value_is_redacted(word: str, shown: str) -> None:
     flag, _, value = word.partition("=")
     assert without_secrets(["pyetcd", word, "--json"]) == ["pyetcd", shown, "--json"]
     if value:

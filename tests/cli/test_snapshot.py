@@ -68,7 +68,7 @@ def test_server_does_not_start_on_interrupted_restore(snapshot: Path, tmp_path: 
         server.start()
 
 
-def test_restore_fails_and_keeps_directory_locked_by_another_process(
+def test_restore_into_directory_locked_by_another_process_fails_without_removing_the_directory(
     snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The directory belongs to another restore that has just started, so it must not be removed."""

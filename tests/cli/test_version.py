@@ -39,7 +39,7 @@ def test_clone_reports_its_commit_and_uncommitted_changes(clone: tuple[Path, str
     assert find_commit(root) == f"{commit}-dirty"
 
 
-def test_installation_inside_another_repository_reports_only_its_recorded_commit(clone: tuple[Path, str]) -> None:
+def test_commit_of_an_enclosing_git_repository_is_not_reported_as_the_pyetcd_commit(clone: tuple[Path, str]) -> None:
     packages = clone[0] / "site-packages"
     (packages / COMMIT_FILE).parent.mkdir(parents=True)
     assert find_commit(packages) == ""

@@ -96,14 +96,14 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdProcess]:
 
 
 @pytest.mark.parametrize("name", public(Client))
-def test_sync_methods_accept_or_clearly_reject_any_argument(server: EtcdProcess, name: str) -> None:
+def test_sync_methods_raise_only_client_library_errors_for_invalid_arguments(server: EtcdProcess, name: str) -> None:
     with Client(server.endpoint) as client:
         method = getattr(client, name)
         assert foreign_errors(method, lambda arguments: consume(method(**arguments))) == []
 
 
 @pytest.mark.parametrize("name", public(AsyncClient))
-def test_async_methods_accept_or_clearly_reject_any_argument(server: EtcdProcess, name: str) -> None:
+def test_async_methods_raise_only_client_library_errors_for_invalid_arguments(server: EtcdProcess, name: str) -> None:
     with asyncio.Runner() as runner:
         client = AsyncClient(server.endpoint)
         method = getattr(client, name)
@@ -194,14 +194,14 @@ def test_put_accepts_any_bytes_like_value(server: EtcdProcess) -> None:
 
 
 @pytest.mark.parametrize("name", TXN)
-def test_txn_operations_accept_or_clearly_reject_any_argument(server: EtcdProcess, name: str) -> None:
+def test_txn_operations_raise_only_client_library_errors_for_invalid_arguments(server: EtcdProcess, name: str) -> None:
     operation = getattr(library, name)
     with Client(server.endpoint) as client:
         assert foreign_errors(operation, lambda arguments: client.txn().then(operation(**arguments)).commit()) == []
 
 
 @pytest.mark.parametrize("name", FIELDS)
-def test_txn_conditions_accept_or_clearly_reject_any_argument(server: EtcdProcess, name: str) -> None:
+def test_txn_conditions_raise_only_client_library_errors_for_invalid_arguments(server: EtcdProcess, name: str) -> None:
     field = getattr(library, name)
     with Client(server.endpoint) as client:
 
@@ -215,7 +215,7 @@ def test_txn_conditions_accept_or_clearly_reject_any_argument(server: EtcdProces
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_constructors_accept_or_clearly_reject_any_argument(
+def test_constructors_raise_only_client_library_errors_for_invalid_arguments(
     server: EtcdProcess, kind: type[Client] | type[AsyncClient]
 ) -> None:
     def use(arguments: dict[str, object]) -> None:

@@ -82,7 +82,7 @@ def options(member: Member, password: str = "secret") -> dict[str, object]:
     return {"endpoints": endpoint, "user": "u", "password": password, "timeout": TIMEOUT}
 
 
-def test_threads_share_one_authentication_initially_and_after_expiry(member: Member) -> None:
+def test_threads_share_one_authenticate_request_at_first_use_and_after_token_expiry(member: Member) -> None:
     with Client(**options(member)) as client, ThreadPoolExecutor(MANY) as pool:  # type: ignore[arg-type]
         for logins in (1, 2):
             begun = threading.Barrier(MANY, action=member.open.set)
@@ -96,7 +96,7 @@ def test_threads_share_one_authentication_initially_and_after_expiry(member: Mem
             member.token = "another one"
 
 
-def test_tasks_share_one_authentication_initially_and_after_expiry(member: Member) -> None:
+def test_async_tasks_share_one_authenticate_request_at_first_use_and_after_token_expiry(member: Member) -> None:
     async def story() -> None:
         async with AsyncClient(**options(member)) as client:  # type: ignore[arg-type]
             for logins in (1, 2):

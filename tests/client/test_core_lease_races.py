@@ -117,7 +117,7 @@ def kept(seed: int, seconds: float) -> Renewed:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_lease_is_lost_only_one_ttl_after_last_renewal_despite_errors(seed: int) -> None:
+def test_lease_with_failing_renewals_is_marked_lost_one_ttl_after_the_last_successful_renewal(seed: int) -> None:
     renewed = kept(seed, 100)
     assert renewed.sent[-1] > 90
     assert 9.5 < renewed.lost - renewed.sent[-1] < 10.5
@@ -160,7 +160,7 @@ def test_service_registration_is_retried_until_it_succeeds() -> None:
 
 
 @pytest.mark.parametrize("moment", ["LeaseKeepAlive", "LeaseGrant"])
-def test_closed_registration_is_not_registered_again(moment: str) -> None:
+def test_service_is_not_registered_again_after_its_registration_is_closed(moment: str) -> None:
     def close(name: str) -> None:
         if name == moment:
             member.closed = True
@@ -190,7 +190,7 @@ def test_election_observer_continues_after_compaction() -> None:
     assert member.asked == ["Range", "Watch", "Range"]
 
 
-def test_mapping_closed_during_reload_does_not_watch_again() -> None:
+def test_prefix_cache_closed_during_reload_does_not_start_a_new_watch() -> None:
     def close(name: str) -> None:
         if member.closed:
             raise Over

@@ -28,7 +28,7 @@ def in_child(work: Callable[[], object]) -> int:
         os._exit(1)
 
 
-def test_inherited_objects_fail_in_child_and_keep_working_in_parent(own_etcd: EtcdProcess) -> None:
+def test_client_objects_fail_in_a_forked_child_and_keep_working_in_the_parent(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint) as client:
         with (
             client.mapping("app/") as config,

@@ -164,7 +164,7 @@ def test_transaction_supports_every_condition_and_operation(client: Client) -> N
     assert not client.txn().when(value("b") == "5").commit()
 
 
-def test_concurrent_change_calls_lose_no_updates(client: Client, etcd: EtcdProcess) -> None:
+def test_concurrent_read_modify_write_calls_lose_no_updates(client: Client, etcd: EtcdProcess) -> None:
     def more(old: bytes | None) -> str:
         return str(int(old or 0) + 1)
 

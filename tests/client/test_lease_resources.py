@@ -56,7 +56,7 @@ def test_put_with_closed_lease_raises_lease_lost(client: Client) -> None:
     assert lease.left == 0
 
 
-def test_lease_object_is_reusable_but_not_reentrant(client: Client) -> None:
+def test_lease_object_can_be_used_in_consecutive_but_not_nested_with_blocks(client: Client) -> None:
     new = client.lease(60)
     for _ in range(2):
         with new as lease:
@@ -166,7 +166,7 @@ def test_next_candidate_becomes_leader_when_leader_resigns(client: Client) -> No
         office.release()
 
 
-def test_mapping_follows_puts_and_deletes(client: Client) -> None:
+def test_live_mapping_of_a_prefix_reflects_puts_and_deletes(client: Client) -> None:
     reported = []
     client.put("app/colour", '"red"')
     client.put("app/size", "1")
@@ -207,7 +207,7 @@ def offline_changes(etcd: EtcdProcess) -> None:
     etcd.start()
 
 
-def test_services_view_follows_registrations_and_removals(client: Client) -> None:
+def test_service_list_reflects_registrations_and_removals(client: Client) -> None:
     with client.services("web") as web:
         first = client.register("web", "10.0.0.1:80", metadata={"zone": "a"})
         with client.register("web", "10.0.0.2:80"):

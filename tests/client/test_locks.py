@@ -97,7 +97,7 @@ def test_closing_lock_cancels_waiting_threads(client: Client) -> None:
     assert lock.acquire(timeout=TIMEOUT)
 
 
-def test_closed_lock_blocks_other_threads_until_with_block_ends(client: Client) -> None:
+def test_lock_closed_inside_a_with_block_cannot_be_acquired_until_the_block_ends(client: Client) -> None:
     lock = client.lock("jobs")
     with lock:
         lock.close()
@@ -155,7 +155,7 @@ def test_shared_lock_object_admits_one_task_at_a_time(client: Client, etcd: Etcd
     asyncio.run(story())
 
 
-def test_awaited_lock_can_be_entered_without_acquiring_again(client: Client, etcd: EtcdProcess) -> None:
+def test_async_with_does_not_reacquire_a_lock_that_was_acquired_by_await(client: Client, etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix=client._space.names.prefix) as own:
             lock = await own.lock("jobs")

@@ -15,7 +15,9 @@ TIMEOUT = 60
 MANY = 100
 
 
-def test_leases_share_retry_attempts_during_outage(own_etcd: EtcdProcess, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_leases_of_one_client_share_renewal_retries_during_an_outage(
+    own_etcd: EtcdProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
     attempts: list[str] = []
     call = AsyncTransport.call
 

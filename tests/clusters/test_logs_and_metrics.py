@@ -65,7 +65,9 @@ def test_learner_that_joins_and_leaves_shows_in_logs_and_metrics(kinds: str, tmp
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_leader_counts_leases_and_late_heartbeats_and_watchers_survive_a_transfer(kinds: str, tmp_path: Path) -> None:
+def test_leader_metrics_count_leases_and_late_heartbeats_and_watches_survive_leadership_transfer(
+    kinds: str, tmp_path: Path
+) -> None:
     """The long election timeout keeps the leader in place while it is paused."""
     with Cluster(kinds, tmp_path, ["--election-timeout=5000"]) as cluster:
         leader = cluster.leader()

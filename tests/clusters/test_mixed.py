@@ -29,7 +29,7 @@ def test_etcd_and_pyetcd_members_catch_up_from_each_others_snapshots(release: st
 
 
 @pytest.mark.all  # requires an earlier etcd version
-def test_entry_of_older_version_is_not_sent_to_newer_member(tmp_path: Path) -> None:
+def test_etcd_3_7_can_join_a_cluster_whose_log_has_entries_from_etcd_3_5(tmp_path: Path) -> None:
     """etcd 3.7.1 crashes on entries written by 3.5, so a new member gets a snapshot instead."""
     require_tool("etcd-3.5")
     with Cluster("pp5", tmp_path) as cluster:
@@ -40,7 +40,7 @@ def test_entry_of_older_version_is_not_sent_to_newer_member(tmp_path: Path) -> N
 
 
 @pytest.mark.all  # requires an earlier etcd version
-def test_newer_cluster_version_is_not_sent_to_older_member(tmp_path: Path) -> None:
+def test_etcd_3_6_can_join_a_cluster_that_was_downgraded_from_3_7(tmp_path: Path) -> None:
     """etcd 3.6 crashes on an entry that sets version 3.7.0, even if the cluster was downgraded later."""
     require_tool("etcd-3.6")
     with Cluster("pp", tmp_path) as cluster:

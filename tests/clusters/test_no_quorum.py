@@ -89,7 +89,7 @@ def test_member_without_quorum_fails_requests_with_etcd_errors(kinds: str, tmp_p
 
 
 @pytest.mark.parametrize("kind", [pytest.param("o", marks=pytest.mark.all), "p"])
-def test_a_member_that_is_not_published_serves_only_its_metrics_and_peer_ports(kind: str, tmp_path: Path) -> None:
+def test_member_started_without_quorum_serves_only_its_metrics_and_peer_ports(kind: str, tmp_path: Path) -> None:
     metrics = f"127.0.0.1:{next(free_ports)}"
     member = Cluster(kind * 3, tmp_path, [f"--listen-metrics-urls=http://{metrics}"]).members["a"]
     member.launch()

@@ -19,7 +19,7 @@ def names(cluster: Cluster, asked: str) -> list[str]:
 
 
 @pytest.mark.all  # requires an earlier etcd version
-def test_stale_member_in_etcd_3_5_directory_is_not_a_voter(tmp_path: Path) -> None:
+def test_removed_member_still_listed_in_an_etcd_3_5_directory_is_not_a_voter(tmp_path: Path) -> None:
     """With an extra voter, the remaining member could not elect itself."""
     with Cluster("5", tmp_path) as cluster:
         cluster.ask("a", "put", "key", "value")
@@ -35,7 +35,7 @@ def test_stale_member_in_etcd_3_5_directory_is_not_a_voter(tmp_path: Path) -> No
 
 
 @pytest.mark.all  # requires an earlier etcd version
-def test_stale_member_in_leader_snapshot_is_dropped(tmp_path: Path) -> None:
+def test_removed_member_still_listed_in_the_leader_snapshot_is_dropped(tmp_path: Path) -> None:
     """etcd 3.6 lists such members but does not count them. A new member would count them after a restart."""
     with Cluster("6", tmp_path, ["--strict-reconfig-check=false", "--snapshot-count=5"]) as cluster:
         cluster.put_all("a", (("key", str(number)) for number in range(50)))  # the next start compacts the Raft log

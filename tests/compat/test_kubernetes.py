@@ -46,7 +46,7 @@ def test_error_lines_are_grouped_by_file_and_message_and_warnings_are_ignored() 
     assert kinds(lines) == {"a.go x", "b.go x", "a.go y"}
 
 
-def test_log_section_returns_each_line_once(tmp_path: Path) -> None:
+def test_error_log_reader_returns_each_line_only_once(tmp_path: Path) -> None:
     log = tmp_path / "log"
     log.write_text(f"{HEADER} a.go:1] early\n")
     section = ErrorLogReader(log)

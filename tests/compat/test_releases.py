@@ -12,6 +12,6 @@ from tests.servers import command_under_test
 
 @pytest.mark.parametrize("release", ["3.5", "3.6"])
 @pytest.mark.all  # earlier releases
-def test_compat_release_has_same_differences_as_that_etcd_version(release: str) -> None:
+def test_compat_release_flag_reproduces_the_recorded_behavior_of_that_etcd_version(release: str) -> None:
     ours = differences(shlex.join([*command_under_test(), f"--compat-release={release}"]))
     assert ours == (RECORDED / f"release-{release}.txt").read_text()

@@ -45,7 +45,9 @@ def test_identical_responses_have_no_differences() -> None:
         ),
     ],
 )
-def test_a_field_that_differs_is_named(other: rpc_pb2.RangeResponse, where: list[str] | None) -> None:
+def test_comparison_reports_the_name_of_each_differing_field(
+    other: rpc_pb2.RangeResponse, where: list[str] | None
+) -> None:
     found = differing_fields(outcome(rpc_pb2.RangeResponse(header=HEADER, count=3)), outcome(other))
     assert found == (where or ["header.cluster_id", "header.revision"])
 
@@ -110,7 +112,7 @@ def test_captured_values_are_substituted_in_every_field() -> None:
     assert differing_fields(outcome(recorded), outcome(actual), rpc_pb2.LeaseLeasesResponse, numbers) == []
 
 
-def test_declared_fields_may_differ_and_are_counted() -> None:
+def test_fields_that_are_allowed_to_differ_are_recorded_but_do_not_fail_the_comparison() -> None:
     left = rpc_pb2.StatusResponse(header=HEADER, dbSize=1, raftIndex=4)
     right = rpc_pb2.StatusResponse(header=HEADER, dbSize=2, raftIndex=4)
     found = compare(outcome(left), outcome(right), rpc_pb2.StatusResponse, NumberMapping(), False)

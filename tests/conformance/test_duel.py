@@ -58,13 +58,13 @@ def test_same_seed_generates_same_script() -> None:
 
 
 @pytest.mark.all
-def test_duel_of_etcd_against_itself_finds_no_difference(capsys: pytest.CaptureFixture[str]) -> None:
+def test_differential_test_of_etcd_against_itself_finds_no_difference(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["duel", "--reference", command(), "--endpoint", command(), "--seed", "77", "--steps", "700"]) == 0
     assert "no difference" in capsys.readouterr().err
 
 
 @pytest.mark.all
-def test_rare_difference_is_found_and_minimized(two: tuple[str, str], tmp_path: Path) -> None:
+def test_differential_test_finds_and_minimizes_a_rare_difference(two: tuple[str, str], tmp_path: Path) -> None:
     """The proxy changes version 2 to 3, which is visible only when a key is written twice and then read."""
 
     def wrong(body: bytes) -> bytes:
@@ -82,6 +82,6 @@ def test_rare_difference_is_found_and_minimized(two: tuple[str, str], tmp_path: 
     assert case.steps[-1].method == "KV.Range"
 
 
-def test_unknown_group_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_request_group_is_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["duel", "--reference", "http://a:1", "--endpoint", "http://b:1", "--only", "nothing"]) == 2
     assert "unknown request group nothing" in capsys.readouterr().err

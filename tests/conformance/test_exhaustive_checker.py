@@ -28,13 +28,13 @@ def by_every_order(history: list[Operation]) -> bool:
 
 
 @given(histories(30))
-def test_what_happened_is_linearizable(history: list[Operation]) -> None:
+def test_checker_accepts_every_valid_history(history: list[Operation]) -> None:
     verdict = check(history, State(1))
     assert verdict.good and verdict.placed == len(history)
 
 
 @given(histories(5), st.data())
-def test_it_agrees_with_trying_every_order(history: list[Operation], data: st.DataObject) -> None:
+def test_checker_agrees_with_a_brute_force_search_of_all_orders(history: list[Operation], data: st.DataObject) -> None:
     """The responses are shuffled at random, which makes most histories invalid."""
     responses = data.draw(st.permutations([operation.seen for operation in history]))
     mixed = [
@@ -45,7 +45,7 @@ def test_it_agrees_with_trying_every_order(history: list[Operation], data: st.Da
 
 
 @given(histories(20), st.data())
-def test_lost_answers_are_allowed(history: list[Operation], data: st.DataObject) -> None:
+def test_checker_accepts_valid_history_with_lost_responses(history: list[Operation], data: st.DataObject) -> None:
     lost = data.draw(st.sets(st.integers(0, max(0, len(history) - 1))))
     known = [
         Operation(o.client, o.start, NEVER, o.kind, o.key, o.value, o.expected, None) if at in lost else o

@@ -66,7 +66,7 @@ def test_run_removes_no_member_of_three_member_cluster(
 
 
 @pytest.mark.all
-def test_duel_leaves_existing_clusters_unchanged(
+def test_differential_test_leaves_existing_clusters_unchanged(
     three: ExternalCluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The selected groups would remove members, start downgrades and enable authentication."""
@@ -96,7 +96,9 @@ def alone(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ExternalCl
         yield cluster
 
 
-def test_run_keeps_membership_without_strict_reconfig_check(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_run_leaves_membership_unchanged_when_strict_reconfig_check_is_disabled(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     """Without --strict-reconfig-check, a single member accepts its own removal and voters that do not exist."""
     with ExternalCluster("o", tmp_path, "--strict-reconfig-check=false") as cluster:
         before = cluster.read_state()
@@ -144,7 +146,9 @@ def test_run_requires_root_credentials_when_auth_is_enabled(
     assert alone.read_state(*root) == before
 
 
-def test_allow_dirty_keeps_users_and_roles(alone: ExternalCluster, capsys: pytest.CaptureFixture[str]) -> None:
+def test_run_with_allow_dirty_flag_keeps_existing_users_and_roles(
+    alone: ExternalCluster, capsys: pytest.CaptureFixture[str]
+) -> None:
     for arguments in ("role add app", "user add bystander:b", "user grant-role bystander app"):
         alone.ctl(*arguments.split())
     before = alone.read_state()
@@ -217,7 +221,7 @@ def test_cleanup_reports_unexpected_cluster_change(alone: ExternalCluster, targe
         target.borrowed.verify_restored()
 
 
-def test_unsafe_steps_are_blocked_before_they_are_sent(target: RemoteTarget) -> None:
+def test_requests_that_could_damage_an_existing_cluster_are_not_sent(target: RemoteTarget) -> None:
     """The check applies to the outgoing request, whichever command runs the step."""
     with closing(target.session(CASE)) as session:
         for line in (
@@ -267,7 +271,7 @@ def with_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExternalClust
         yield cluster
 
 
-def test_cases_that_root_certificate_makes_unsafe_are_skipped(
+def test_cases_that_could_lock_out_clients_are_skipped_when_run_with_a_root_user_certificate(
     with_tls: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """When a case enables authentication, requests that should be denied would succeed with a root certificate."""

@@ -40,7 +40,7 @@ def hunt(*words: str, server: str = "", folder: Path | None = None) -> subproces
 
 
 @pytest.mark.all
-def test_hunt_detects_writes_lost_without_fsync(power_cuts: None) -> None:
+def test_fault_injection_detects_lost_writes_when_fsync_is_disabled(power_cuts: None) -> None:
     forgetful = f"{shlex.join(command_under_test())} --unsafe-no-fsync"
     done = hunt("--only=power_cut", "--again=0", "--json=-", server=forgetful)
     assert done.returncode == 1, done.stderr
@@ -56,14 +56,16 @@ def test_hunt_detects_writes_lost_without_fsync(power_cuts: None) -> None:
 
 
 @pytest.mark.all
-def test_hunt_passes_server_that_syncs_and_leaves_no_files(power_cuts: None, tmp_path: Path) -> None:
+def test_power_loss_run_on_a_durable_server_finds_no_violation_and_removes_its_files(
+    power_cuts: None, tmp_path: Path
+) -> None:
     done = hunt("--only=power_cut", folder=tmp_path)
     assert (done.returncode, done.stderr.splitlines()[-1]) == (0, "no violations in 1 round"), done.stderr
     assert list(tmp_path.glob("hunt-*")) == []
 
 
 @pytest.mark.all
-def test_hunt_detects_inconsistency_bug_of_etcd_3_6(tmp_path: Path) -> None:
+def test_fault_injection_detects_the_known_inconsistency_bug_in_etcd_3_6(tmp_path: Path) -> None:
     only = ["--members=3", "--only=compacted_read_in_transaction", "--clients=2", "--keys=2"]
     done = hunt(*only, "--again=1", "--json=-", f"--keep={tmp_path}", server=str(require_tool("etcd-3.6")))
     (violation,) = json.loads(done.stdout)
@@ -77,7 +79,7 @@ def test_hunt_detects_inconsistency_bug_of_etcd_3_6(tmp_path: Path) -> None:
 
 
 @pytest.mark.all
-def test_hunt_kills_wrapper_script_together_with_its_child() -> None:
+def test_kill_fault_terminates_both_a_wrapper_script_and_its_child_process() -> None:
     script = shlex.join(["sh", "-c", f"{placeholder_command()}; true"])
     done = hunt("--only=kill", "--only=mute", "--kubernetes", server=script)
     assert done.returncode == 0, done.stderr
@@ -85,7 +87,7 @@ def test_hunt_kills_wrapper_script_together_with_its_child() -> None:
 
 
 @pytest.mark.all
-def test_hunt_reports_and_cleans_up_on_sigterm(tmp_path: Path) -> None:
+def test_fault_injection_run_prints_its_report_and_removes_its_files_on_sigterm(tmp_path: Path) -> None:
     command = [*HUNT, "--server", shlex.join(command_under_test()), "--only=none", "--load=always", "--seconds=600"]
     with subprocess.Popen(command, env={**os.environ, "TMPDIR": str(tmp_path)}, stderr=subprocess.PIPE) as process:
         assert process.stderr is not None and any(b": none" in line for line in process.stderr)
@@ -106,7 +108,7 @@ def test_hunt_reports_and_cleans_up_on_sigterm(tmp_path: Path) -> None:
         (["x 'y"], "No closing quotation"),
     ],
 )
-def test_invalid_hunt_options_are_named_in_error(
+def test_invalid_fault_injection_options_are_named_in_the_error(
     words: list[str], said: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delattr(os, "execvpe")  # a hunt that started by mistake would replace the test process
@@ -114,7 +116,9 @@ def test_invalid_hunt_options_are_named_in_error(
     assert said in capsys.readouterr().err
 
 
-def test_inherited_namespace_marker_does_not_grant_host_access(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_inherited_environment_variable_is_not_taken_as_proof_of_a_private_namespace(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setenv(MARK, "mounts network")
     monkeypatch.setattr(os, "getpid", lambda: 2)
     assert not has_private_namespace("network") and not has_private_namespace("mounts")

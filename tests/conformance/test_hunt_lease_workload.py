@@ -39,7 +39,7 @@ class OverloadedMember:
         return response()
 
 
-def test_ttl_is_doubled_until_the_key_can_be_attached() -> None:
+def test_workload_doubles_the_ttl_until_the_lease_lasts_long_enough_to_attach_a_key() -> None:
     member: Any = OverloadedMember()
     assert LeaseWorkload(Cluster([], []), 1, b"").grant_with_key(member, 2) == 8
 

@@ -54,15 +54,17 @@ def test_recorded_renewal_by_resumed_etcd_leader_is_a_violation_in_strict_mode()
 
 @pytest.mark.parametrize("action", [Action.READ, Action.ATTACH, Action.REVOKE])
 @pytest.mark.parametrize(("start", "expected"), [(6.8, ["lease_ttl"]), (7.0, [])])
-def test_deletion_is_a_violation_only_within_the_ttl(action: Action, start: float, expected: list[str]) -> None:
+def test_key_deletion_is_a_violation_only_before_the_lease_ttl_has_elapsed(
+    action: Action, start: float, expected: list[str]
+) -> None:
     assert violated(call(Action.RENEW, 3.0, True), call(action, start, False)) == expected
 
 
-def test_ttl_counts_from_the_request_when_the_response_is_slow() -> None:
+def test_ttl_is_measured_from_the_renewal_request_and_not_from_its_slow_response() -> None:
     assert violated(call(Action.RENEW, 3.0, True, end=9.0), call(Action.READ, 7.0, False)) == []
 
 
-def test_slow_read_does_not_date_the_deletion_earlier() -> None:
+def test_missing_key_is_not_a_violation_if_the_read_finished_after_the_ttl() -> None:
     assert violated(call(Action.READ, 1.0, False, end=4.5)) == []
 
 
@@ -70,13 +72,13 @@ def test_unacknowledged_renewal_does_not_extend_the_lease() -> None:
     assert violated(call(Action.RENEW, 3.0, None), call(Action.READ, 4.0, False)) == []
 
 
-def test_unacknowledged_revoke_explains_a_deletion() -> None:
+def test_key_deletion_after_an_unacknowledged_revoke_is_not_a_violation() -> None:
     assert violated(call(Action.REVOKE, 1.0, None), call(Action.READ, 2.0, False)) == []
     assert violated(call(Action.REVOKE, 1.0, None), call(Action.REVOKE, 2.0, False)) == []
 
 
 @pytest.mark.parametrize(("start", "lag", "expected"), [(3.8, 0, []), (3.5, 0, ["lease_ttl"]), (3.5, 0.5, [])])
-def test_leader_change_may_shorten_a_lease_by_two_ticks_and_the_lag(
+def test_slightly_early_lease_expiry_after_a_leader_change_is_not_a_violation(
     start: float, lag: float, expected: list[str]
 ) -> None:
     assert violated(call(Action.READ, start, False, term=3), lag=lag) == expected
@@ -92,14 +94,14 @@ def test_leader_change_may_shorten_a_lease_by_two_ticks_and_the_lag(
         pytest.param(4.5, 2, 2, ["lease_revoked"], id="leader was replaced long ago"),
     ],
 )
-def test_renewal_after_revoke_is_a_violation_unless_member_may_lag(
+def test_successful_renewal_after_revoke_is_a_violation_unless_the_member_could_be_lagging(
     start: float, term: int, revision: int, expected: list[str]
 ) -> None:
     revoke = call(Action.REVOKE, 1.0, True, term=3, revision=3)
     assert violated(revoke, call(Action.RENEW, start, True, term=term, revision=revision)) == expected
 
 
-def test_replaced_leader_has_more_time_with_a_longer_election_timeout() -> None:
+def test_tolerance_for_renewals_by_a_former_leader_grows_with_the_election_timeout() -> None:
     calls = [GRANT, ATTACH, call(Action.REVOKE, 1.0, True, term=3, revision=3), call(Action.RENEW, 7.0, True)]
     assert [len(violations(LeaseHistory(calls, election_seconds=seconds))) for seconds in (1, 3)] == [1, 0]
 
@@ -108,12 +110,14 @@ def test_renewal_after_an_expiry_is_a_violation() -> None:
     assert violated(call(Action.READ, 5.0, False), call(Action.RENEW, 6.0, True)) == ["lease_revoked"]
 
 
-def test_revision_does_not_date_the_revoke_of_a_lease_without_keys() -> None:
+def test_renewal_just_after_revoke_is_not_a_violation_for_a_lease_without_keys() -> None:
     assert violations(LeaseHistory([GRANT, call(Action.REVOKE, 1.0, True), call(Action.RENEW, 1.2, True)])) == []
 
 
 @pytest.mark.parametrize(("member", "end", "expected"), [("a", 6.1, 0), ("b", 6.1, 1), ("a", 2.0, 1)])
-def test_pause_excuses_only_renewals_by_that_member_right_after_it(member: str, end: float, expected: int) -> None:
+def test_renewal_of_a_revoked_lease_is_tolerated_only_from_a_member_that_just_resumed_from_a_pause(
+    member: str, end: float, expected: int
+) -> None:
     calls = (call(Action.REVOKE, 1.0, True, term=3, revision=3), call(Action.RENEW, 6.0, True, end=6.2))
     assert violated(*calls, pauses=(Pause(member, 0.5, end),)) == ["lease_revoked"] * expected
 
@@ -129,7 +133,7 @@ def test_pause_excuses_only_renewals_by_that_member_right_after_it(member: str, 
         pytest.param(Action.TIME_TO_LIVE, 1.0, 2, 3, [], id="time to live during a leader change"),
     ],
 )
-def test_existing_lease_reported_missing_is_a_violation_unless_excused(
+def test_existing_lease_reported_as_missing_is_a_violation_except_in_tolerated_cases(
     action: Action, start: float, term: int, later_term: int, expected: list[str]
 ) -> None:
     later = call(Action.READ, start + 1, True, term=later_term)
@@ -150,7 +154,7 @@ def test_early_expiry_is_not_also_reported_as_a_missing_lease() -> None:
         pytest.param(Action.READ, 250, 0.1, 250, [], id="during faults"),
     ],
 )
-def test_unrenewed_lease_is_a_violation_only_when_clearly_overdue(
+def test_lease_that_does_not_expire_is_a_violation_only_long_after_its_ttl(
     action: Action, count: int, interval: float, polls_per_term: int, expected: list[str]
 ) -> None:
     polls = (call(action, 1 + number * interval, True, term=2 + number // polls_per_term) for number in range(count))
@@ -167,7 +171,7 @@ def test_unrenewed_lease_is_a_violation_only_when_clearly_overdue(
         pytest.param([call(Action.REVOKE, 1.9, None)], 2.0, "x", [], id="release without a response"),
     ],
 )
-def test_second_lock_holder_is_a_violation_only_while_first_holds_it(
+def test_acquiring_a_lock_is_a_violation_only_while_another_client_holds_the_lock(
     first_holder: list[LeaseCall], start: float, lock: str, expected: list[str]
 ) -> None:
     second = (call(Action.GRANT, start - 0.2, True, lease=2), call(Action.LOCK, start, True, lease=2, lock=lock))

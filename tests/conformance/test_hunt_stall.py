@@ -27,7 +27,7 @@ with open(sys.argv[1], "wb") as file:
 """A fake server that syncs a file for each line of input."""
 
 
-def test_stall_is_refused_outside_the_hunts_namespaces() -> None:
+def test_disk_stall_fault_is_rejected_without_private_namespaces() -> None:
     with pytest.raises(UnsupportedHost, match="namespaces are not available"):
         check_stalls()
     with pytest.raises(AssertionError, match="own PID namespace"), stalled_syncs(0):
@@ -35,7 +35,9 @@ def test_stall_is_refused_outside_the_hunts_namespaces() -> None:
 
 
 @pytest.mark.parametrize("ending", [None, signal.SIGINT, signal.SIGKILL], ids=["normal", "ctrl-c", "kill"])
-def test_stall_blocks_syncs_and_does_not_outlive_the_hunt(ending: signal.Signals | None, tmp_path: Path) -> None:
+def test_disk_stall_fault_blocks_fsync_and_ends_when_the_fault_injector_exits(
+    ending: signal.Signals | None, tmp_path: Path
+) -> None:
     if not (shutil.which("strace") and possible(network=False)):
         pytest.skip("stalling a disk requires strace and namespaces")
     command = [sys.executable, "-m", __name__, str(tmp_path / "file")]

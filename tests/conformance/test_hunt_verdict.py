@@ -58,7 +58,7 @@ def run_hunt(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> Hun
     return verdict
 
 
-def test_plan_runs_each_fault_with_and_without_load_and_combined() -> None:
+def test_plan_runs_each_fault_with_and_without_load_and_all_faults_together() -> None:
     plan = replace(PLAN, load="sometimes")
     rounds = list(islice(plan.rounds(), 8))
     assert len({(each.faults, each.load) for each in rounds if len(each.faults) == 1}) == 6
@@ -85,7 +85,9 @@ def test_reproduction_rate_excludes_the_first_failing_round() -> None:
     assert verdict.finds["durable"].certainty() == "a matter of chance: reproduced in 3 of 10 attempts"
 
 
-def test_violation_is_reported_once_and_lists_its_other_faults(capsys: pytest.CaptureFixture[str]) -> None:
+def test_violation_caused_by_several_faults_is_reported_once_and_lists_each_fault(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     violation = run_hunt(PLAN, lambda plan: bool({"kill", "pause"} & set(plan.faults))).finds["durable"]
     assert sorted([*violation.faults, *violation.also]) == ["kill", "pause"]
     assert capsys.readouterr().err.count("VIOLATED") == 1
@@ -124,12 +126,12 @@ def test_lease_guarantees_are_reported_as_not_checked_without_the_lease_workload
     assert (states["durable"], states["lease_ttl"], states["mutual_exclusion"]) == ("held", *["not checked"] * 2)
 
 
-def test_reproduction_command_keeps_strict_leases() -> None:
+def test_reproduction_command_includes_the_strict_leases_flag() -> None:
     assert "--strict-leases" in replace(SMALL, strict_leases=True).command()
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
-def test_known_violation_matches_any_fault_or_the_named_fault(tmp_path: Path, encoding: str) -> None:
+def test_known_violation_entry_matches_every_fault_unless_it_names_a_fault(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "known").write_text("Bookmarkable  # corrigé\r\n\r\nreliable\tcompact\r\n", encoding)
     known = KnownViolations(str(tmp_path / "known"))
     assert known.has("bookmarkable", "kill") and known.has("reliable", "compact")

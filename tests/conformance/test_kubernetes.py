@@ -68,6 +68,8 @@ def test_report_shows_effect_of_difference_and_command_to_reproduce(limited: Lim
 
 
 @pytest.mark.all
-def test_server_with_custom_flags_runs_restart_case_and_skips_flag_case(capsys: pytest.CaptureFixture[str]) -> None:
+def test_server_with_non_etcd_flags_runs_restart_cases_and_skips_cases_that_need_etcd_flags(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     assert main(["run", "--server", placeholder_command(), "--only=kubernetes/restart", "--only=kv/quota"]) == 0
     assert "the case requires a server that accepts etcd's flags: 1 case" in capsys.readouterr().err

@@ -26,14 +26,18 @@ def log_of(history: list[Operation]) -> Log:
 
 
 @given(histories(30), st.data())
-def test_what_happened_is_allowed_however_many_answers_were_lost(history: list[Operation], data: st.DataObject) -> None:
+def test_checker_accepts_valid_history_with_any_number_of_lost_responses(
+    history: list[Operation], data: st.DataObject
+) -> None:
     lost = data.draw(st.sets(st.integers(0, max(0, len(history) - 1))))
     known = [replace(one, end=NEVER, seen=None) if at in lost else one for at, one in enumerate(history)]
     assert find_violation(known, log_of(history)) == ""
 
 
 @given(histories(6), st.data())
-def test_what_it_allows_is_linearizable(history: list[Operation], data: st.DataObject) -> None:
+def test_history_accepted_by_the_log_based_checker_is_accepted_by_the_exhaustive_checker(
+    history: list[Operation], data: st.DataObject
+) -> None:
     """The responses are shuffled among requests of the same kind, which makes most histories invalid."""
     mixed = history
     for kind in ("put", "get", "delete", "cas", "list"):

@@ -60,7 +60,7 @@ def test_recorded_cases_match_etcd_on_random_members(names: str, capsys: pytest.
     assert code == 0, capsys.readouterr().err
 
 
-def test_duel_fails_when_members_do_not_start(capsys: pytest.CaptureFixture[str]) -> None:
+def test_differential_test_fails_when_members_do_not_start(capsys: pytest.CaptureFixture[str]) -> None:
     official, case = f"{require_tool('etcd')} --log-level=error", ("--cases", "kv/compact")
     assert main(["duel", "--reference", official, "--endpoint", "false", "--members", "3", *case]) == 2
     assert "did not start or had no leader in these cases: kv/compact" in capsys.readouterr().err

@@ -8,7 +8,9 @@ from pyetcd.conformance.duel.shrink import Blocks, shrink, split
 
 
 @given(st.integers(1, 200), st.data())
-def test_the_needed_moves_remain(count: int, data: st.DataObject) -> None:
+def test_minimization_keeps_exactly_the_steps_needed_to_reproduce_the_difference(
+    count: int, data: st.DataObject
+) -> None:
     """If the difference at the last move depends on a few earlier moves, exactly those moves remain, in order."""
     needed = data.draw(st.sets(st.integers(0, count - 1), max_size=4)) | {count - 1}
     script = [[f"step {number}"] for number in range(count)]
@@ -44,7 +46,7 @@ def test_minimization_stops_at_attempt_limit() -> None:
     assert calls == 7
 
 
-def test_captures_stay_in_the_block_of_their_request() -> None:
+def test_splitting_a_script_keeps_each_capture_line_with_its_request() -> None:
     assert split(["Lease.LeaseGrant", "  capture L = ID", "KV.Put"]) == [
         ["Lease.LeaseGrant", "  capture L = ID"],
         ["KV.Put"],

@@ -34,7 +34,7 @@ def test_parse_error_names_the_message_type() -> None:
         parse("kee: 5", rpc_pb2.PutRequest)
 
 
-def test_default_cluster_and_member_ids_are_shown_as_variable() -> None:
+def test_default_cluster_and_member_ids_are_formatted_as_a_placeholder() -> None:
     header = rpc_pb2.ResponseHeader(cluster_id=CLUSTER_ID, member_id=MEMBER_ID, revision=7, raft_term=2)
     assert format_message(rpc_pb2.PutResponse(header=header)) == "header { $ids revision: 7 raft_term: 2 }"
 
@@ -57,7 +57,7 @@ pairs = st.builds(
 
 
 @given(pairs)
-def test_shown_text_is_the_message(message: rpc_pb2.RangeResponse) -> None:
+def test_formatted_message_parses_back_to_the_same_message(message: rpc_pb2.RangeResponse) -> None:
     assert parse(format_message(message).replace("\n", " "), rpc_pb2.RangeResponse) == message
 
 

@@ -69,7 +69,9 @@ def test_progress_before_watch_creation_is_ignored() -> None:
     assert check_watch(watched, log, 7) == {}
 
 
-def test_events_after_premature_progress_count_as_late_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_events_after_a_premature_progress_notification_are_reported_as_late_and_not_as_lost(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr("pyetcd.conformance.stress.traffic.OWED_SECONDS", float("inf"))
     watched, put = (
         WatchHistory("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False),
@@ -88,14 +90,14 @@ def test_events_after_premature_progress_count_as_late_not_lost(monkeypatch: pyt
     assert list(check_watch(watched, log, 7)) == ["bookmarkable"]
 
 
-def test_unacknowledged_write_after_end_marker_is_not_a_violation() -> None:
+def test_event_after_the_last_checked_revision_is_not_a_violation() -> None:
     late = ObservedEvent(MARK + 1, LOAD.prefix + b"1", True, None, None)
     watched = WatchHistory("everything", LOAD.prefix, LOAD.end, 5, False, reports=[WatchReport(MARK + 1, (late,))])
     assert check_watch(watched, {}, MARK) == {}
     assert list(check_watch(watched, {}, MARK + 1)) == ["reliable"]
 
 
-def test_history_is_read_to_end_marker_regardless_of_progress() -> None:
+def test_history_is_read_to_the_last_revision_despite_premature_progress_notifications() -> None:
     keys = [LOAD.prefix + b"%d" % number for number in (5, 6, 7)]
     first = [watch_response(MARK), watch_response(5, keys[0]), watch_response(MARK)]
     second = [

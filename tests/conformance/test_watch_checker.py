@@ -67,15 +67,17 @@ STREAM_ERRORS: list[tuple[str, Corruption]] = [
 
 
 @pytest.mark.parametrize(("guarantee", "lie"), STREAM_ERRORS)
-def test_each_stream_error_violates_its_guarantee(guarantee: str, lie: Corruption) -> None:
+def test_each_kind_of_faulty_event_stream_violates_the_expected_watch_guarantee(
+    guarantee: str, lie: Corruption
+) -> None:
     assert guarantee in check_watch(watcher(lie(correct_stream())), LOG, 6)
 
 
-def test_gap_after_resume_violates_resumable() -> None:
+def test_missing_event_after_resuming_violates_the_resumable_guarantee() -> None:
     assert set(check_watch(watcher([correct_stream()[0], *correct_stream()[2:]], resumed=1), LOG, 6)) == {"resumable"}
 
 
-def test_create_event_for_existing_key_violates_is_create() -> None:
+def test_create_event_for_an_existing_key_is_a_violation() -> None:
     """The log shows that the key existed, but its create revision says that it is new."""
     false = {**LOG, 3: (ObservedEvent(3, b"a", False, replace(A2, create=3), A1), LOG[3][1])}
     assert "is_create" in check_watch(watcher([WatchReport(3, false[3])], start=3), false, 3)

@@ -21,7 +21,7 @@ def pages() -> Iterator[tuple[str, str]]:
             yield str(path.relative_to(ROOT)), path.read_text()
 
 
-def test_every_target_of_make_exists() -> None:
+def test_every_make_target_mentioned_in_the_docs_exists() -> None:
     files = [
         path.read_text() for path in tracked() if path.exists() and (path.name == "Makefile" or path.suffix == ".mk")
     ]
@@ -31,7 +31,7 @@ def test_every_target_of_make_exists() -> None:
     assert not [f"{page}: make {name}" for page, name in named if name not in targets]
 
 
-def test_every_file_exists() -> None:
+def test_every_file_mentioned_in_the_docs_exists() -> None:
     """Pages mention conformance cases without the file extension."""
     named = [(page, name) for page, text in pages() for name in FILE.findall(text) if name not in UPSTREAM_DIRECTORIES]
     assert len(named) > 30
@@ -40,7 +40,7 @@ def test_every_file_exists() -> None:
     ]
 
 
-def test_every_recorded_case_exists() -> None:
+def test_every_conformance_case_mentioned_in_the_docs_exists() -> None:
     cases = ROOT / "conformance" / "cases"
     group = "|".join(path.name for path in cases.iterdir())
     named = []

@@ -31,5 +31,5 @@ def test_flag_reference_shows_defaults_and_omits_ignored_flags() -> None:
         ("protocol/files.md", "[raft.proto](../../protos/etcd/raft.proto)", "raft.proto"),
     ],
 )
-def test_link_points_to_the_site_page_or_becomes_text(page: str, link: str, expected: str) -> None:
+def test_link_is_rewritten_to_its_site_page_or_replaced_with_plain_text(page: str, link: str, expected: str) -> None:
     assert with_site_links(link, page) == expected

@@ -46,6 +46,6 @@ def test_every_quoted_message_is_in_the_source() -> None:
     assert [message for message in messages if not is_in_source(message)] == []
 
 
-def test_reworded_message_is_not_found() -> None:
+def test_source_search_does_not_match_a_reworded_error_message() -> None:
     assert is_in_source("etcdserver: no leader")
     assert not is_in_source("etcdserver: leader no")

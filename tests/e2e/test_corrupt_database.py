@@ -118,7 +118,7 @@ def test_current_reads_and_writes_succeed_despite_corrupt_table(channel: grpc.Ch
     call(channel, KV + "Put", rpc.PutRequest(key=b"new", value=b"v"))
 
 
-def test_only_physical_compaction_fails_on_corrupt_table(channel: grpc.Channel) -> None:
+def test_compaction_of_a_corrupt_table_returns_an_error_only_with_the_physical_option(channel: grpc.Channel) -> None:
     call(channel, KV + "Compact", rpc.CompactionRequest(revision=KEYS - 1))
     refused(channel, KV + "Compact", rpc.CompactionRequest(revision=KEYS, physical=True))
     with pytest.raises(grpc.RpcError, match="required revision has been compacted"):

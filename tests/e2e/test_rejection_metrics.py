@@ -138,7 +138,7 @@ def counts(client: Client, page: Page) -> dict[Any, str]:
     }
 
 
-def test_metric_families_appear_at_the_same_step_as_in_etcd(clients: tuple[Client, Client]) -> None:
+def test_metric_families_match_etcd_after_each_rejected_request(clients: tuple[Client, Client]) -> None:
     for step in STEPS:
         for client in clients:
             step(client)

@@ -40,7 +40,7 @@ def test_fuzz_target_accepts_its_seed_inputs(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", TARGETS)
-def test_anything(name: str) -> None:
+def test_fuzz_target_raises_only_allowed_errors_on_random_input(name: str) -> None:
     target = TARGETS[name]
 
     @settings(max_examples=examples(300))

@@ -81,7 +81,9 @@ def test_change_that_would_break_the_quorum_is_logged(action: str, name: str, re
 
 
 @pytest.mark.parametrize(("is_added", "refusal"), [(True, LearnerNotReady), (False, MemberNotFound)])
-def test_leader_catches_up_before_it_reports_a_learner_as_missing(is_added: bool, refusal: type[Exception]) -> None:
+def test_leader_applies_pending_entries_before_it_rejects_promotion_of_an_unknown_learner(
+    is_added: bool, refusal: type[Exception]
+) -> None:
     world, member, _ = elected()
     member.reads = Reads(member.consensus, world.loop, 7.0)
     results: list[object] = []

@@ -33,7 +33,7 @@ class World:
         return self.told[0] - committed
 
 
-def test_isolated_commit_is_sent_to_followers_immediately() -> None:
+def test_commit_index_is_sent_to_followers_immediately_when_writes_are_infrequent() -> None:
     world = World()
     assert [world.put(after=1.0) for _ in range(3)] == [0.0] * 3
 

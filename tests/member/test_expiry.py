@@ -94,7 +94,7 @@ def test_renewal_shortly_after_expiry_returns_ttl_zero() -> None:
     assert watched.answers == [0]
 
 
-def test_revocation_is_repeated_only_after_the_earlier_proposal_has_failed() -> None:
+def test_lease_revocation_is_proposed_again_only_after_the_first_proposal_fails() -> None:
     """A duplicate could follow a new grant of the same ID in the log, and revoke the new lease."""
     watched = Watched()
     watched.loop.advance(TTL + 6.0)

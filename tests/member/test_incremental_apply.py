@@ -198,7 +198,7 @@ def test_compaction_and_hash_during_a_large_entry_leave_the_store_consistent() -
     store.check()
 
 
-def test_mirrored_revision_waits_for_a_large_entry() -> None:
+def test_revision_from_a_migration_source_is_applied_only_after_a_large_entry_finishes() -> None:
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     revision = busy.member.store.revision + 2
@@ -270,7 +270,9 @@ def test_snapshot_from_the_leader_aborts_a_partly_applied_entry() -> None:
     assert busy.count() == KEYS
 
 
-def test_a_snapshot_ends_the_overload_that_a_large_entry_caused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_installing_a_snapshot_clears_the_too_many_requests_error_caused_by_a_large_entry(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(applier, "MAX_APPLY_BACKLOG", 0)
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])

@@ -36,7 +36,7 @@ def fail_over_fast(cluster: SteppedCluster) -> Node:
 # -- promotion and stepping down --------------------------------------------------------------------------------------
 
 
-def test_a_leader_is_promoted_once_however_long_its_first_entry_takes() -> None:
+def test_new_leader_takes_over_leases_exactly_once_even_if_its_first_entry_commits_slowly() -> None:
     cluster = SteppedCluster(elect=False)
     leader, promotions = cluster.first, list[int]()
     leader.member.leadership.on_promoted = lambda: promotions.append(leader.member.applier.term)
@@ -52,7 +52,7 @@ def test_a_leader_is_promoted_once_however_long_its_first_entry_takes() -> None:
     assert promotions == [leader.member.engine.term] and not has_lease(leader)
 
 
-def test_a_leader_steps_down_before_it_reads_the_next_request() -> None:
+def test_leader_stops_renewing_leases_as_soon_as_it_sees_a_higher_term() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 60)
     old = cluster.first
@@ -106,7 +106,7 @@ def test_a_leader_change_fails_unanswered_reads_on_every_member() -> None:
     assert [type(error) for error in errors] == [LeaderChanged] * 3
 
 
-def test_a_read_is_served_when_its_response_arrives_together_with_a_snapshot() -> None:
+def test_linearizable_read_succeeds_when_its_read_index_arrives_together_with_a_snapshot() -> None:
     cluster = SteppedCluster()
     follower, errors = cluster.third, list[Any]()
     follower.member.linearizable(errors.append)
@@ -123,7 +123,7 @@ def test_a_read_is_served_when_its_response_arrives_together_with_a_snapshot() -
 # -- confirmation by a quorum -----------------------------------------------------------------------------------------
 
 
-def test_a_healthy_leader_renews_without_waiting() -> None:
+def test_leader_with_a_quorum_renews_leases_immediately() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 2)
     for _ in range(40):
@@ -177,7 +177,7 @@ def test_a_lease_lasts_its_ttl_after_the_last_renewal_by_an_isolated_leader(is_f
     assert cluster.time >= renewed_at + 3
 
 
-def test_fast_failover_covers_the_two_election_timeouts_in_which_an_etcd_leader_renews() -> None:
+def test_fast_failover_extends_leases_by_two_election_timeouts() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 3)
     isolated_at = cluster.time
@@ -201,7 +201,7 @@ def test_no_lease_expires_without_a_quorum() -> None:
     assert not any(map(has_lease, cluster.nodes.values()))
 
 
-def test_leases_are_renewed_and_expire_when_every_confirmation_arrives_late() -> None:
+def test_leases_are_renewed_and_expire_normally_under_high_network_latency() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 4)
     cluster.delay = 0.35
@@ -252,7 +252,7 @@ def remaining_at_next_leader(cluster: SteppedCluster) -> int:
     return ttls(call)[0]
 
 
-def test_a_renewal_resets_a_checkpoint_that_is_still_in_flight() -> None:
+def test_renewal_restores_the_full_ttl_while_a_lease_checkpoint_is_uncommitted() -> None:
     cluster = SteppedCluster()
     leader = cluster.first
     leader.member.lessor.checkpoint_interval = 5.0
@@ -266,7 +266,7 @@ def test_a_renewal_resets_a_checkpoint_that_is_still_in_flight() -> None:
     assert remaining_at_next_leader(cluster) >= 20
 
 
-def test_a_renewal_resets_a_stored_checkpoint_when_checkpoints_are_disabled() -> None:
+def test_renewal_clears_a_stored_lease_checkpoint_even_when_checkpoints_are_disabled() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 20)
     checkpoint = rpc.LeaseCheckpoint(ID=LEASE, remaining_TTL=3)

@@ -23,7 +23,7 @@ def world() -> World:
     return world
 
 
-def test_a_fresh_member_is_in_term_two_after_two_entries(world: World) -> None:
+def test_new_member_is_leader_in_term_2_with_two_applied_entries(world: World) -> None:
     assert (world.member.term, world.member.applied_index, world.member.commit_index) == (2, 2, 2)
     assert world.member.leader == world.member.id
 
@@ -45,7 +45,7 @@ def test_writes_fail_at_their_deadline_without_a_leader() -> None:
     assert [type(result) for result in results] == [DeadlineExceeded]
 
 
-def test_requests_of_one_loop_iteration_share_a_wal_write_with_one_entry_each(world: World) -> None:
+def test_requests_in_one_event_loop_iteration_become_separate_entries_in_one_wal_write(world: World) -> None:
     saves, index = world.log.saves, world.member.applied_index
     results = [world.put(b"k%d" % i) for i in range(5)]
     world.settle()
@@ -73,7 +73,7 @@ def test_responses_are_flushed_in_the_iteration_that_produces_them(world: World)
     assert left == [1]
 
 
-def test_requests_that_come_while_the_disk_is_busy_become_the_next_batch(world: World) -> None:
+def test_requests_that_arrive_during_a_wal_write_are_batched_into_the_next_write(world: World) -> None:
     first = world.put(b"a")
     world.loop.run()
     later = [world.put(b"b"), world.put(b"c")]
@@ -140,7 +140,7 @@ def test_each_restart_increments_the_term_by_one(world: World) -> None:
         assert world.member.term == term
 
 
-def test_changes_reach_the_watch_hub_once_with_their_revision(world: World) -> None:
+def test_each_change_is_published_to_watchers_once_with_its_revision(world: World) -> None:
     world.put(b"a")
     world.put(b"b")
     world.settle()

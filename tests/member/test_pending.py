@@ -32,7 +32,7 @@ class Leaderless:
         return b"", proposal
 
 
-def test_a_returned_proposal_that_timed_out_is_not_queued_again() -> None:
+def test_unsent_proposal_is_not_retried_after_it_times_out() -> None:
     member = Leaderless()
     member.pending.take_back([member.sent()])
     member.loop.advance(1)
@@ -45,7 +45,7 @@ def test_a_returned_proposal_that_timed_out_is_not_queued_again() -> None:
     assert member.pending.requests == []
 
 
-def test_proposals_that_return_in_another_order_leave_the_queue_at_their_deadline() -> None:
+def test_requeued_proposals_time_out_at_their_deadline_regardless_of_queue_order() -> None:
     member = Leaderless()
     first, second = member.sent(), member.sent()
     member.pending.take_back([second, first])

@@ -69,7 +69,7 @@ def test_event_moves_the_member_to_the_expected_phase(before: Phase, event: Even
 
 
 @pytest.mark.parametrize("phase", Phase)
-def test_phase_accepts_or_rejects_writes_and_reads(phase: Phase) -> None:
+def test_each_lifecycle_phase_accepts_only_the_expected_reads_and_writes(phase: Phase) -> None:
     world = World()
     world.elect()
     world.member.availability = bring(Availability(ignore), phase)

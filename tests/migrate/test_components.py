@@ -60,7 +60,9 @@ def play(store: Store, transactions: list[list[tuple[bytes, bytes | None, int]]]
 
 
 @given(history)
-def test_a_repeated_history_is_the_history(transactions: list[list[tuple[bytes, bytes | None, int]]]) -> None:
+def test_replaying_source_events_reproduces_the_rows_revision_and_hash(
+    transactions: list[list[tuple[bytes, bytes | None, int]]],
+) -> None:
     there, here = Store(MemoryBackend()), Store(MemoryBackend())
     for revision, events in play(there, transactions):
         changes, different = replay_revision(here, revision, events)
@@ -146,7 +148,7 @@ def test_invalid_cutover_options_are_rejected(given: dict[str, object], told: st
 
 
 @given(st.lists(st.tuples(keys, st.booleans()), min_size=1, max_size=8))
-def test_operations_leave_what_the_changes_left(changes: list[tuple[bytes, bool]]) -> None:
+def test_changes_are_converted_to_one_operation_per_key_with_its_final_value(changes: list[tuple[bytes, bool]]) -> None:
     """Each key appears once, with its final value."""
     bodies = [
         (deleted, kv.KeyValue(key=key, value=b"%d" % n).SerializeToString()) for n, (key, deleted) in enumerate(changes)
@@ -161,7 +163,7 @@ def test_operations_leave_what_the_changes_left(changes: list[tuple[bytes, bool]
 
 
 @given(st.lists(st.integers(1, 300), max_size=12))
-def test_joined_transactions_stay_whole_and_in_order(sizes: list[int]) -> None:
+def test_merging_transactions_keeps_their_order_and_never_splits_a_transaction(sizes: list[int]) -> None:
     changes = [(n + 2, [(False, b"\x0a\x01k")] * size) for n, size in enumerate(sizes)]
     groups = list(merge_transactions(changes))
     assert sum(len(each) for _, each in groups) == sum(sizes)

@@ -29,7 +29,7 @@ time.sleep(0.5)
 """
 
 
-def test_end_returns_after_the_process_has_exited(tmp_path: Path) -> None:
+def test_stop_returns_only_after_the_migration_process_has_exited(tmp_path: Path) -> None:
     """The process responds to ``stop`` while it still holds the directory."""
     with subprocess.Popen([sys.executable, "-c", ENDS_SLOWLY, str(tmp_path)], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
@@ -38,14 +38,14 @@ def test_end_returns_after_the_process_has_exited(tmp_path: Path) -> None:
         assert process.poll() == 0
 
 
-def test_end_waits_for_the_process_when_descriptors_are_above_1023(tmp_path):
+def test_stop_waits_for_process_exit_when_file_descriptors_are_above_1023(tmp_path):
     with ExitStack() as cleanup:
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 2048), limits[1]))
         cleanup.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
         while cleanup.enter_context(open(os.devnull)).fileno() < 1024:
             pass
-        test_end_returns_after_the_process_has_exited(tmp_path)
+        test_stop_returns_only_after_the_migration_process_has_exited(tmp_path)
 
 
 def test_commands_fail_when_no_migration_is_running(tmp_path: Path) -> None:

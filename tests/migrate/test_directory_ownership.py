@@ -128,7 +128,7 @@ def test_migration_rejects_directory_of_imported_member(source: Server, tmp_path
     assert fingerprint(data_dir) == before
 
 
-def test_mirror_with_emptied_member_directory_is_copied_again(
+def test_mirror_copies_the_source_again_if_its_member_directory_was_emptied(
     source: Server, tmp_path: Path, servers: list[Server]
 ) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
@@ -145,7 +145,7 @@ def test_mirror_with_emptied_member_directory_is_copied_again(
         Server(command_under_test(), mirror.folder).start()
 
 
-def test_finished_copy_is_moved_into_place_without_copying_again(tmp_path: Path) -> None:
+def test_restart_uses_a_finished_copy_instead_of_copying_the_source_again(tmp_path: Path) -> None:
     """The source is not contacted, and a member that has accepted writes is never replaced."""
     for state, follows in (
         (State.COPYING, State.FOLLOWING),

@@ -60,7 +60,7 @@ def test_mirror_matches_source_after_two_crashes(source: Server, mirror: Mirror)
     assert len({event[0] for event in here.events}) >= last - start
 
 
-def test_fenced_mirror_rejects_writes_and_ordinary_start(source: Server, mirror: Mirror) -> None:
+def test_mirror_rejects_writes_and_cannot_be_started_as_a_normal_server(source: Server, mirror: Mirror) -> None:
     client = Client(source.endpoint)
     client.put(b"a", b"1")
     mirror.start()
@@ -110,7 +110,7 @@ def test_leases_and_compactions_are_replicated(source: Server, mirror: Mirror) -
 
 
 @pytest.mark.all
-def test_mirror_is_copied_again_when_source_compacted_past_it(source: Server, mirror: Mirror) -> None:
+def test_mirror_copies_the_source_again_if_missed_revisions_were_compacted(source: Server, mirror: Mirror) -> None:
     """The new copy includes the missed deletions and has the revision of the source."""
     client = Client(source.endpoint)
     for n in range(50):

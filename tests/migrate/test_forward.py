@@ -128,7 +128,9 @@ def test_lease_granted_just_before_rollback_exists_after_it(source: Server, mirr
 
 
 @pytest.mark.all
-def test_lockstep_holds_when_leases_expire_during_cutover(source: Server, mirror: Mirror) -> None:
+def test_revisions_stay_identical_on_both_clusters_when_leases_expire_during_cutover(
+    source: Server, mirror: Mirror
+) -> None:
     """Some leases are always in their last second, like those of Kubernetes events."""
     over = threading.Event()
 

@@ -40,13 +40,13 @@ PROMISES = {
         "test_export_to_unrelated_cluster_requires_overwrite"
     ),
     "A mirror cannot start as an ordinary member while another cluster is the primary.": (
-        "test_fenced_mirror_rejects_writes_and_ordinary_start"
+        "test_mirror_rejects_writes_and_cannot_be_started_as_a_normal_server"
     ),
     "The old cluster is never modified after `stop --complete` has finished.": "test_event_leads_to_expected_state",
 }
 
 
-def test_every_promise_names_tests_that_exist() -> None:
+def test_every_migration_guarantee_cites_tests_that_exist() -> None:
     files = (ROOT / "tests").rglob("test_*.py")
     tests = {name for file in files for name in re.findall(r"^def (test_\w+)\(", file.read_text(), re.MULTILINE)}
     for promise, named in PROMISES.items():

@@ -219,7 +219,9 @@ def test_restored_backup_of_source_is_rejected_as_different_cluster(source: Serv
         backup.kill()
 
 
-def test_overwrite_accepts_a_different_cluster(source: Server, twin: Server, tmp_path: Path) -> None:
+def test_overwrite_flag_allows_migration_to_continue_with_a_different_cluster(
+    source: Server, twin: Server, tmp_path: Path
+) -> None:
     """Before a cutover, the mirror copies that cluster. After a cutover, the mirror overwrites that cluster."""
     right = Mirror([source.endpoint], tmp_path / "mirror")
     right.start()
@@ -246,7 +248,9 @@ def test_overwrite_accepts_a_different_cluster(source: Server, twin: Server, tmp
 
 
 @pytest.mark.all
-def test_compacted_source_is_recognized_only_while_one_known_key_remains(source: Server, tmp_path: Path) -> None:
+def test_identity_of_a_compacted_source_is_verified_only_if_a_mirrored_key_is_unchanged(
+    source: Server, tmp_path: Path
+) -> None:
     """The source first compacts everything that the mirror knows except for one old key among many newer keys."""
     client = Client(source.endpoint)
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
@@ -274,7 +278,9 @@ def test_compacted_source_is_recognized_only_while_one_known_key_remains(source:
 
 
 @pytest.mark.all
-def test_old_cluster_is_recognized_after_lockstep_ends(source: Server, twin: Server, tmp_path: Path) -> None:
+def test_identity_of_the_old_cluster_is_verified_after_its_revisions_diverge(
+    source: Server, twin: Server, tmp_path: Path
+) -> None:
     """Other clients write to the old cluster, which also compacts. The migration is killed and restarted."""
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()

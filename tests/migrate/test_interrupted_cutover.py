@@ -225,7 +225,7 @@ def test_status_unfences_source_recorded_in_older_state_file(
 
 
 @pytest.mark.all
-def test_stop_takes_effect_while_process_restarts_on_new_copy(source: Server, tmp_path: Path) -> None:
+def test_stop_command_works_while_the_process_restarts_to_load_a_new_copy(source: Server, tmp_path: Path) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()
     try:

@@ -75,7 +75,7 @@ def test_state_changes_only_if_state_file_was_replaced(tmp_path: Path, monkeypat
     assert journal.state is Journal(tmp_path).state is State.REVERSING
 
 
-def test_latest_revision_callback_runs_after_unexpected_error() -> None:
+def test_unexpected_error_while_reading_the_source_revision_is_passed_to_the_callback() -> None:
     def fail() -> int:
         raise ValueError("nobody foresaw this")
 

@@ -94,7 +94,9 @@ def history_of(transactions: list[list[tuple[bytes, bool]]]) -> tuple[History, d
 
 
 @given(st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40), st.randoms(use_true_random=False))
-def test_any_order_ends_in_the_same_history(transactions: list[list[tuple[bytes, bool]]], order: random.Random) -> None:
+def test_pipelined_transactions_produce_the_same_history_in_any_arrival_order(
+    transactions: list[list[tuple[bytes, bool]]], order: random.Random
+) -> None:
     history, held = history_of(transactions)
     cluster = Cluster(order)
     way = way_to(cluster)
@@ -113,7 +115,9 @@ class Recognised(AnyCluster):
 
 
 @given(st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40))
-def test_no_transaction_of_a_window_is_carried_out_by_a_copy(transactions: list[list[tuple[bytes, bool]]]) -> None:
+def test_every_pipelined_transaction_is_rejected_by_a_cluster_with_the_wrong_identity(
+    transactions: list[list[tuple[bytes, bool]]],
+) -> None:
     """The connection can switch to a copy between two transactions, so the copy must reject each one on its own."""
     history, _ = history_of(transactions)
     waiting = [make_step(revision, changes) for revision, changes in history]
@@ -126,7 +130,7 @@ def test_no_transaction_of_a_window_is_carried_out_by_a_copy(transactions: list[
         del waiting[: len(window)]
 
 
-def test_deletes_share_a_window_when_cluster_identity_is_checked() -> None:
+def test_deletes_are_still_pipelined_when_cluster_identity_is_checked() -> None:
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)] + [[(KEYS[n], True)] for n in range(4)])
     deletes = [make_step(revision, changes) for revision, changes in history[4:]]
     assert len(next_window(deletes, MAX_IN_FLIGHT, [Recognised().condition()])) == 4

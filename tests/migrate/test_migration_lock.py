@@ -92,7 +92,7 @@ def test_stale_migration_lock_can_be_removed_with_suggested_command(
 
 @pytest.mark.all
 @pytest.mark.parametrize("unfence", [True, False])
-def test_completion_keeps_migration_lock_only_on_fenced_old_cluster(
+def test_completing_a_migration_releases_the_lock_except_on_an_old_cluster_that_stays_fenced(
     source: Server, rivals: tuple[Mirror, Mirror], unfence: bool
 ) -> None:
     first, _ = rivals

@@ -104,7 +104,7 @@ def test_member_status_is_translated_into_problems(status: dict[str, Any], says:
     assert all(text.startswith(start) for text, start in zip(found, says, strict=True))
 
 
-def test_commands_wait_for_a_member_that_is_about_to_serve(source: Server, tmp_path: Path) -> None:
+def test_commands_wait_for_a_mirror_that_is_still_starting(source: Server, tmp_path: Path) -> None:
     """The status reports replication before the member serves, and a script may continue immediately."""
     server = Mirror([source.endpoint], tmp_path / "mirror")
     with ThreadPoolExecutor() as beside:
@@ -126,7 +126,7 @@ def says(server: Mirror) -> str:
         return ""
 
 
-def test_only_temporary_blockers_are_waited_for() -> None:
+def test_failed_preconditions_are_retried_only_if_all_are_temporary() -> None:
     behind, full = Condition(False, "3 s behind", passing=True), Condition(False, "is full")
     assert all_blockers_transient([Condition(True, "well"), behind])
     assert not all_blockers_transient([behind, full]) and not all_blockers_transient(
@@ -134,7 +134,7 @@ def test_only_temporary_blockers_are_waited_for() -> None:
     )
 
 
-def test_migration_lock_seen_in_mirror_is_a_temporary_blocker() -> None:
+def test_migration_lock_seen_in_the_mirror_counts_as_a_temporary_precondition_failure() -> None:
     """The source deletes the previous process's lock before the deletion reaches the mirror."""
     health = SimpleNamespace(here=[], there=[], claimed="another migration holds the lock")
     follower = SimpleNamespace(lag=SimpleNamespace(revisions=0, seconds=0.0))

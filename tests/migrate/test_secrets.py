@@ -88,7 +88,7 @@ class Told:
 
 
 @pytest.mark.all
-def test_mirror_keeps_password_when_it_restarts_on_new_copy(source: Server, tmp_path: Path) -> None:
+def test_mirror_keeps_the_password_when_it_restarts_to_load_a_new_copy(source: Server, tmp_path: Path) -> None:
     """The process restarts itself, and no user is present to enter the password again."""
     told = Told(tmp_path / "password")
     mirror = Mirror(

@@ -110,7 +110,9 @@ def test_migration_recovers_from_full_disk_in_every_state(source: Server, mirror
 
 
 @pytest.mark.all
-def test_new_copy_waits_for_free_disk_space(source: Server, network: Proxy, mirror: Mirror, disk: SmallDisk) -> None:
+def test_recopying_the_source_waits_for_free_disk_space(
+    source: Server, network: Proxy, mirror: Mirror, disk: SmallDisk
+) -> None:
     """The source compacts revisions that the mirror lacks while the mirror's disk is full."""
     client = Client(source.endpoint)
     network.cut()

@@ -161,7 +161,7 @@ def watch(waiting: Mirror) -> list[str]:
     return [*command_under_test(), "migrate", "status", "--watch", f"--data-dir={waiting.data_dir}"]
 
 
-def test_watch_prints_plain_lines_without_a_terminal(waiting: Mirror) -> None:
+def test_status_view_prints_plain_lines_without_a_terminal(waiting: Mirror) -> None:
     with subprocess.Popen(watch(waiting), stdout=subprocess.PIPE, stderr=subprocess.PIPE) as view:
         assert view.stdout is not None and view.stderr is not None
         said = view.stdout.readline()
@@ -170,7 +170,7 @@ def test_watch_prints_plain_lines_without_a_terminal(waiting: Mirror) -> None:
     assert b"copying; waiting for the source" in said
 
 
-def test_watch_shows_live_view_on_a_terminal(waiting: Mirror) -> None:
+def test_status_view_updates_live_on_a_terminal(waiting: Mirror) -> None:
     ours, theirs = pty.openpty()
     with subprocess.Popen(watch(waiting), stdout=theirs, stderr=subprocess.PIPE) as view:
         seen = b""

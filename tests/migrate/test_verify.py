@@ -39,7 +39,7 @@ def pair_of_pages(there: dict[bytes, int], here: dict[bytes, int], start: bytes,
 
 
 @given(pages, pages, st.integers(1, 5))
-def test_pages_of_any_size_find_every_difference_once(
+def test_verification_counts_every_difference_once_for_any_page_size(
     there: dict[bytes, int], here: dict[bytes, int], limit: int
 ) -> None:
     diff = Diff()
@@ -54,7 +54,7 @@ def test_pages_of_any_size_find_every_difference_once(
 
 
 @given(st.binary(max_size=300), st.binary(max_size=20))
-def test_a_header_of_any_size_is_left_out(rest: bytes, name: bytes) -> None:
+def test_response_header_of_any_size_is_stripped_before_comparison(rest: bytes, name: bytes) -> None:
     header = rpc.ResponseHeader(cluster_id=1 << 63, member_id=len(name), revision=7)
     body = rpc.RangeResponse(header=header).SerializeToString()
     tail = rpc.RangeResponse(kvs=[kv.KeyValue(key=rest)], count=3).SerializeToString()

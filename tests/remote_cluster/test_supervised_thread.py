@@ -79,7 +79,7 @@ def test_error_in_failure_handler_does_not_stop_retries(troubles: ErrorTracker) 
     assert len(tries) == 3 and troubles.standing() == []
 
 
-def test_until_done_retries_until_action_succeeds_once(troubles: ErrorTracker) -> None:
+def test_failed_action_is_retried_in_the_background_until_its_first_success(troubles: ErrorTracker) -> None:
     full = [True]
     done: list[int] = []
 

@@ -10,13 +10,13 @@ PACKAGES = ("pyetcd", "backup", "migrate", "conformance", "compat")
 UNSAFE_COMMAND = re.compile(r"""(sys\.executable|python\d*\}?"\)?|python),\s*"-[a-zA-OQ-Z]*[mc]\"""")
 
 
-def test_no_source_file_starts_python_without_safe_path():
+def test_every_python_child_process_is_started_with_the_safe_path_flag():
     paths = [path for package in PACKAGES for end in ("*.py", "*.toml") for path in (ROOT / package).rglob(end)]
     unsafe = [str(path) for path in paths if UNSAFE_COMMAND.search(path.read_text(encoding="utf-8"))]
     assert not unsafe, "these files start Python without -P. Pass -P, or use pyetcd.launch.python.python_module."
 
 
-def test_unsafe_commands_are_recognized():
+def test_python_command_without_the_safe_path_flag_is_detected():
     assert UNSAFE_COMMAND.search('[sys.executable, "-m", "venv"]')
     assert UNSAFE_COMMAND.search('["{python}", "-uc", "pass"]')
     assert not UNSAFE_COMMAND.search('["{python}", "-P", "-m", "venv"]')

@@ -35,7 +35,7 @@ def citations(path: Path, text: str) -> Iterator[tuple[str, str]]:
                 yield f"{page}.md", heading
 
 
-def test_every_citation_names_a_heading(anchors: dict[str, set[str]]) -> None:
+def test_every_reference_to_the_protocol_docs_points_to_an_existing_heading(anchors: dict[str, set[str]]) -> None:
     broken, found = [], 0
     for path in tracked():
         if path.is_file() and path.suffix in (".py", ".md", ".txt", ".toml", ".mk") and path != Path(__file__):

@@ -48,7 +48,7 @@ def test_newer_python_is_used_when_default_is_too_old(tmp_path: Path) -> None:
     assert (tmp_path / ".venv" / "bin" / "pip").exists()
 
 
-def test_explicitly_named_python_has_no_fallback(tmp_path: Path) -> None:
+def test_make_fails_if_the_explicitly_selected_python_is_too_old(tmp_path: Path) -> None:
     done = make_environment(tmp_path, {"python3": THIS_PYTHON, "named": OLD_PYTHON}, "named")
     assert done.returncode == 1 and "named is older or missing" in done.stderr
 

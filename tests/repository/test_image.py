@@ -74,7 +74,7 @@ def test_writable_volume_starts_the_server_with_unchanged_flags(volume):
 
 
 @pytest.mark.parametrize("default", DEFAULTS)
-def test_variable_replaces_only_its_own_default(volume, default):
+def test_environment_variable_overrides_only_the_matching_default_flag(volume, default):
     variable = "ETCD_" + default.partition("=")[0].removeprefix("--").replace("-", "_").upper()
     done = start(volume, *DEFAULTS, "--name=one", **{variable: "value"})
     assert done.stdout.splitlines() == [*(flag for flag in DEFAULTS if flag != default), "--name=one"]
@@ -108,7 +108,7 @@ def installed(wheel, tmp_path_factory):
     return str(directory / "bin" / "pyetcd")
 
 
-def test_context_has_every_file_that_the_build_needs(context, wheel):
+def test_docker_build_context_has_every_required_file(context, wheel):
     copied = re.findall(r"^COPY --chmod=755 (\S+)", DOCKERFILE, re.MULTILINE)
     assert copied == ["tools/image.sh"]
     assert all((context / name).exists() for name in (*copied, "raftcore/Cargo.lock", "raftcore/messages/src/lib.rs"))

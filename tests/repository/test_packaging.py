@@ -46,7 +46,7 @@ def wheel_files(built: tuple[Path, Path]) -> set[str]:
         return set(wheel.namelist())
 
 
-def test_every_module_is_in_the_wheel_and_nothing_else(wheel_files: set[str]) -> None:
+def test_wheel_contains_every_source_module_and_no_other_modules(wheel_files: set[str]) -> None:
     modules = {name for name in wheel_files if name.endswith(".py")}
     assert modules == on_disk("*.py") | {PLUGIN}
 
@@ -74,7 +74,7 @@ def test_web_assets_are_in_the_wheel(wheel_files: set[str]) -> None:
     assert assets <= wheel_files
 
 
-def test_only_pyetcd_and_its_plugin_land_in_site_packages(wheel_files: set[str]) -> None:
+def test_wheel_installs_only_the_pyetcd_package_and_its_twisted_plugin(wheel_files: set[str]) -> None:
     tops = {name.split("/")[0] for name in wheel_files}
     assert {top for top in tops if not top.endswith(".dist-info")} == {"pyetcd", "twisted"}
     assert {name for name in wheel_files if name.startswith("twisted/")} == {PLUGIN}
@@ -110,7 +110,7 @@ def test_source_archive_has_raft_extension_sources_and_no_binaries(unpacked: Pat
     assert not list(unpacked.rglob("*.so"))
 
 
-def test_every_make_target_is_known_in_the_source_archive(unpacked: Path) -> None:
+def test_every_documented_make_target_exists_in_the_source_archive(unpacked: Path) -> None:
     """make must be able to read all its files and resolve every target that their comments name."""
     texts = [path.read_text() for path in (unpacked / "Makefile", *unpacked.rglob("*.mk"))]
     targets = {name for text in texts for name in re.findall(r"^#\+? +make ([a-z-]+)", text, re.MULTILINE)}

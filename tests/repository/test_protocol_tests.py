@@ -39,12 +39,12 @@ def missing_tests(page: str) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("page", sorted(path.name for path in PROTOCOL.glob("*.md")))
-def test_every_named_test_exists(page: str) -> None:
+def test_every_cited_test_exists(page: str) -> None:
     assert list(missing_tests((PROTOCOL / page).read_text("utf-8"))) == []
 
 
 @pytest.mark.parametrize("page", COMPLETE_PAGES)
-def test_every_section_lists_its_tests_or_differences(page: str) -> None:
+def test_every_protocol_docs_section_lists_its_tests_or_its_differences_from_etcd(page: str) -> None:
     sections = (PROTOCOL / page).read_text("utf-8").split("\n## ")[1:]
     unlisted = [text for text in sections if not re.search(r"^(Tests|Differences):", text, re.MULTILINE)]
     assert {text.partition("\n")[0] for text in unlisted} <= WITHOUT_RULES
@@ -52,5 +52,5 @@ def test_every_section_lists_its_tests_or_differences(page: str) -> None:
 
 def test_missing_files_and_functions_are_reported() -> None:
     own = Path(__file__).relative_to(ROOT).as_posix()
-    page = f"Tests: `{own}::test_every_named_test_exists`,\n`::test_absent`, `kv/quota`, `kv/absent`.\n\n`tests/prose`"
+    page = f"Tests: `{own}::test_every_cited_test_exists`,\n`::test_absent`, `kv/quota`, `kv/absent`.\n\n`tests/prose`"
     assert list(missing_tests(page)) == [f"{own}::test_absent", "kv/absent"]

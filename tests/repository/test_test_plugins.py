@@ -49,7 +49,7 @@ def problems(suite, module):
     return [problem.get("message") for case in cases for problem in case]
 
 
-def test_module_that_closes_everything_passes(suite):
+def test_leak_check_passes_for_a_module_that_closes_all_resources(suite):
     assert problems(suite, "clean") == []
 
 
@@ -64,7 +64,7 @@ def test_module_that_closes_everything_passes(suite):
         ("hang", "Timeout"),
     ],
 )
-def test_faulty_module_is_reported_once_with_its_cause(suite, module, expected):
+def test_module_that_leaks_or_hangs_is_reported_once_with_the_cause(suite, module, expected):
     (problem,) = problems(suite, module)
     assert expected in problem
 

@@ -17,7 +17,7 @@ panic: test timed out
 """
 
 
-def test_results_cover_leaf_tests_and_unfinished_tests_count_as_failed() -> None:
+def test_go_test_results_omit_parent_tests_and_count_unfinished_tests_as_failed() -> None:
     assert verdicts(LOG) == {"TestA/one": "pass", "TestA/two": "skip", "TestA/three": "fail"}
 
 
@@ -33,7 +33,7 @@ def test_report_gives_a_reason_for_every_failing_case() -> None:
     assert "| because | `TestA` |" in text and f"| {report.UNEXPLAINED} | `TestB` |" in text
 
 
-def test_selection_lists_are_disjoint_and_every_reason_matches_a_case() -> None:
+def test_selected_and_excluded_upstream_tests_are_disjoint_and_no_failure_reason_is_unused() -> None:
     chosen, excluded = lists.read(lists.SELECTED), lists.read(lists.LEFT_OUT)
     names = [(line.suite, line.case) for line in [*chosen, *excluded]]
     assert len(names) == len(set(names)) and len(chosen) > 500

@@ -156,7 +156,7 @@ def test_different_hashes_for_one_revision_raise_the_corrupt_alarm() -> None:
 @pytest.mark.parametrize(
     ("second", "leads"), [((2, -1, 6), True), ((2, 3, 5), True), ((1, -1, 5), True), ((2, -1, 5), False)]
 )
-def test_no_alarm_unless_the_leader_sees_a_mismatch_at_the_same_revision(
+def test_corrupt_alarm_is_not_raised_unless_the_leader_sees_different_hashes_at_one_revision(
     second: tuple[int, int, int], leads: bool
 ) -> None:
     """The cases are a new revision, a compaction, an equal hash, and a member that is not the leader."""

@@ -18,7 +18,7 @@ from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped_cluster import TICK, SteppedCluster
 
 
-def test_writes_at_an_isolated_follower_fail_according_to_when_they_were_proposed() -> None:
+def test_write_to_an_isolated_follower_gets_a_different_timeout_error_once_the_leader_is_lost() -> None:
     cluster = SteppedCluster()
     follower = cluster.third
     cluster.isolated = {3}
@@ -46,7 +46,7 @@ def test_streams_that_require_a_leader_close_after_two_to_three_leaderless_elect
     assert [call.status for call in calls] == [(14, "etcdserver: no leader"), None]
 
 
-def test_move_leader_to_an_unreachable_member_waits_until_that_member_leads() -> None:
+def test_move_leader_to_an_unreachable_member_returns_only_after_that_member_becomes_leader() -> None:
     cluster = SteppedCluster()
     cluster.isolated = {2}
     call: Any = RecordedCall(rpc.MoveLeaderResponse)
@@ -68,7 +68,7 @@ def test_move_leader_to_an_unreachable_member_waits_until_that_member_leads() ->
         (2, {1: 9.0, 3: 9.0}, "skipped leadership transfer; local server is not leader", 1),
     ],
 )
-def test_only_a_leader_transfers_leadership_at_shutdown_to_the_longest_connected_voter(
+def test_shutdown_transfers_leadership_to_the_longest_connected_voter_only_on_the_leader(
     member: int, connected: dict[int, float], line: str, leader: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster, log = SteppedCluster(), RecordingLog()
@@ -80,7 +80,9 @@ def test_only_a_leader_transfers_leadership_at_shutdown_to_the_longest_connected
 
 
 @pytest.mark.parametrize(("active", "ticks"), [(1, 0), (2, 8)])
-def test_a_starting_member_advances_its_election_ticks_once_two_peers_are_active(active: int, ticks: int) -> None:
+def test_starting_member_shortens_its_first_election_timeout_once_two_peers_are_connected(
+    active: int, ticks: int
+) -> None:
     ticked: list[None] = []
     connected = {id: SimpleNamespace(status=SimpleNamespace(active_since=1.0)) for id in range(active)}
     peers: Any = SimpleNamespace(

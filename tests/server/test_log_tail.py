@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyetcd.server.peers.log_tail import LogTail
 
 
-def test_log_is_retained_while_a_member_loads_a_snapshot() -> None:
+def test_raft_log_is_not_compacted_while_a_lagging_member_loads_a_snapshot() -> None:
     """With a short fixed retention time, the leader would send one snapshot after another."""
     tail, matched = LogTail(10), {1: 1000, 2: 3}
     assert tail.next_cut(500, 0.0, lambda: matched) == 490
@@ -20,7 +20,7 @@ def test_log_is_retained_while_a_member_loads_a_snapshot() -> None:
     assert tail.next_cut(1000, 102.0, lambda: matched) == 990
 
 
-def test_log_is_released_after_a_failed_transfer_a_timeout_or_member_removal() -> None:
+def test_raft_log_compaction_resumes_after_snapshot_failure_timeout_or_member_removal() -> None:
     tail = LogTail(10)
     tail.state_begins(2, 1.0)
     tail.state_sent(2, False, 2.0)

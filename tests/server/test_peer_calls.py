@@ -42,7 +42,7 @@ class Forwarder(PeerCalls):
         self.clock.advance(0.05)
 
 
-def test_a_request_is_retried_until_the_response_is_final() -> None:
+def test_forwarded_request_is_retried_until_it_gets_a_non_retryable_response() -> None:
     forwarder = Forwarder(leader=1)
     for status in (400, 408, 500, 404):
         assert forwarder.results == []
@@ -68,7 +68,7 @@ def test_pending_renewal_is_forwarded_to_a_new_leader_immediately(old: int) -> N
     assert forwarder.attempts[-1][0] == 2 and forwarder.results == [Reply(200, b"")]
 
 
-def test_a_promotion_is_not_repeated_at_a_new_leader() -> None:
+def test_forwarded_learner_promotion_is_not_resent_after_a_leader_change() -> None:
     forwarder = Forwarder(1, "/members/promote/4")
     forwarder.elect(2)
     assert [leader for leader, _ in forwarder.attempts] == [1]

@@ -119,7 +119,7 @@ def applied(sent: Store, index: int, members: bytes = b'{"voters":[1,2],"auto_le
     sent.backend.commit()
 
 
-def test_table_snapshot_arrives_intact_with_its_actual_applied_index(tmp_path: Path) -> None:
+def test_rocksdb_snapshot_arrives_intact_with_its_actual_applied_index(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
     applied(sent, 9)  # more entries were applied after Raft created the snapshot message
     message, backend = copied(sent, tmp_path)
@@ -133,7 +133,7 @@ def test_table_snapshot_arrives_intact_with_its_actual_applied_index(tmp_path: P
     assert backend.size_in_use() == sent.backend.size_in_use()  # type: ignore[attr-defined]
 
 
-def test_table_snapshot_is_not_sent_if_its_membership_differs_from_the_message(tmp_path: Path) -> None:
+def test_rocksdb_snapshot_is_not_sent_if_membership_changed_after_raft_requested_the_snapshot(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
     applied(sent, 9, b'{"voters":[1,2,3],"auto_leave":false}')
     with pytest.raises(LookupError):
@@ -141,7 +141,7 @@ def test_table_snapshot_is_not_sent_if_its_membership_differs_from_the_message(t
     assert not (tmp_path / "copy").exists()
 
 
-def test_table_snapshot_with_a_corrupt_table_is_rejected(tmp_path: Path) -> None:
+def test_rocksdb_snapshot_with_a_corrupt_sst_file_is_rejected(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
     applied(sent, 9)
     backend = copied(sent, tmp_path)[1]
@@ -154,7 +154,7 @@ def test_table_snapshot_with_a_corrupt_table_is_rejected(tmp_path: Path) -> None
         read_tables(Index(RocksBackend(backend.path)))
 
 
-def test_table_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> None:
+def test_rocksdb_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
     sent.backend.put(Bucket.KEY, (1 << 20).to_bytes(8, "big") + b"_" + bytes(8), b"garbage")
     applied(sent, 9)
@@ -162,7 +162,7 @@ def test_table_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -> 
         read_tables(Index(copied(sent, tmp_path)[1]))
 
 
-def test_a_compaction_while_the_tables_are_linked_leaves_a_complete_copy(
+def test_rocksdb_snapshot_is_complete_if_a_compaction_runs_while_sst_files_are_hard_linked(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent = written(tmp_path / "sent")
@@ -245,7 +245,9 @@ def receiver(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Receive
 
 
 @pytest.mark.parametrize("index", [8, 10])
-def test_snapshot_is_rejected_if_its_index_differs_from_its_message(receiver: Receiver, index: int) -> None:
+def test_snapshot_is_rejected_if_its_applied_index_differs_from_the_index_in_the_raft_message(
+    receiver: Receiver, index: int
+) -> None:
     assert f"is at entry 9, but the snapshot message is for entry {index}" in str(receiver.receive(index))
     assert receiver.names_after_cleanup() == []
 

@@ -13,7 +13,9 @@ from tests.upstream_tools import require_raft_extension
 
 
 @pytest.mark.parametrize("seed", range(1, 8))
-def test_follower_restarts_after_power_loss_during_committing_write(seed: int, tmp_path: Path) -> None:
+def test_follower_restarts_after_power_loss_while_writing_entries_with_their_commit_index(
+    seed: int, tmp_path: Path
+) -> None:
     """The follower receives entries together with their commit, but part of the write may not reach the disk."""
     require_raft_extension()
     script = "voters 3; isolate 3; propose on=1 count=3 size=700; propose on=2 count=3 size=700; wait 3"
@@ -23,7 +25,7 @@ def test_follower_restarts_after_power_loss_during_committing_write(seed: int, t
     )
 
 
-def test_batched_proposal_gets_its_full_timeout(tmp_path: Path) -> None:
+def test_proposal_added_late_to_a_batch_gets_its_full_timeout(tmp_path: Path) -> None:
     """``d`` arrives 0.6 s before the other proposals of its batch time out."""
     batch = "put a 1; put a 2 together; put b 2; wait 0; put c 3; wait 6.8; put d 4"
     run_script(f"slow-disk 6.9; put z 0; wait 10; {batch}; wait 9", tmp_path / "world")
@@ -57,7 +59,9 @@ def test_member_does_not_acknowledge_entries_after_wal_write_fails(tmp_path: Pat
     run_script("members 5; add 6 learner on=3; break-disk 1 on=4; wait 0.1; crash on=4; start on=4", tmp_path / "world")
 
 
-def test_leader_with_failed_wal_does_not_report_write_as_not_stored(tmp_path: Path) -> None:
+def test_wal_failure_on_the_leader_does_not_report_a_possibly_replicated_write_as_definitely_failed(
+    tmp_path: Path,
+) -> None:
     """The followers may already have the entry."""
     require_raft_extension()
     breaks = "; ".join(f"break-disk 1 on={member}; put a {member} on={member}; wait 3" for member in (1, 2, 3))

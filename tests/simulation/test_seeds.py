@@ -34,7 +34,9 @@ def test_same_script_gives_same_simulation(tmp_path: Path) -> None:
         assert one.nodes["m"].disk.operations == other.nodes["m"].disk.operations
 
 
-def test_shrink_removes_steps_that_failure_does_not_need(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_minimization_removes_steps_that_are_not_needed_to_reproduce_the_failure(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(seeds, "find_violation", lambda steps: {"watch b", "crash"} <= set(steps))
     assert shrink(["put a 1", "watch b", "wait 1", "put c 2", "put b 3", "crash", "start"]) == ["watch b", "crash"]
 

@@ -106,7 +106,7 @@ def test_directory_lock_survives_exec_and_is_released_on_kill(tmp_path: Path) ->
     os.close(lock_directory(str(tmp_path)))
 
 
-def test_lock_holder_is_found_when_one_listing_of_locks_skips_its_line(tmp_path, monkeypatch):
+def test_lock_holder_lookup_retries_when_the_kernel_lock_list_is_incomplete(tmp_path, monkeypatch):
     held = lock_directory(str(tmp_path))
     incomplete, read = [[]], directory_module._listed_locks
     monkeypatch.setattr(directory_module, "_listed_locks", lambda: incomplete.pop() if incomplete else read())

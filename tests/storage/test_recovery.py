@@ -158,7 +158,7 @@ def test_a_term_that_decreases_within_the_log_is_corruption(tmp_path: Path, firs
         log.read()
 
 
-def test_overwritten_entries_stay_discarded_when_the_state_contains_the_new_entry(tmp_path: Path) -> None:
+def test_overwritten_entries_stay_discarded_when_recovery_starts_after_their_replacement(tmp_path: Path) -> None:
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 40), state=HardState(2, 0, 0))
     log.save(*entries(3, 3, 4), state=HardState(3, 0, 2))
@@ -166,7 +166,7 @@ def test_overwritten_entries_stay_discarded_when_the_state_contains_the_new_entr
     assert (log.read(4).entries, log.read(4).last_index) == ([], 4)
 
 
-def test_discarded_entries_that_an_earlier_version_imported_stay_discarded(tmp_path: Path) -> None:
+def test_stale_entries_imported_by_an_earlier_pyetcd_version_are_discarded_on_recovery(tmp_path: Path) -> None:
     create_wal(str(tmp_path / "wal"), METADATA, segment_size=4096, index=9)
     log = SteppedLog(tmp_path / "wal", applied=8)
     record_snapshot(log, 8, 5)
@@ -176,7 +176,7 @@ def test_discarded_entries_that_an_earlier_version_imported_stay_discarded(tmp_p
 
 
 @pytest.mark.parametrize(("commit", "later"), [(6, []), (4, entries(3, 7, 8))])
-def test_checkpoint_with_a_later_term_than_its_entry_discards_nothing(commit, later, tmp_path):
+def test_recovery_keeps_entries_after_a_snapshot_record_whose_term_is_newer_than_its_entry(commit, later, tmp_path):
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 6), state=HardState(2, 0, 0))
     log.save(*later, state=HardState(3, 0, commit))
@@ -196,7 +196,7 @@ def test_database_older_than_an_installed_snapshot_is_rejected(tmp_path: Path) -
 
 
 @pytest.mark.parametrize("lost_sector", [1, 2, 3, 4])
-def test_a_torn_first_write_leaves_a_wal_that_is_bootstrapped_again(tmp_path: Path, lost_sector: int) -> None:
+def test_wal_with_a_torn_first_write_counts_as_empty_and_can_be_created_again(tmp_path: Path, lost_sector: int) -> None:
     log = open_log(tmp_path / "wal")
     log.save(*(Entry(1, index, EntryType.CONF_CHANGE, b"x" * 700) for index in (1, 2, 3)), state=HardState(1, 0, 3))
     log.worker.step()

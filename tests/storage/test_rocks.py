@@ -195,7 +195,7 @@ def test_full_disk_raises_disk_failure_on_every_later_write(tmp_path: Path) -> N
     backend.close()
 
 
-def test_size_is_in_pages_and_survives_a_restart(tmp_path: Path) -> None:
+def test_database_size_is_counted_in_pages_and_survives_a_restart(tmp_path: Path) -> None:
     backend = RocksBackend(str(tmp_path))
     assert (backend.size(), backend.size_in_use()) == (20480, 16384), "the sizes must match a new etcd 3.7.1 server"
     for n in range(100):
@@ -215,7 +215,7 @@ def test_size_is_in_pages_and_survives_a_restart(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_delete_with_a_known_value_frees_the_accounted_size(tmp_path: Path) -> None:
+def test_deleting_rows_with_known_values_reduces_the_size_in_use(tmp_path: Path) -> None:
     backend = RocksBackend(str(tmp_path))
     empty = backend.size_in_use()
     for n in range(1000):
@@ -227,7 +227,7 @@ def test_delete_with_a_known_value_frees_the_accounted_size(tmp_path: Path) -> N
     backend.close()
 
 
-def test_page_account_round_trip() -> None:
+def test_database_size_estimate_round_trips_through_its_encoding() -> None:
     account = PageAccount(12345, 99 * PAGE)
     again = PageAccount.decode(account.encode())
     assert (again.bytes, again.high_water) == (12345, 99 * PAGE)

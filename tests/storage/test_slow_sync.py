@@ -12,7 +12,9 @@ from tests.storage.stepped import SteppedLog
 
 
 @pytest.mark.parametrize(("seconds", "expected"), [(0.5, []), (1.5, [1.5])])
-def test_only_a_write_above_one_second_is_reported(seconds: float, expected: list[float], tmp_path: Path) -> None:
+def test_wal_write_is_reported_as_slow_only_above_one_second(
+    seconds: float, expected: list[float], tmp_path: Path
+) -> None:
     log = SteppedLog(tmp_path / "wal", now=count(0.0, seconds).__next__)
     reported: list[float] = []
     log.wal.on_slow_sync = reported.append

@@ -29,7 +29,7 @@ def sent(folder: Path) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_tables_arrive_intact_for_any_chunk_size(tmp_path: Path, seed: int) -> None:
+def test_sst_files_arrive_intact_for_any_chunk_size(tmp_path: Path, seed: int) -> None:
     data, random = sent(tmp_path / "sent"), Random(seed)
     folder = TableDirectory(str(tmp_path), 7, Files())
     folder.open()

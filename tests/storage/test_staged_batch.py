@@ -37,7 +37,7 @@ def shown(backend: RocksBackend) -> list[tuple[bytes, bytes]]:
     return rows
 
 
-def test_early_writes_are_invisible_until_the_commit(backend: RocksBackend) -> None:
+def test_staged_writes_are_invisible_until_the_commit(backend: RocksBackend) -> None:
     early, size = backend.early_batch(main_key(4)), backend.size_in_use()
     for at in range(0, 30, 10):
         early.put_all(KEY, KEYS[at : at + 10], VALUES[at : at + 10])
@@ -55,7 +55,9 @@ def test_early_writes_are_invisible_until_the_commit(backend: RocksBackend) -> N
 
 
 @pytest.mark.parametrize("flushed", [0, 1, 2, 3])
-def test_crash_before_the_commit_discards_all_early_writes(backend: RocksBackend, tmp_path: Path, flushed: int) -> None:
+def test_crash_before_the_commit_discards_all_staged_writes(
+    backend: RocksBackend, tmp_path: Path, flushed: int
+) -> None:
     """The result does not depend on when the memtables were flushed."""
     backend.flush()
     early = backend.early_batch(main_key(4))
@@ -80,7 +82,7 @@ def test_crash_before_the_commit_discards_all_early_writes(backend: RocksBackend
     last.abandon()
 
 
-def test_failed_early_write_is_deferred_to_the_commit(backend: RocksBackend, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_staged_write_is_retried_at_the_commit(backend: RocksBackend, monkeypatch: pytest.MonkeyPatch) -> None:
     def full(rows: object) -> bool:
         refused.append(rows)
         raise OSError("no space left on device")

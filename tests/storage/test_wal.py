@@ -183,7 +183,7 @@ def test_writes_use_the_worker_thread_while_the_disk_is_slow(stepped: OpenLog, c
     assert log.heard == [None] * 4
 
 
-def test_a_commit_index_waits_for_the_next_synced_write(stepped: OpenLog) -> None:
+def test_commit_index_update_is_deferred_to_the_next_synced_write(stepped: OpenLog) -> None:
     log = stepped()
     log.save(value(1), state=HardState(2, 7, 0))
     log.save(state=HardState(2, 7, 1), must_sync=False)
@@ -244,7 +244,7 @@ def test_files_are_private_preallocated_and_locked(stepped: OpenLog) -> None:
     stepped().close()
 
 
-def test_released_segments_are_deleted_down_to_max_wals(stepped: OpenLog) -> None:
+def test_obsolete_segments_are_deleted_until_the_max_wals_limit_is_met(stepped: OpenLog) -> None:
     log = stepped()
     for index in range(1, 400, 2):
         log.save(value(index), value(index + 1), state=HardState(2, 7, index))

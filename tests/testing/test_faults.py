@@ -30,7 +30,7 @@ def raw(etcd: Etcd) -> Iterator[Raw]:
 
 
 @pytest.mark.all
-def test_advance_expires_exactly_the_leases_that_are_due(etcd: Etcd, raw: Raw) -> None:
+def test_advancing_the_clock_expires_only_leases_whose_ttl_has_elapsed(etcd: Etcd, raw: Raw) -> None:
     for id, ttl in [*((id, HOUR) for id in range(1, 1201)), (5000, 2 * HOUR)]:
         raw.start("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=id, TTL=ttl), rpc.LeaseGrantResponse).result()
     raw.put("short", lease=1).result()

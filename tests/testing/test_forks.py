@@ -125,7 +125,7 @@ def test_child_exit_keeps_directories_of_parent() -> None:
     assert not process.folder.exists()
 
 
-def test_closing_existing_etcd_in_child_keeps_keys_of_parent() -> None:
+def test_closing_an_external_etcd_handle_in_a_forked_child_keeps_the_keys_of_the_parent() -> None:
     with Etcd() as etcd, ExistingEtcd(etcd.url, pytest.fail) as existing:
         existing.client().put("a", "1")
         os.waitpid(fork(existing.close), 0)

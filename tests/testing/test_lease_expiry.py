@@ -71,7 +71,7 @@ def test_async_client_notices_expiry_immediately() -> None:
     asyncio.run(main())
 
 
-def test_expiry_loses_lock_and_registers_service_again() -> None:
+def test_lease_expiry_marks_the_lock_lost_and_registers_the_service_again() -> None:
     with Etcd() as etcd:
         client = etcd.client()
         with client.lock("job", ttl=HOUR) as lock, client.register("web", "a:1", ttl=HOUR):
@@ -127,7 +127,7 @@ def test_clients_of_every_member_are_notified_of_expiry() -> None:
             stream.close()
 
 
-def test_refuse_fault_still_applies_to_keepalive_streams() -> None:
+def test_request_rejection_fault_also_applies_to_keepalive_streams() -> None:
     """The fault and the expiry notification intercept the same method."""
     with Etcd() as etcd, Raw(etcd.endpoint) as raw:
         etcd.faults.refuse(TooManyRequests(), "LeaseKeepAlive")

@@ -59,5 +59,5 @@ def exchange(handler: Callable[[Request, Done], None]) -> list[str]:
     return [type(event).__name__ for event in events if getattr(event, "stream_id", 0) == 1]
 
 
-def test_http2_stream_is_reset_when_the_handler_hangs_up() -> None:
+def test_http2_stream_is_reset_when_the_handler_aborts_without_a_response() -> None:
     assert exchange(hang_up) == ["StreamReset"]

@@ -43,7 +43,7 @@ def test_health_and_livez_report_a_failed_read() -> None:
     assert answer.endswith("\r\n\r\n[-]serializable_read failed: etcdserver: no leader\n\n")
 
 
-def test_no_leader_only_matters_for_linearizable_health() -> None:
+def test_health_check_without_a_leader_fails_unless_it_is_serializable() -> None:
     member = FakeMember()
     member.has_leader = False
     answer, _ = send_request(member, "GET /health HTTP/1.1\r\nHost: a\r\n\r\n")

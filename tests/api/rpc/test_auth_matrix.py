@@ -175,7 +175,7 @@ def test_invalid_token_is_rejected_even_for_public_rpcs(
     assert state(world) == before
 
 
-def test_every_rpc_is_in_the_table(world: AuthWorld) -> None:
+def test_authorization_tests_cover_every_rpc(world: AuthWorld) -> None:
     listed = {method.partition("/")[2] for method, _, _ in TABLE} | BY_OTHER_MEANS
     served = {path.rpartition("/")[2] for path in world.methods}
     declared = {

@@ -106,14 +106,14 @@ def test_members_survive_a_restart_that_replays_the_log() -> None:
     assert cluster.add("abc") == (Code.NOT_FOUND, "etcdserver: member not found")
 
 
-def test_a_second_voter_is_refused_without_an_entry() -> None:
+def test_adding_a_second_voter_is_rejected_without_writing_a_raft_entry() -> None:
     cluster = Cluster()
     before = cluster.entries()
     assert cluster.add("abc", learner=False) == SECOND_VOTER
     assert cluster.entries() == before
 
 
-def test_second_voter_that_passes_the_early_check_is_rejected_when_applied() -> None:
+def test_adding_a_second_voter_is_rejected_at_apply_time_if_it_passed_the_initial_check() -> None:
     cluster = Cluster()
     cluster.update(MEMBER_ID, "abc")
     update, add = (RecordedCall(kind) for kind in (rpc.MemberUpdateResponse, rpc.MemberAddResponse))
@@ -151,7 +151,7 @@ def test_each_response_shows_the_members_after_its_own_change() -> None:
     assert [call.sent[0].members[0].peerURLs[0] for call in calls] == ["one", "two"]
 
 
-def test_membership_change_and_writes_in_one_iteration_all_complete() -> None:
+def test_membership_change_and_writes_in_one_event_loop_iteration_all_complete() -> None:
     cluster = Cluster()
     call = RecordedCall(rpc.MemberAddResponse)
     results = cluster.world.put(b"a")

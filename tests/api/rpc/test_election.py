@@ -80,7 +80,7 @@ def test_missing_or_stale_leader_key_cannot_proclaim_or_resign() -> None:
     assert standing.keys() == [b"e/1"]
 
 
-def test_proclaim_grants_a_lease_if_the_leader_key_has_none() -> None:
+def test_proclaim_grants_a_new_lease_if_the_leader_key_has_no_lease() -> None:
     standing = ConcurrencyMember()
     leader = standing.campaign(1, b"one").sent[0].leader
     leader.lease = 0
@@ -139,7 +139,7 @@ def test_observe_stream_closes_when_its_revision_is_compacted() -> None:
     assert observer.status == OK
 
 
-def test_failed_read_closes_observe_and_fails_the_leader_request() -> None:
+def test_failed_linearizable_read_closes_the_observe_stream_and_fails_the_leader_rpc() -> None:
     standing = ConcurrencyMember()
     standing.member.linearizable = lambda action, call: action(NoLeader())  # type: ignore[method-assign,assignment]
     assert standing.observe().status == OK

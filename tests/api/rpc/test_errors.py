@@ -15,7 +15,7 @@ WITH_OWN_TEXT = {
 }  # fmt: skip
 
 
-def test_every_error_has_its_status() -> None:
+def test_every_error_class_has_an_expected_grpc_status() -> None:
     concrete = {c for _, c in inspect.getmembers(errors, inspect.isclass) if issubclass(c, errors.EtcdError)} - FAMILIES
     assert concrete == set(TABLE) | set(PLAIN) | WITH_OWN_TEXT
 

@@ -160,14 +160,14 @@ def judge(world: FailingWorld, fault: Fault) -> None:
 
 
 @pytest.mark.parametrize("method", ALONE)
-def test_request_finishes_exactly_once_whichever_function_raises(method: str) -> None:
+def test_request_finishes_exactly_once_when_any_internal_function_raises(method: str) -> None:
     for world, fault in faults():
         with fault.injected():
             world.begin(method, ALONE[method])
         judge(world, fault)
 
 
-def test_dependent_lock_requests_finish_exactly_once_whichever_function_raises() -> None:
+def test_queued_lock_and_unlock_requests_finish_exactly_once_when_any_internal_function_raises() -> None:
     """The second lock is acquired when the first is released."""
     for world, fault in faults():
         first = world.call("Lock/Lock", lock_pb2.LockRequest(name=b"l"))
@@ -179,7 +179,7 @@ def test_dependent_lock_requests_finish_exactly_once_whichever_function_raises()
 
 
 @pytest.mark.parametrize("revision", [0, 1], ids=["live", "history"])
-def test_watch_stream_either_delivers_its_event_or_fails_and_removes_its_watchers(revision: int) -> None:
+def test_watch_stream_delivers_its_event_or_fails_cleanly_when_any_internal_function_raises(revision: int) -> None:
     """A watch stream never finishes on its own, so only the injected exception can close it."""
     create = rpc.WatchCreateRequest(key=b"k", range_end=b"l", start_revision=revision)
     for world, fault in faults():

@@ -43,7 +43,7 @@ def test_grant_applies_the_minimum_ttl_and_rejects_duplicate_ids_and_huge_ttls()
     assert served.grant(-7, 60).ID == -7
 
 
-def test_grant_chooses_a_positive_id() -> None:
+def test_grant_without_an_id_generates_a_positive_lease_id() -> None:
     served = WatchMember()
     ids = iter([0, 1 << 63, (1 << 63) + 9])
     served.member.next_request_id, real = lambda: next(ids, 77), served.member.next_request_id
@@ -198,7 +198,7 @@ def test_malformed_keep_alive_request_fails_the_stream() -> None:
 
 
 @pytest.mark.parametrize("only", [False, True])
-def test_end_all_closes_every_stream_or_only_those_that_require_a_leader(only: bool) -> None:
+def test_server_can_close_all_keep_alive_streams_or_only_streams_that_require_a_leader(only: bool) -> None:
     served = WatchMember()
     _, insists = served.keep_alive(has_leader=True)
     _, other = served.keep_alive()

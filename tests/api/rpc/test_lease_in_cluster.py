@@ -70,7 +70,7 @@ def test_a_lease_is_not_reported_missing_before_its_grant_is_applied(member: int
     assert ttls(renewal) == [60] and ttls(query) == [59]
 
 
-def test_lease_requests_time_out_when_the_leader_stays_behind() -> None:
+def test_lease_requests_time_out_while_the_leader_has_unapplied_entries() -> None:
     cluster, _ = granted_while_the_leader_is_behind()
     leader = cluster.first
     calls = (leader.renew(LEASE), leader.time_to_live(LEASE))
@@ -93,7 +93,7 @@ def test_a_known_lease_is_renewed_at_once_while_the_leader_is_behind() -> None:
     assert outcome(post(cluster.first, "/leases", RENEW))[0] == 200
 
 
-def test_a_follower_does_not_renew_a_lease_whose_revocation_the_leader_has_yet_to_apply() -> None:
+def test_renewal_through_a_follower_waits_for_the_leader_to_apply_a_pending_revocation() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 60)
     cluster.grant(LEASE + 1, 60)
@@ -109,7 +109,7 @@ def test_a_follower_does_not_renew_a_lease_whose_revocation_the_leader_has_yet_t
     assert ttls(revoked) == [0]
 
 
-def test_a_lease_does_not_expire_while_its_renewal_waits_behind_a_missing_lease() -> None:
+def test_lease_does_not_expire_while_its_renewal_is_queued_behind_a_renewal_of_an_unknown_lease() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 2)
     slow = SlowApplier(cluster.first)
@@ -122,7 +122,7 @@ def test_a_lease_does_not_expire_while_its_renewal_waits_behind_a_missing_lease(
     assert ttls(call) == [0, 2] and LEASE in cluster.first.member.lessor
 
 
-def test_a_replaced_leader_does_not_report_a_lease_of_its_successor_as_missing() -> None:
+def test_former_leader_does_not_report_a_lease_granted_by_the_new_leader_as_missing() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE + 1, 60)
     cluster.isolated = {1}
@@ -138,7 +138,7 @@ def test_a_replaced_leader_does_not_report_a_lease_of_its_successor_as_missing()
     assert ttls(renewal) == [60] and ttls(query) == [59]
 
 
-def test_a_follower_answers_with_its_own_header_and_lists_its_own_leases() -> None:
+def test_follower_uses_its_own_member_id_in_lease_responses_and_lists_leases_locally() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 60)
     follower = cluster.third
@@ -164,7 +164,7 @@ def test_a_forwarded_renewal_of_an_expired_lease_waits_for_the_revocation() -> N
     assert outcome(responses) == (404, b"lease not found\n")
 
 
-def test_the_peer_endpoints_use_the_messages_of_etcd() -> None:
+def test_peer_lease_endpoints_return_the_same_protobuf_messages_as_etcd() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 60)
     cluster.first.propose("put", rpc.PutRequest(key=b"l2", lease=LEASE))
@@ -175,7 +175,7 @@ def test_the_peer_endpoints_use_the_messages_of_etcd() -> None:
     assert renewed.headers == found.headers == {"Content-Type": "application/protobuf"}
 
 
-def test_the_peer_endpoints_fail_with_the_errors_of_etcd() -> None:
+def test_peer_lease_endpoints_return_the_same_errors_as_etcd() -> None:
     cluster = SteppedCluster()
     leader, follower = cluster.first, cluster.second
     for path, body, code in (("/leases", RENEW, 400), ("/leases/internal", TIME_TO_LIVE, 500)):

@@ -65,7 +65,7 @@ def test_waiter_canceled_before_its_key_is_written_is_removed_from_the_queue() -
     assert standing.keys() == [b"l/1"]
 
 
-def test_holder_canceled_before_the_response_keeps_its_key() -> None:
+def test_lock_request_that_acquires_the_lock_keeps_its_key_even_if_canceled() -> None:
     """The holder may already have acquired the lock with the same lease, so only the lease can release the lock."""
     standing = ConcurrencyMember()
     call: Any = RecordedCall(lock.LockResponse)
@@ -75,7 +75,7 @@ def test_holder_canceled_before_the_response_keeps_its_key() -> None:
     assert standing.keys() == [b"l/2"]
 
 
-def test_waiter_with_a_revoked_lease_fails_when_it_reaches_the_front() -> None:
+def test_waiter_with_a_revoked_lease_fails_when_it_reaches_the_front_of_the_queue() -> None:
     standing = ConcurrencyMember()
     standing.lock(1)
     second = standing.lock(2)

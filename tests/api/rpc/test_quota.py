@@ -97,7 +97,7 @@ def test_nospace_alarm_is_raised_before_the_client_gets_the_error() -> None:
     assert call.status == FULL and served.alarms
 
 
-def test_put_that_exceeds_the_quota_after_admission_is_stored_but_returns_nospace() -> None:
+def test_put_is_stored_but_returns_nospace_if_the_quota_is_exceeded_at_apply_time() -> None:
     """Watchers also receive the events of these puts."""
     served = Tight(2 * COST)
     session, watch = served.watch()

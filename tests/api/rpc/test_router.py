@@ -50,7 +50,7 @@ def test_interceptors_run_in_position_order_regardless_of_registration_order(ord
 
 @pytest.mark.parametrize("more", [(), ((b"hasleader", b"true"),), ((b"client-api-version", b"3.7"),)])
 @pytest.mark.parametrize("path", [UNARY, ECHO], ids=["unary", "stream"])
-def test_interceptor_added_later_also_applies_to_cached_headers(path: bytes, more: Any) -> None:
+def test_interceptor_added_later_also_applies_to_requests_with_a_cached_route(path: bytes, more: Any) -> None:
     """Each connection caches the routing result for its headers.
 
     Requests with an API version are counted separately.
@@ -63,14 +63,14 @@ def test_interceptor_added_later_also_applies_to_cached_headers(path: bytes, mor
     assert world.call(*more, path=path) == ["outer", "inner"]
 
 
-def test_interceptor_replaces_one_at_the_same_position_and_affects_only_its_methods() -> None:
+def test_interceptor_replaces_the_interceptor_at_its_position_and_applies_only_to_its_methods() -> None:
     world = World()
     for name in ("before", "after"):
         world.router.intercept(1, [UNARY, b"/not.served/Here"], world.noting(name))
     assert (world.call(), world.call(path=ECHO)) == (["after"], [])
 
 
-def test_an_invalid_api_version_is_rejected_before_a_missing_leader() -> None:
+def test_invalid_api_version_error_takes_precedence_over_no_leader_error() -> None:
     router = ServiceRouter((), has_leader=lambda: False)
     method: Any = None
     wants_leader, invalid = (b"hasleader", b"true"), (b"client-api-version", b"\xff")

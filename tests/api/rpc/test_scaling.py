@@ -272,6 +272,6 @@ def test_request_four_times_as_large_takes_at_most_five_times_as_long(row: Row) 
     pytest.fail(f"{row.grows.__name__}: {small.least * 1000:.2f} ms, {TIMES} times: {large.least * 1000:.2f} ms")
 
 
-def test_every_rpc_is_in_the_table() -> None:
+def test_scaling_tests_cover_every_rpc() -> None:
     known = {path.rpartition(".")[2] for path in AuthWorld().methods}
     assert {row.method for row in TABLE} == known

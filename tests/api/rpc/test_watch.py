@@ -43,7 +43,7 @@ def test_history_is_replayed_in_the_next_loop_iteration() -> None:
     assert served.world.loop.turns.__len__() == 0
 
 
-def test_catch_up_passes_start_100_ms_apart() -> None:
+def test_lagging_watchers_are_synced_at_most_every_100_ms() -> None:
     served = WatchMember()
     served.put(b"k")
     session, call = served.watch()
@@ -56,7 +56,7 @@ def test_catch_up_passes_start_100_ms_apart() -> None:
     assert [(r.watch_id, bool(r.events)) for r in call.take()] == [(1, True)]
 
 
-def test_drained_stream_resumes_within_ten_milliseconds() -> None:
+def test_blocked_watch_stream_resumes_within_10_ms_after_the_client_reads() -> None:
     served = WatchMember()
     session, call = served.watch()
     served.create(session, b"k")
@@ -71,7 +71,7 @@ def test_drained_stream_resumes_within_ten_milliseconds() -> None:
     assert [r.events[0].kv.mod_revision for r in call.take()] == [5]
 
 
-def test_half_close_keeps_the_stream() -> None:
+def test_watch_stream_stays_open_after_client_half_close() -> None:
     served = WatchMember()
     session, call = served.watch()
     served.create(session, b"k")
@@ -156,7 +156,7 @@ def ticks(served: WatchMember, call: Any, seconds: float) -> list[int]:
     return [r.watch_id for r in call.take()]
 
 
-def test_periodic_progress_follows_the_timer_of_the_stream() -> None:
+def test_progress_notifications_are_sent_on_one_timer_per_stream() -> None:
     served = WatchMember(progress_interval=10.0)
     session, call = served.watch()
     served.world.loop.advance(7.0)
@@ -180,7 +180,7 @@ def test_periodic_progress_follows_the_timer_of_the_stream() -> None:
     assert ticks(served, call, 0.2) == [3]
 
 
-def test_jitter_stretches_the_interval_by_a_tenth_at_most() -> None:
+def test_jitter_lengthens_the_progress_interval_by_at_most_ten_percent() -> None:
     served = WatchMember(progress_interval=10.0)
     served.watches.jitter = lambda: 1.0
     session, call = served.watch()
@@ -195,7 +195,7 @@ def test_progress_interval_is_at_least_100_ms() -> None:
 
 
 @pytest.mark.parametrize("only", [False, True])
-def test_end_all_closes_every_stream_or_only_those_that_require_a_leader(only: bool) -> None:
+def test_server_can_close_all_watch_streams_or_only_streams_that_require_a_leader(only: bool) -> None:
     served = WatchMember()
     _, insists = served.watch(has_leader=True)
     _, other = served.watch()

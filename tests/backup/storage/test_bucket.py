@@ -97,7 +97,7 @@ def test_active_writer_prevents_others_from_acquiring_the_lock(
         BucketLock(objects, "second", lambda _: first.hold()).acquire()
 
 
-def test_inactive_writer_loses_the_lock_and_cannot_release_it(
+def test_inactive_writer_loses_the_lock_and_cannot_release_the_lock_of_the_new_writer(
     objects: Objects, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(locks, "SECONDS", 1e-6)
@@ -108,7 +108,7 @@ def test_inactive_writer_loses_the_lock_and_cannot_release_it(
     second.hold()
 
 
-def test_released_or_own_lock_is_acquired_without_waiting(objects: Objects) -> None:
+def test_lock_is_acquired_without_waiting_if_released_or_held_by_the_same_writer(objects: Objects) -> None:
     waits = list[str]()
     acquired(objects, "first").release()
     for _ in range(2):

@@ -31,7 +31,9 @@ def spool(tmp_path: Path) -> Iterator[Spool]:
         yield made
 
 
-def test_safe_until_advances_only_after_changes_and_snapshot_are_uploaded(spool: Spool, tmp_path: Path) -> None:
+def test_latest_restorable_time_advances_only_after_changes_and_snapshot_are_uploaded(
+    spool: Spool, tmp_path: Path
+) -> None:
     with pytest.raises(FileNotFoundError):
         spool.send_changes()
     (tmp_path / "archive").mkdir()

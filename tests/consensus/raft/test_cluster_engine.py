@@ -41,7 +41,7 @@ def test_new_cluster_has_the_same_term_and_indexes_as_etcd() -> None:
 
 
 @pytest.mark.parametrize("at", [1, 2])
-def test_committed_entries_carry_their_requests_on_the_proposing_member(at: int) -> None:
+def test_committed_entries_are_matched_to_their_requests_only_on_the_proposing_member(at: int) -> None:
     """The proposing member is either the leader or a follower that forwards the proposals."""
     cluster = Cluster(3)
     cluster.elect(1)
@@ -104,7 +104,7 @@ def test_commit_index_is_sent_with_the_next_append() -> None:
     assert persist(leader) == []  # the followers already have the commit index
 
 
-def test_follower_read_triggers_a_pending_commit_notification() -> None:
+def test_read_on_a_follower_makes_the_leader_send_its_new_commit_index() -> None:
     cluster = Cluster(3)
     leader = cluster.elect(1).engine
     leader.propose([(b"only", 1)])
@@ -153,7 +153,7 @@ def test_reads_wait_until_a_new_leader_commits_an_entry() -> None:
     assert (cluster.members[1].reads, cluster.members[2].reads) == ([(1, 4)], [(2, 4)])
 
 
-def test_late_confirmation_of_a_repeated_read_index_confirms_no_other_read() -> None:
+def test_late_heartbeat_response_for_a_duplicate_read_index_request_does_not_confirm_a_newer_read() -> None:
     """The leader may have been paused and replaced since the confirmation was sent."""
     cluster = Cluster(3)
     leader, follower = cluster.elect(1), cluster.members[2]
@@ -197,7 +197,7 @@ def test_lost_read_index_request_is_retried_and_answered_once() -> None:
 
 
 @pytest.mark.parametrize("answered", range(3))
-def test_every_read_retry_has_a_new_context_and_the_first_response_counts(answered: int) -> None:
+def test_read_index_retries_use_unique_contexts_and_the_first_response_completes_the_read(answered: int) -> None:
     """Leaders of etcd 3.5 and 3.6 can serve stale reads if a follower repeats a context."""
     cluster = Cluster(3)
     leader, follower = cluster.elect(1), cluster.members[2]
@@ -309,7 +309,7 @@ def test_follower_that_is_too_far_behind_receives_a_snapshot() -> None:
 
 
 @pytest.mark.parametrize("steps_down", [False, True])
-def test_a_leader_sends_a_snapshot_unless_it_steps_down_before_the_next_batch(steps_down: bool) -> None:
+def test_leader_drops_a_queued_snapshot_message_if_it_steps_down_before_sending(steps_down: bool) -> None:
     leader = lagging()[0].members[1].engine
     leader.step(message(raftpb.MsgAppResp, sender=3, term=2, index=leader.last_index, reject=True, rejectHint=4))
     if steps_down:
@@ -393,7 +393,7 @@ def test_proposal_lost_with_a_dead_leader_is_reported_as_lost() -> None:
     assert (follower.answered, follower.lost) == (["kept", "new"], ["lost"])
 
 
-def test_unsent_proposals_can_be_taken_back_for_a_retry() -> None:
+def test_follower_can_reclaim_unsent_proposals_to_retry_them() -> None:
     cluster = Cluster(3)
     cluster.elect(3)
     follower = cluster.members[1]

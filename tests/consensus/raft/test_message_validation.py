@@ -100,7 +100,7 @@ def test_unparsable_message_is_rejected() -> None:
 
 
 @pytest.mark.parametrize("number", [0, 2, 9])
-def test_persisted_rejects_an_unknown_batch_number(number: int) -> None:
+def test_marking_an_unknown_batch_as_persisted_raises_value_error(number: int) -> None:
     core = follower()
     core.step(append(entry(2, 4)))
     assert core.ready() is not None
@@ -110,7 +110,7 @@ def test_persisted_rejects_an_unknown_batch_number(number: int) -> None:
 
 
 @pytest.mark.parametrize("index", [2, 4, 9])
-def test_applied_rejects_an_index_that_is_not_committed_and_persisted(index: int) -> None:
+def test_marking_an_uncommitted_or_unpersisted_index_as_applied_raises_value_error(index: int) -> None:
     core = follower()
     core.step(append(entry(2, 4), commit=4))
     core.ready()

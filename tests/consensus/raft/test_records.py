@@ -51,7 +51,7 @@ def test_hard_state_and_conf_state_encodings_match_etcd() -> None:
     assert encode_conf_state(ConfState((0xB71F75320DC06A6C,))) == RECORDED_CONF_STATE
 
 
-def test_an_empty_entry_is_term_and_index_only() -> None:
+def test_empty_entry_encodes_only_its_term_and_index() -> None:
     assert encode_entry(Entry(2, 2)) == bytes.fromhex("10021802")
 
 

@@ -53,7 +53,7 @@ def leader() -> SoloEngine:
 # -- scenarios -----------------------------------------------------------------------------------------------------
 
 
-def test_a_fresh_member_is_in_term_2_at_index_2() -> None:
+def test_new_single_node_becomes_leader_in_term_2_at_index_2() -> None:
     engine: Engine = bootstrapped()
     engine.campaign()
     assert settle(engine) == [
@@ -95,7 +95,7 @@ def test_applied_index_ahead_of_the_stored_commit_index_counts_as_committed() ->
     assert (engine.commit_index, engine.last_index) == (9, 9)
 
 
-def test_proposals_of_one_iteration_are_one_batch_and_commit_when_persisted() -> None:
+def test_consecutive_proposals_form_one_batch_that_commits_when_persisted() -> None:
     engine = leader()
     engine.propose([(b"a", "first"), (b"b", None)])
     engine.propose([(b"c", None)])
@@ -120,7 +120,7 @@ def test_batches_in_flight_commit_in_order() -> None:
     assert repr(engine.ready()) == "Ready 7 hard=(3,7,5) committed=[3/5]"
 
 
-def test_returned_ready_does_not_receive_later_proposals() -> None:
+def test_new_proposal_is_not_added_to_a_batch_that_the_engine_already_returned() -> None:
     """If a Ready without entries received the next proposal, that proposal would wrongly count as persisted."""
     engine = candidate()
     while (ready := next_ready(engine)).must_sync:
@@ -139,7 +139,7 @@ def test_an_election_waits_for_committed_entries_to_be_applied() -> None:
     assert state_of(engine) == (Role.CANDIDATE, 3, 2, 2)
 
 
-def test_a_read_waits_for_an_entry_of_the_new_term() -> None:
+def test_read_waits_until_an_entry_of_the_new_term_is_committed() -> None:
     """Entry 3 may have been acknowledged before the restart; a read at commit index 2 would miss it."""
     engine = SoloEngine(ME, HardState(2, ME, 2), [Entry(2, 3)], 2)
     engine.campaign()

@@ -21,7 +21,7 @@ def ticks_until(condition: Callable[[], bool], tick: Callable[[], object]) -> in
 
 
 @pytest.mark.parametrize(("chance", "ticks"), [(lambda below: 0, 10), (lambda below: below - 1, 19)])
-def test_a_follower_gives_up_its_leader_after_one_to_two_election_timeouts(
+def test_follower_considers_a_silent_leader_lost_after_one_to_two_election_timeouts(
     chance: Callable[[int], int], ticks: int
 ) -> None:
     follower = ClusterEngine(1, HardState(), (), 0, applied_term=0, members=ConfState((1, 2, 3)), chance=chance)
@@ -53,7 +53,7 @@ def test_a_transfer_to_an_unreachable_member_is_abandoned_after_an_election_time
     assert ticks_until(accepts_proposals, lambda: cluster.tick(1)) == 10
 
 
-def test_a_follower_that_restarts_or_returns_changes_neither_leader_nor_term() -> None:
+def test_follower_that_restarts_or_reconnects_does_not_change_the_leader_or_term() -> None:
     cluster = Cluster(3)
     term = cluster.elect(1).engine.term
     cluster.members[2].start()

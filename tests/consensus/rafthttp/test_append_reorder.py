@@ -69,7 +69,7 @@ def test_other_messages_bypass_held_appends() -> None:
     assert log.stepped == [heartbeat]
 
 
-def test_held_appends_are_passed_to_raft_when_the_gap_persists() -> None:
+def test_out_of_order_appends_are_passed_to_raft_if_the_missing_append_does_not_arrive() -> None:
     log = Log()
     log.early.take(append(5))
     log.early.take(append(3))

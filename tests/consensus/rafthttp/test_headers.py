@@ -93,7 +93,7 @@ def request_headers(row: Row, own: int, peer: int, cluster: int) -> dict[str, st
 
 
 @pytest.mark.parametrize("row", TABLE, ids=names)
-def test_pyetcd_accepts_or_rejects_stream_requests_as_in_the_table(row: Row) -> None:
+def test_pyetcd_gives_the_expected_response_to_each_peer_stream_request(row: Row) -> None:
     path = "/raft/stream/" + row.path.format(own=SELF, peer=PEER, removed=REMOVED, stranger=STRANGER)
     headers = {name.lower(): value for name, value in request_headers(row, SELF, PEER, CLUSTER).items()}
     own = MemberIdentity(SELF, CLUSTER, "3.7.1", ())
@@ -134,7 +134,7 @@ def official(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Official]:
 
 
 @pytest.mark.parametrize("row", TABLE, ids=names)
-def test_etcd_accepts_or_rejects_stream_requests_as_in_the_table(row: Row, official: Official) -> None:
+def test_etcd_gives_the_expected_response_to_each_peer_stream_request(row: Row, official: Official) -> None:
     ids = official.ids
     connection = http.client.HTTPConnection("127.0.0.1", official.port, timeout=60)
     try:

@@ -42,7 +42,9 @@ def test_posted_message_is_refused_if_malformed_misdirected_or_from_a_removed_me
         ((), raft_pb2.MsgApp, "POST"),
     ],
 )
-def test_message_takes_the_first_available_route(open_streams: tuple[str, ...], kind: int, expected: str) -> None:
+def test_message_is_sent_on_the_preferred_open_stream_or_else_by_http_post(
+    open_streams: tuple[str, ...], kind: int, expected: str
+) -> None:
     routes: list[str] = []
 
     def route(name: str) -> Any:
@@ -112,7 +114,9 @@ def test_stream_request_of_a_removed_member_is_logged() -> None:
     asyncio.run(main())
 
 
-def test_prober_measures_round_trips_and_warns_of_drift_and_failures(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_peer_prober_measures_round_trip_time_and_warns_of_clock_drift_and_failed_probes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(prober, "INTERVAL", 0.01)
     monkeypatch.setattr(prober, "time", SimpleNamespace(monotonic=time.monotonic, time=lambda: time.time() + 3600))
 

@@ -51,7 +51,7 @@ def test_messages_arrive_in_order_with_their_sender(run: Run) -> None:
     run(main())
 
 
-def test_without_streams_messages_are_posted(run: Run) -> None:
+def test_messages_are_sent_by_http_post_when_no_stream_is_open(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             one.transport.remove_peer(2)
@@ -86,7 +86,7 @@ def test_queued_heartbeat_responses_do_not_displace_other_messages(run: Run) -> 
     run(main())
 
 
-def test_queued_messages_are_delivered_when_a_remote_becomes_a_peer(run: Run) -> None:
+def test_queued_messages_are_delivered_when_their_recipient_is_added_as_a_peer(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             urls = two.transport.own.peer_urls
@@ -281,7 +281,7 @@ def test_invalid_stream_response_is_retried(run: Run, answer: bytes) -> None:
     run(main())
 
 
-def test_a_new_stream_replaces_the_old_one(run: Run) -> None:
+def test_new_stream_from_a_peer_replaces_its_previous_stream(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER) as (one,), UnresponsivePeer() as peer:
             one.transport.add_peer(3, [peer.url])
@@ -296,7 +296,7 @@ def test_a_new_stream_replaces_the_old_one(run: Run) -> None:
     run(main())
 
 
-def test_number_of_unknown_remotes_is_limited(run: Run) -> None:
+def test_number_of_tracked_non_member_senders_is_limited(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER) as (one,):
             for id in range(100, 300):
@@ -310,7 +310,7 @@ def test_number_of_unknown_remotes_is_limited(run: Run) -> None:
     run(main())
 
 
-def test_table_snapshot_support_follows_the_latest_headers_of_the_peer(run: Run) -> None:
+def test_peer_support_for_rocksdb_snapshots_is_updated_from_its_latest_request_headers(run: Run) -> None:
     """The peer may restart as etcd, or as a pyetcd version with another table format."""
 
     async def main() -> None:

@@ -42,7 +42,7 @@ def test_command_line_has_all_flags_needed_to_join() -> None:
     ]
 
 
-def test_pyetcd_member_gets_compat_release_of_oldest_member() -> None:
+def test_new_pyetcd_member_is_set_to_emulate_the_oldest_etcd_version_in_the_cluster() -> None:
     view = cluster("ab")
     view = replace(view, members=(view.members[0], replace(view.members[1], version="3.6.14", quota=9)))
     assert oldest_release(view.members) == "3.6"

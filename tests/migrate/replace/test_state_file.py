@@ -21,7 +21,7 @@ from pyetcd.migrate.replace.state_file import (
 from tests.migrate.replace.fake_cluster import cluster, make_address
 
 
-def test_state_file_accepts_only_known_addresses_of_the_cluster(tmp_path: Path) -> None:
+def test_endpoint_that_is_not_recorded_in_the_state_file_is_rejected(tmp_path: Path) -> None:
     """A copy of a cluster has the same IDs, so a wrong address would cause the copy's members to be replaced."""
     record = ReplaceRecord(tmp_path / NAME)
     named = "http://node-1:2379"

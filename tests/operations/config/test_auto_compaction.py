@@ -62,7 +62,7 @@ def test_compaction_is_skipped_without_new_revisions() -> None:
     assert targets == [(10, 7)]
 
 
-def test_early_ticks_do_nothing() -> None:
+def test_periodic_compactor_does_nothing_before_its_next_scheduled_time() -> None:
     compactor = PeriodicCompactor(ns(HOUR), 50.0, 1)
     assert compactor.next_tick == 50.0 + 6 * MINUTE
     for _ in range(100):

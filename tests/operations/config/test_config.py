@@ -68,7 +68,7 @@ def fields_read() -> Iterator[str]:
                     yield node.attr
 
 
-def test_flag_is_marked_served_exactly_when_the_server_reads_it() -> None:
+def test_flag_is_marked_as_supported_if_and_only_if_the_server_reads_it() -> None:
     """TLS flags are combined into one field per port.
 
     Logging flags and a few others are used before a Config exists.
@@ -119,7 +119,7 @@ def test_non_positive_keepalive_values_fall_back_to_the_grpc_defaults(given: str
         assert config.grpc_keepalive_min_time == 300
 
 
-def test_default_host_replaces_default_advertised_urls_only() -> None:
+def test_detected_host_address_replaces_advertised_urls_only_if_they_are_not_set() -> None:
     every = given_settings(listen_peer_urls="http://0.0.0.0:1", listen_client_urls="http://0.0.0.0:2", name="m")
     config, used = with_default_host(build_config(every), "10.1.2.3")
     assert used

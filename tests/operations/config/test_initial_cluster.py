@@ -91,7 +91,7 @@ def test_inconsistent_bootstrap_configuration_fails_with_the_etcd_message(
     assert str(caught.value) == text
 
 
-def test_hostname_matches_an_advertised_url_with_its_resolved_address() -> None:
+def test_initial_cluster_hostname_matches_an_advertised_ip_address_that_it_resolves_to() -> None:
     cluster = parse_initial_cluster("a=http://etcd.example:2380")
     verify_bootstrap(cluster, "a", parse_urls(["http://10.0.0.7:2380"]), addresses)
 

@@ -152,7 +152,7 @@ def test_existing_log_file_is_appended_to(tmp_path: Path) -> None:
     assert before == "before" and json.loads(after)["msg"] == "after"
 
 
-def test_null_device_silences_everything(capfd: pytest.CaptureFixture[str]) -> None:
+def test_dev_null_as_a_log_output_disables_all_other_outputs(capfd: pytest.CaptureFixture[str]) -> None:
     build_logger(settings(log_outputs=("/dev/null", "stderr"))).error("unseen")
     assert capfd.readouterr().err == ""
 

@@ -39,7 +39,7 @@ def log(tmp_path: Path) -> Log:
 # -- request formatting -------------------------------------------------------------------------------------------
 
 
-def test_values_are_hidden_keys_are_escaped() -> None:
+def test_logged_request_hides_values_and_escapes_keys() -> None:
     put = rpc.PutRequest(key=b'\x00\n"\xff\xc3\xa4', value=b"secret", lease=7, prev_kv=True)
     assert put_text(put) == 'key:"\\000\\n\\"\\377ä" value_size:6 lease:7 prev_kv:true '
     assert text(rpc.RangeRequest(key=b"\x00\xff", count_only=True)) == 'key:"\\x00\\xff"  count_only:true'

@@ -199,7 +199,7 @@ def test_import_supports_a_separate_wal_directory(data_dir: Path, tmp_path: Path
 
 
 @pytest.mark.usefixtures("process_exit")
-def test_import_removes_only_its_own_leftovers(data_dir: Path, tmp_path: Path) -> None:
+def test_import_removes_only_files_left_by_its_own_interrupted_attempt(data_dir: Path, tmp_path: Path) -> None:
     """If two data directories share a --wal-dir, the other WAL is kept. Existing files in DATA/pyetcd are also kept."""
     log = tmp_path / "log"
     (data_dir / "member" / "wal").rename(log)

@@ -46,7 +46,7 @@ def join(monkeypatch: pytest.MonkeyPatch) -> Join:
     return join
 
 
-def test_new_member_takes_its_ids_from_the_cluster_and_ignores_names(join: Join) -> None:
+def test_joining_member_gets_its_member_id_and_cluster_id_from_the_running_cluster(join: Join) -> None:
     assert join({})[:2] == (2, 0x1F)
 
 

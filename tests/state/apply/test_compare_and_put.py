@@ -70,12 +70,14 @@ def test_fast_path_parses_the_kubernetes_transaction(r: rpc.TxnRequest) -> None:
         ),
     ],
 )
-def test_fast_path_declines_other_transactions(r: rpc.TxnRequest) -> None:
+def test_fast_path_is_not_used_for_transactions_other_than_compare_and_put(r: rpc.TxnRequest) -> None:
     assert compare_and_put.parse(r.SerializeToString()) is None
 
 
 @given(st.data(), transactions)
-def test_corrupt_bytes_are_declined_or_parsed_as_protobuf_parses_them(data: st.DataObject, r: rpc.TxnRequest) -> None:
+def test_fast_path_skips_a_corrupt_transaction_or_parses_it_the_same_as_protobuf(
+    data: st.DataObject, r: rpc.TxnRequest
+) -> None:
     body = bytearray(r.SerializeToString())
     for _ in range(data.draw(st.integers(1, 3))):
         at = data.draw(st.integers(0, len(body) - 1))

@@ -44,12 +44,14 @@ def test_fast_path_parses_a_plain_put(r: rpc.PutRequest) -> None:
         rpc.PutRequest(key=b"k", lease=7, ignore_value=True),
     ],
 )
-def test_fast_path_declines_other_puts(r: rpc.PutRequest) -> None:
+def test_fast_path_is_not_used_for_puts_that_need_full_parsing(r: rpc.PutRequest) -> None:
     assert parse(r.SerializeToString()) is None
 
 
 @given(puts, st.data())
-def test_corrupt_bytes_are_declined_or_parsed_as_protobuf_parses_them(r: rpc.PutRequest, data: st.DataObject) -> None:
+def test_fast_path_skips_a_corrupt_put_or_parses_it_the_same_as_protobuf(
+    r: rpc.PutRequest, data: st.DataObject
+) -> None:
     body = bytearray(r.SerializeToString())
     for _ in range(data.draw(st.integers(1, 3))):
         body[data.draw(st.integers(0, min(len(body), 200) - 1))] = data.draw(st.integers(0, 255))

@@ -89,19 +89,21 @@ def test_puts_and_lease_grants_count_against_quota_but_deletes_and_compactions_d
         (-1, 1 << 60, 1 << 40, True),
     ],
 )
-def test_request_fits_if_it_is_free_or_stays_below_the_quota(flag: int, size: int, cost: int, fits: bool) -> None:
+def test_quota_allows_a_request_that_needs_no_space_or_stays_below_the_limit(
+    flag: int, size: int, cost: int, fits: bool
+) -> None:
     quota = Quota(lambda: size, flag, 2 << 20)
     assert quota.fits(cost) is fits
     assert quota.near or fits
 
 
 @given(st.integers(min_value=-1, max_value=1 << 40), st.integers(min_value=0, max_value=1 << 40), transactions)
-def test_every_request_fits_unless_the_quota_is_near(flag: int, size: int, r: rpc.TxnRequest) -> None:
+def test_quota_allows_every_request_unless_the_database_is_nearly_full(flag: int, size: int, r: rpc.TxnRequest) -> None:
     quota = Quota(lambda: size, flag, len(r.SerializeToString()))
     assert quota.near or quota.fits(txn_cost(r))
 
 
-def test_refresh_updates_the_near_quota_flag() -> None:
+def test_quota_refresh_detects_a_nearly_full_database() -> None:
     sizes = [0]
     quota = Quota(lambda: sizes[0], 1 << 30, 1000)
     assert not quota.near
@@ -116,7 +118,7 @@ def machine(quota: Quota) -> StateMachine:
     return StateMachine(*parts, quota)
 
 
-def test_entry_over_quota_is_applied_but_reported_as_not_fitting() -> None:
+def test_entry_over_the_quota_is_applied_and_flagged_as_exceeding_the_quota() -> None:
     full = machine(Quota(lambda: 4096, 4096, 1000))
     outcome = full.apply("put", rpc.PutRequest(key=b"k", value=b"v"), 0.0)
     assert isinstance(outcome, ApplyResult) and not outcome.fits and len(outcome.changes) == 1

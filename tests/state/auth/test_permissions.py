@@ -40,7 +40,7 @@ def allowed(granted: list[tuple[bytes, bytes]], wanted: tuple[bytes, bytes]) -> 
 
 
 @given(st.lists(ranges, max_size=6), ranges.filter(lambda each: is_valid_permission(*each)))
-def test_range_is_covered_exactly_when_each_of_its_keys_is_granted(
+def test_range_is_permitted_if_and_only_if_each_of_its_keys_is_permitted(
     granted: list[tuple[bytes, bytes]], wanted: tuple[bytes, bytes]
 ) -> None:
     valid = [each for each in granted if is_valid_permission(*each)]
@@ -49,7 +49,7 @@ def test_range_is_covered_exactly_when_each_of_its_keys_is_granted(
 
 
 @given(st.lists(ranges, max_size=8), st.randoms())
-def test_the_order_of_granting_does_not_matter(granted: list[tuple[bytes, bytes]], random: object) -> None:
+def test_merged_permissions_do_not_depend_on_grant_order(granted: list[tuple[bytes, bytes]], random: object) -> None:
     valid = [interval(*each) for each in granted if is_valid_permission(*each)]
     shuffled = list(valid)
     random.shuffle(shuffled)  # type: ignore[attr-defined]
@@ -74,7 +74,7 @@ def test_the_order_of_granting_does_not_matter(granted: list[tuple[bytes, bytes]
         ((b"a", b"c"), (b"b", b"a"), True),
     ],
 )
-def test_coverage_is_correct_at_range_boundaries(
+def test_permission_check_is_correct_at_range_boundaries(
     granted: tuple[bytes, bytes], wanted: tuple[bytes, bytes], verdict: bool
 ) -> None:
     assert RangeSet([interval(*granted)]).covers(*wanted) is verdict
@@ -112,7 +112,7 @@ RECORDED = [line for line in (Path(__file__).parent / "contains.txt").read_text(
 
 
 @pytest.mark.parametrize("line", RECORDED, ids=range(len(RECORDED)))
-def test_coverage_matches_recorded_results_of_the_etcd_interval_tree(line: str) -> None:
+def test_permission_check_matches_recorded_results_of_the_etcd_interval_tree(line: str) -> None:
     grants, requests = line.split("|")
     merged = RangeSet((bytes.fromhex(start), as_bytes(end)) for start, end in map(split, grants.split()))
     for request in requests.split():

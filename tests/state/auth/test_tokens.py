@@ -34,7 +34,7 @@ def tokens(time: Time) -> SimpleTokens:
     return made
 
 
-def test_a_token_is_sixteen_letters_and_the_index(tokens: SimpleTokens) -> None:
+def test_simple_token_consists_of_16_letters_and_the_raft_index(tokens: SimpleTokens) -> None:
     prefix = tokens.prefix()
     assert len(prefix) == 16 and set(prefix.encode()) <= set(LETTERS)
     assert tokens.assign("u", 5, prefix, 12) == f"{prefix}.12"

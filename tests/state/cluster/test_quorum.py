@@ -39,7 +39,7 @@ def cluster(letters: str) -> tuple[Membership, ActiveFor]:
         ("uuuunnn", False, NotEnoughStarted),
     ],
 )
-def test_addition_requires_a_quorum_of_the_larger_cluster(
+def test_adding_a_member_requires_enough_active_members_for_the_new_quorum(
     letters: str, learner: bool, refusal: type[EtcdError] | None
 ) -> None:
     membership, active_for = cluster(letters)
@@ -60,7 +60,7 @@ def test_addition_requires_a_quorum_of_the_larger_cluster(
         ("uddl", 3, None),
     ],
 )
-def test_removal_requires_a_quorum_of_the_smaller_cluster(
+def test_removing_a_member_requires_enough_active_members_for_the_new_quorum(
     letters: str, target: int, refusal: type[EtcdError] | None
 ) -> None:
     membership, active_for = cluster(letters)

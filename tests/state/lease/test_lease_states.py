@@ -103,7 +103,9 @@ def test_transition_table_covers_every_state_and_input() -> None:
 
 
 @pytest.mark.parametrize(("state", "name"), TABLE, ids=lambda part: getattr(part, "value", part))
-def test_lease_input_gives_the_expected_result_and_state(state: LeaseState, name: str) -> None:
+def test_each_operation_in_each_lease_state_gives_the_expected_result_and_next_state(
+    state: LeaseState, name: str
+) -> None:
     answer, after = TABLE[state, name]
     lessor = lessor_in(state)
     if isinstance(answer, type):

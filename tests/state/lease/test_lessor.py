@@ -40,7 +40,7 @@ def test_ttl_limit_is_checked_before_a_duplicate_lease_id() -> None:
         lessor.grant(1, MAX_TTL + 1, 0.0)
 
 
-def test_revoke_gives_the_keys_in_ascending_order() -> None:
+def test_revoke_returns_the_attached_keys_in_ascending_order() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     for key in (b"c", b"a", b"b\xff", b"b"):
@@ -60,14 +60,14 @@ def test_a_key_has_one_lease_at_most() -> None:
     assert lessor.lease_of_key(b"k") == 2
 
 
-def test_remaining_time_is_truncated() -> None:
+def test_remaining_ttl_is_truncated_to_whole_seconds() -> None:
     lessor = primary()
     lessor.grant(1, 10, 0.0)
     remaining = [lessor.time_to_live(1, now) for now in (0.0, 0.1, 1.0, 8.5, 9.5, 10.0, 10.9, 11.5)]
     assert [answer and answer[1] for answer in remaining] == [9, 9, 8, 1, 0, 0, 0, -1]
 
 
-def test_expired_leases_are_returned_in_order_up_to_the_limit_and_retried() -> None:
+def test_expired_leases_are_returned_in_expiry_order_and_returned_again_until_revoked() -> None:
     lessor = primary()
     for id in range(1, 6):
         lessor.grant(id, 10 - id, 0.0)
@@ -104,7 +104,7 @@ def test_renewal_uses_the_checkpointed_ttl_if_a_checkpoint_remains() -> None:
     assert lessor.expired(4.0) == [1]
 
 
-def test_a_thousand_renewals_do_not_grow_the_queue() -> None:
+def test_repeated_renewals_do_not_grow_the_expiry_queue() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     for step in range(1000):
@@ -171,7 +171,7 @@ def test_raised_minimum_ttl_applies_to_existing_leases() -> None:
     assert again.renew(1, 0.0) == 8
 
 
-def test_only_leases_longer_than_the_interval_are_checkpointed() -> None:
+def test_only_leases_with_a_ttl_above_the_checkpoint_interval_are_checkpointed() -> None:
     lessor = primary(checkpoint_interval=300.0)
     lessor.grant(1, 1000, 0.0)
     lessor.grant(2, 300, 0.0)

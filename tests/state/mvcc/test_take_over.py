@@ -76,7 +76,7 @@ def test_read_of_old_revision_returns_all_keys_if_snapshot_has_that_revision(fol
     assert result_of(steps).count == KEYS
 
 
-def test_hash_that_a_snapshot_interrupts_matches_the_leader(follower, leader):
+def test_hashkv_interrupted_by_a_snapshot_install_returns_the_same_hash_as_the_leader(follower, leader):
     steps = follower.hash_kv_steps(follower.revision)
     assert next(steps) is None
     revision = follower.revision

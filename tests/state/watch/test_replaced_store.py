@@ -14,7 +14,7 @@ DELETION = 2 + len(KEYS)
 
 
 @pytest.mark.parametrize("slices", range(1, 9))
-def test_a_snapshot_during_a_large_revision_loses_and_repeats_no_event(
+def test_no_event_is_lost_or_repeated_if_a_snapshot_is_installed_during_delivery_of_a_large_revision(
     slices: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(large_revision, "SLICE_WORK", 0)

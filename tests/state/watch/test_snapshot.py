@@ -16,7 +16,7 @@ def receive_snapshot(world: World, puts: int, compaction: int = 0) -> None:
     world.sync()
 
 
-def test_watcher_gets_the_missed_revisions_once_and_a_future_start_is_kept() -> None:
+def test_watchers_receive_each_missed_event_once_from_their_start_revision_after_a_snapshot() -> None:
     world = World(puts=1)
     world.stream.create(b"k")
     world.stream.create(b"k", start_revision=7)
@@ -28,7 +28,7 @@ def test_watcher_gets_the_missed_revisions_once_and_a_future_start_is_kept() -> 
     assert sorted(world.said()) == [(0, "6", 6), (0, "7", 7), (1, "7", 7)]
 
 
-def test_compaction_above_the_members_revision_cancels_only_watchers_below_it() -> None:
+def test_compacted_snapshot_cancels_only_watchers_that_need_the_compacted_revisions() -> None:
     world = World(puts=1)
     world.stream.create(b"quiet")
     world.stream.create(b"k", start_revision=5)
@@ -37,7 +37,7 @@ def test_compaction_above_the_members_revision_cancels_only_watchers_below_it() 
     assert world.said() == [(0, "canceled compact=4", 0), (1, "5", 5)]
 
 
-def test_quiet_watcher_survives_a_compaction_that_the_member_had_reached() -> None:
+def test_idle_watcher_survives_a_snapshot_compacted_at_a_revision_the_member_already_applied() -> None:
     world = World()
     world.stream.create(b"quiet")
     for _ in range(4):

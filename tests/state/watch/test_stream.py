@@ -75,7 +75,7 @@ def test_automatic_watch_ids_skip_used_ids_and_never_decrease() -> None:
     assert [line[0] for line in world.said()] == [1, 2, 4, 1]
 
 
-def test_watch_id_minus_one_can_be_used_once_like_any_id() -> None:
+def test_watch_id_minus_one_is_accepted_once_and_then_rejected_as_a_duplicate() -> None:
     world = World()
     world.stream.create(b"k", watch_id=-1)
     world.stream.create(b"k", watch_id=-1)
@@ -109,7 +109,7 @@ def test_watcher_receives_events_from_its_start_revision(start: int, replayed: l
     assert world.said() == [(0, revision, int(revision)) for revision in live]
 
 
-def test_progress_is_withheld_until_a_start_in_the_future_is_reached() -> None:
+def test_progress_notifications_are_withheld_until_a_future_start_revision_is_reached() -> None:
     world = World(puts=3)
     world.stream.create(b"other", start_revision=6, progress=True)
     world.said()
@@ -231,7 +231,7 @@ def test_all_events_of_a_revision_come_in_one_response() -> None:
     assert sorted(world.said()) == [(0, "5 5 5", 5), (1, "5", 5)]
 
 
-def test_stream_gets_one_write_per_batch() -> None:
+def test_batch_of_events_for_many_watchers_is_sent_in_one_stream_write() -> None:
     world = World()
     for _ in range(100):
         world.stream.create(b"k")

@@ -35,11 +35,11 @@ def test_page_estimate_for_mixed_small_rows_is_within_twenty_percent(sizes: list
 
 
 @given(st.integers(min_value=0, max_value=SMALL - 1))
-def test_precomputed_shares_match_the_formula(size: int) -> None:
+def test_precomputed_row_size_estimates_match_the_formula(size: int) -> None:
     assert SHARES[size] == share(size)
 
 
-def test_deleting_rows_frees_pages_but_only_shrink_lowers_the_high_water_mark() -> None:
+def test_deleting_rows_lowers_the_size_in_use_but_not_the_total_size_until_the_file_is_shrunk() -> None:
     account = PageAccount()
     fresh = account.in_use
     account.bytes += share(1_000_000) + share(300)

@@ -77,7 +77,7 @@ def test_leaf_is_filled_before_the_next_leaf_starts(rows: list[Row]) -> None:
         assert used(left) + first > PAGE_SIZE * 9 // 10
 
 
-def test_million_small_rows_fill_the_minimum_number_of_leaves_at_height_three() -> None:
+def test_tree_of_a_million_small_rows_has_three_levels_and_the_minimum_number_of_leaves() -> None:
     rows = ((at.to_bytes(8, "big"), b"") for at in range(1_000_000))
     tree = Tree(rows, FIRST)
     nodes = list(tree)

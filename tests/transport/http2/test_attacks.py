@@ -150,7 +150,7 @@ def test_ping_flood_gets_goaway_too_many_pings() -> None:
     assert goaway == (CALM, b"too_many_pings")
 
 
-def test_zero_window_stall_is_bounded() -> None:
+def test_memory_is_bounded_when_the_client_keeps_its_flow_control_window_at_zero() -> None:
     """While responses cannot be sent, memory stays below the limit and new requests are rejected."""
     raw = Raw(ConnectionSettings(max_held=1_000_000))
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 0}))
@@ -178,7 +178,7 @@ def test_hundreds_of_large_pending_responses_do_not_close_the_connection() -> No
     assert raw.goaway() is None and len(raw.connection.state.streams) == 1501
 
 
-def test_a_stream_that_is_never_read_ends_its_connection() -> None:
+def test_connection_is_closed_when_the_client_keeps_sending_but_never_reads_a_stream() -> None:
     raw = Raw(ConnectionSettings(max_held=100_000))
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 0}), raw.open(1, headers(ECHO)))
     while not raw.connection.state.closing:
@@ -210,7 +210,7 @@ def test_frames_for_a_client_that_does_not_read_are_bounded() -> None:
     assert len(raw.connection.output.frames) < 11_000
 
 
-def test_oversized_message_is_refused_by_its_prefix() -> None:
+def test_oversized_message_is_rejected_based_on_its_length_prefix() -> None:
     raw = Raw()
     raw.feed(raw.open(1), f.frame(f.DATA, 0, 1, f.PREFIX.pack(0, 2_097_153)))
     kinds = raw.answers(1)

@@ -46,7 +46,7 @@ def test_unary_call_returns_headers_data_and_trailers_and_is_counted() -> None:
     assert raw.connection.output.traffic.received == raw.connection.output.traffic.sent == 15
 
 
-def test_identical_header_blocks_are_admitted_only_once() -> None:
+def test_admission_check_runs_only_once_for_requests_with_identical_headers() -> None:
     asked = []
 
     class Counting(EchoRouter):
@@ -227,7 +227,7 @@ def test_call_fails_with_deadline_exceeded_when_its_timeout_passes() -> None:
     assert raw.router.methods[WAIT].handled[4] == 1 and raw.router.methods[WAIT].handled[0] == 1
 
 
-def test_on_output_is_called_once_per_batch_and_only_outside_receive() -> None:
+def test_output_callback_runs_once_per_batch_of_deferred_responses_and_not_for_immediate_responses() -> None:
     raw = Raw()
     raw.feed(raw.call(1, b"x"))
     assert raw.announced == 0
@@ -269,7 +269,7 @@ def test_send_many_packs_messages_into_few_frames() -> None:
     assert len(data) <= 6
 
 
-def test_a_rope_is_pulled_as_the_client_reads() -> None:
+def test_lazy_response_body_is_generated_only_as_fast_as_the_client_reads() -> None:
     peer = H2Client()
     peer.router.rope_size = 3_000_000
     peer.acknowledge = False
@@ -285,7 +285,7 @@ def test_a_rope_is_pulled_as_the_client_reads() -> None:
     assert OK.items() <= peer.trailers(1).items()
 
 
-def test_rope_shorter_than_its_declared_size_resets_the_stream() -> None:
+def test_lazy_response_body_shorter_than_its_declared_size_resets_the_stream() -> None:
     problems: list[Exception] = []
     router = EchoRouter()
     start = lambda call, body: call.reply_rope(10, iter([b"123"]))  # noqa: E731
@@ -308,7 +308,7 @@ def test_response_over_two_gigabytes_fails_with_resource_exhausted() -> None:
     assert peer.trailers(1)[b"grpc-message"] == text
 
 
-def test_end_stream_on_headers_waits_for_the_deadline() -> None:
+def test_request_that_ends_without_a_message_gets_no_response_until_its_deadline() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(UNARY, (b"grpc-timeout", b"1S")), end=True))
     assert raw.answers(1) == []

@@ -63,7 +63,7 @@ def test_connection_window_is_shared_fairly_between_streams() -> None:
     assert all(raw.connection.state.streams[stream].pending == 0 for stream in (1, 3, 5))
 
 
-def test_a_small_reply_does_not_wait_for_the_end_of_a_large_one() -> None:
+def test_small_response_is_not_blocked_by_a_large_response_on_another_stream() -> None:
     """The connection window opens by less than one slice at a time, and each increment goes to the next stream."""
     raw = Raw()
     raw.router.rope_size = 10_000_000
@@ -118,7 +118,7 @@ def test_exception_in_on_drain_fails_the_call() -> None:
     assert [type(error) for error in errors] == [IndexError]
 
 
-def test_rope_is_not_pulled_while_the_transport_is_full() -> None:
+def test_lazy_response_body_is_not_generated_while_the_transport_buffer_is_full() -> None:
     raw = Raw()
     raw.router.rope_size = 2_000_000
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 1 << 30}), f.window_frame(0, 1 << 30))
@@ -133,7 +133,7 @@ def test_rope_is_not_pulled_while_the_transport_is_full() -> None:
     assert has_output(raw.connection)
 
 
-def test_unread_ropes_count_toward_the_memory_limit() -> None:
+def test_unread_lazy_response_bodies_count_toward_the_memory_limit() -> None:
     raw = Raw(ConnectionSettings(max_held=1_000_000))
     raw.router.rope_size = 300_000
     for stream in range(1, 13, 2):

@@ -48,7 +48,7 @@ def test_decoder_agrees_with_the_hpack_library_on_random_bytes(data: list[bytes]
 
 
 @given(st.binary(max_size=200))
-def test_huffman_agrees_with_the_library(data: bytes) -> None:
+def test_huffman_decoder_matches_the_hpack_library(data: bytes) -> None:
     from hpack.huffman_table import decode_huffman
 
     try:
@@ -60,7 +60,7 @@ def test_huffman_agrees_with_the_library(data: bytes) -> None:
         assert unhuffman(data) == expected
 
 
-def test_a_literal_timeout_is_kept_out_of_the_fields() -> None:
+def test_grpc_timeout_header_is_decoded_separately_from_the_other_headers() -> None:
     encoder, decoder = hpack.Encoder(), HeaderDecoder()
     for timeout in (b"1S", b"29m", b"4999970u"):
         fields = decoder.decode(encoder.encode([(b":path", b"/a/B"), (b"grpc-timeout", timeout), (b"te", b"trailers")]))

@@ -22,7 +22,7 @@ def strikes(raw: Raw, times: list[float]) -> list[bool]:
     return alive
 
 
-def test_fourth_ping_without_calls_gets_goaway() -> None:
+def test_fourth_ping_on_a_connection_without_calls_causes_goaway() -> None:
     """The first PING is free, and the next three count as strikes."""
     raw = Raw()
     assert strikes(raw, [10.0, 20.0, 30.0, 40.0]) == [True, True, True, False]
@@ -37,7 +37,7 @@ def test_pings_at_min_time_are_allowed_while_a_call_is_open() -> None:
     assert strikes(raw, [146.0, 147.0, 148.0]) == [True, True, False]
 
 
-def test_data_from_the_server_resets_the_ping_strikes() -> None:
+def test_data_from_the_server_resets_the_count_of_excessive_pings() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     for number in range(50):
@@ -83,7 +83,7 @@ def test_ping_is_acknowledged_immediately_while_a_streaming_call_is_open() -> No
     assert raw.feed(raw.open(3, headers(ECHO)), PING) == [PONG]
 
 
-def test_the_policy_may_permit_pings_without_calls() -> None:
+def test_pings_without_open_calls_are_allowed_if_the_keepalive_policy_permits_them() -> None:
     raw = Raw(ConnectionSettings(ping_without_stream=True, ping_min_time=1.0))
     assert all(strikes(raw, [1.0 * number for number in range(1, 30)]))
 
@@ -98,7 +98,7 @@ def test_silent_peer_is_pinged_and_then_disconnected() -> None:
     assert raw.connection.state.closing
 
 
-def test_any_byte_keeps_a_connection_alive() -> None:
+def test_any_received_data_resets_the_keepalive_timer() -> None:
     raw = Raw()
     raw.now = 3600.0
     raw.feed(f.settings_frame({}))

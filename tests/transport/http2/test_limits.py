@@ -44,7 +44,7 @@ def test_resetting_many_long_lived_streams_together_keeps_the_connection(path: b
     assert raw.answers(streams[-1] + 2)[1] == ("data", message(b"still here"))
 
 
-def test_resets_in_the_read_after_the_stream_opened_count_as_rapid_resets() -> None:
+def test_streams_reset_in_the_next_socket_read_count_toward_the_rapid_reset_limit() -> None:
     raw = Raw()
     opened = opener(raw, WAIT)
     stream = 1

@@ -44,14 +44,16 @@ class Watched:
     "path, end",
     [(UNARY, (0, 5, b"hello")), (ROPE, (0, 1000, None)), (DOWN, (0, -1, None)), (ECHO, (0, -1, None))],
 )
-def test_successful_response_is_observed_with_its_size(path: bytes, end: tuple[int, int, bytes | None]) -> None:
+def test_observer_is_notified_of_a_successful_response_and_its_size(
+    path: bytes, end: tuple[int, int, bytes | None]
+) -> None:
     watched = Watched(path)
     watched.raw.feed(watched.raw.call(1, b"hello", headers(path)))
     assert watched.ends == [(0.0, *end)]
 
 
 @pytest.mark.parametrize("code", [5, 1])
-def test_failure_and_client_cancel_are_observed_once(code: int) -> None:
+def test_observer_is_notified_once_of_a_failed_or_canceled_call(code: int) -> None:
     watched = Watched(WAIT)
     call = watched.waiting()
     watched.clock.now = 12.5
@@ -75,7 +77,9 @@ def test_failure_and_client_cancel_are_observed_once(code: int) -> None:
         (lambda call: call.expire(), (4, -1, None)),
     ],
 )
-def test_every_outcome_of_a_json_call_is_observed_once(leave: Any, end: tuple[int, int, bytes | None]) -> None:
+def test_observer_is_notified_once_of_each_outcome_of_a_json_gateway_call(
+    leave: Any, end: tuple[int, int, bytes | None]
+) -> None:
     watched = Watched()
     answerer: Any = SimpleNamespace(
         message=lambda size, pieces: None, end=lambda: None, fail=lambda code, text, by_service: None
@@ -87,7 +91,7 @@ def test_every_outcome_of_a_json_call_is_observed_once(leave: Any, end: tuple[in
     assert watched.ends == [(2.0, *end)]
 
 
-def test_only_slow_reads_are_observed() -> None:
+def test_observer_is_notified_of_a_read_only_if_the_read_is_slow() -> None:
     watched = Watched()
     call = watched.waiting()
     watched.observer.counted(call, "r", 3, 0.2)

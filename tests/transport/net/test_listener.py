@@ -161,7 +161,7 @@ def test_a_client_that_never_reads_does_not_fill_memory(server: Server, channel:
         assert channel.unary_unary(UNARY.decode())(b"others live", timeout=60) == b"others live"
 
 
-def test_a_connection_error_reaches_the_client(server: Server) -> None:
+def test_client_receives_goaway_even_if_the_server_has_unread_input(server: Server) -> None:
     """GOAWAY arrives although the client has sent more than the server read."""
     with server.connect() as connection:
         connection.sendall(f.PREFACE + f.settings_frame({}) + f.frame(f.PING, 0, 1, bytes(8)) + bytes(100_000))
@@ -221,7 +221,7 @@ def test_stop_fails_running_calls_after_the_grace_period(server: Server, channel
     assert waiting.exception(20).code() is grpc.StatusCode.UNAVAILABLE
 
 
-def test_http_connections_close_when_asked(server: Server) -> None:
+def test_http_connection_closes_after_an_http_1_0_or_connection_close_request(server: Server) -> None:
     for request in (b"GET / HTTP/1.0\r\n\r\n", b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"):
         with server.connect() as connection:
             connection.sendall(request)

@@ -262,7 +262,7 @@ def test_plaintext_and_tls_are_served_on_one_port(tmp_path: Path) -> None:
     play(tmp_path, scene)
 
 
-def test_disconnect_during_the_handshake_is_reported_as_a_quiet_eof(tmp_path: Path) -> None:
+def test_disconnect_during_the_handshake_is_reported_as_eof_without_a_warning(tmp_path: Path) -> None:
     async def scene(at: Listening) -> None:
         await at.open()
         socket.create_connection(at.address).close()
