@@ -44,7 +44,7 @@ def build_parser() -> CommandParser:
     """Return the parser of ``pyetcd compat``."""
     parser = CommandParser(
         "pyetcd compat",
-        "Run third-party clients and applications against upstream etcd and pyetcd, and compare what they observe.",
+        "Run third-party clients and applications against upstream etcd and pyetcd, and compare the results.",
         """
         pyetcd compat list
         pyetcd compat run --only etcdctl
@@ -69,9 +69,9 @@ def build_parser() -> CommandParser:
         help="Command that starts upstream etcd "
         "(default: $PYETCD_COMPAT_OFFICIAL, the binary from 'make peers', or etcd in PATH).",
     )
-    add("--ours", metavar="COMMAND", help="Command that starts the server under test (default: this pyetcd).")
-    add("--json", metavar="FILE", help="Write the results as JSON. Use - for standard output.")
-    add("--html", metavar="FILE", help="Write a self-contained HTML report.")
+    add("--ours", metavar="COMMAND", help="Command that starts the server under test (default: the installed pyetcd).")
+    add("--json", metavar="FILE", help="Write the results to FILE as JSON. Use - for standard output.")
+    add("--html", metavar="FILE", help="Write a self-contained HTML report to FILE.")
     listing = parser.add_command(
         "list",
         "List the clients and the features that they test",
@@ -91,10 +91,20 @@ def _add_selection(parser: argparse.ArgumentParser) -> None:
         metavar="NAME",
         action="append",
         default=[],
-        help="Select only this client or glob. May be repeated (default: all clients).",
+        help="Include only the clients that match this name or glob pattern. May be repeated (default: all clients).",
     )
-    add("--skip", metavar="NAME", action="append", default=[], help="Skip this client or glob. May be repeated.")
-    add("--fast", action="store_true", help="Select only the fast clients, which 'make test' also runs.")
+    add(
+        "--skip",
+        metavar="NAME",
+        action="append",
+        default=[],
+        help="Skip the clients that match this name or glob pattern. May be repeated.",
+    )
+    add(
+        "--fast",
+        action="store_true",
+        help="Include only the clients whose tests finish quickly. 'make test' runs the same clients.",
+    )
 
 
 def _run(arguments: argparse.Namespace) -> int:

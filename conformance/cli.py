@@ -17,8 +17,8 @@ from pyetcd.errors import sentence
 
 SAME, DIFFERENT, CANNOT_TEST = 0, 1, 2
 EXIT_STATUS = "The exit status is 0 if the server passed, 1 if it failed, and 2 if it could not be tested."
-RUNNING_SERVER_WARNING = "Warning: On a running server, the tests can delete any key."
-ALLOW_DIRTY_HELP = "Delete all keys and leases of a running server before the test. Users and roles are kept."
+RUNNING_SERVER_WARNING = "Warning: If you test a running server, the tests can delete any of its keys."
+ALLOW_DIRTY_HELP = "Delete all keys and leases on a running server before the test. Users and roles are kept."
 
 
 def main(argv: Sequence[str]) -> int:
@@ -91,12 +91,15 @@ def _add_run(group: CommandParser) -> None:
     )
     where = parser.add_mutually_exclusive_group(required=True)
     where.add_argument(
-        "--endpoint", metavar="URL", help="Test a running server. It must have no keys, leases or alarms."
+        "--endpoint",
+        metavar="URL",
+        help="Client URL of a running server to test. The server must have no keys, leases or alarms.",
     )
     where.add_argument(
         "--server",
         metavar="COMMAND",
-        help="Start a new server with COMMAND for each case. etcd's flags are appended to COMMAND, unless COMMAND "
+        help="Command that starts the server to test. Each test case gets a new server. etcd flags are appended to "
+        "COMMAND unless COMMAND "
         "contains the placeholders {port}, {peer} and {data}.",
     )
     add = parser.add_argument
@@ -113,13 +116,13 @@ def _add_record(group: CommandParser) -> None:
         group,
         "record",
         "Record the expected responses for test cases from etcd 3.7.1",
-        """Run test cases on etcd 3.7.1, and write its responses into the case files. If the responses of a case are not
-        repeatable, the case is not written and the exit status is 1.""",
+        """Run test cases against etcd 3.7.1, and save the responses in the test case files. If the responses vary
+        between runs, that test case is not updated and the exit status is 1.""",
         "pyetcd conformance record --server etcd --cases my-cases --missing",
     )
     add = parser.add_argument
     add("--server", metavar="COMMAND", required=True, help="Command that starts etcd 3.7.1.")
-    add("--missing", action="store_true", help="Record only the cases that have unrecorded steps.")
+    add("--missing", action="store_true", help="Record only the test cases that are missing expected responses.")
     _add_selection(parser)
 
 
@@ -129,7 +132,7 @@ def _add_duel(group: CommandParser) -> None:
         "duel",
         "Compare two servers with random requests (differential testing)",
         f"""Send the same random requests to two servers, and compare the responses. At the first difference, the
-        command minimizes the requests to a short script that reproduces the difference. {EXIT_STATUS}
+        command reduces the requests to a minimal script that reproduces the difference. {EXIT_STATUS}
 
         {RUNNING_SERVER_WARNING}""",
         """
@@ -138,40 +141,48 @@ def _add_duel(group: CommandParser) -> None:
         """,
     )
     add = parser.add_argument
-    for name, role in (("reference", "The server whose responses are expected"), ("endpoint", "The server under test")):
-        add(f"--{name}", metavar="URL|COMMAND", required=True, help=f"{role}: its URL, or a command that starts it.")
-    add("--seed", type=int, default=1, metavar="N", help="First random seed (default: %(default)s).")
-    add("--seeds", type=int, default=1, metavar="N", help="Number of consecutive seeds to run (default: %(default)s).")
-    add("--steps", type=int, default=2000, metavar="N", help="Number of steps for each seed (default: %(default)s).")
+    for name, role in (("reference", "reference server"), ("endpoint", "server under test")):
+        add(f"--{name}", metavar="URL|COMMAND", required=True, help=f"Client URL or start command of the {role}.")
+    add("--seed", type=int, default=1, metavar="N", help="Random seed for the first run (default: %(default)s).")
+    add(
+        "--seeds",
+        type=int,
+        default=1,
+        metavar="N",
+        help="Number of runs. Each run uses the next random seed (default: %(default)s).",
+    )
+    add("--steps", type=int, default=2000, metavar="N", help="Number of test steps per run (default: %(default)s).")
     add(
         "--members",
         type=int,
         default=1,
         metavar="N",
-        help="Number of members in each of the two clusters (default: %(default)s). For more than 1, --reference and "
+        help="Number of members in each of the two clusters (default: %(default)s). If N is greater than 1, "
+        "--reference and "
         "--endpoint must be server commands, not URLs.",
     )
     add(
         "--cases",
         metavar="NAME",
         action="append",
-        help="Replay this group, case or glob of recorded cases instead of random requests. May be repeated.",
+        help="Replay the recorded test cases that match NAME instead of sending random requests. NAME is a group, a "
+        "test case or a glob pattern. May be repeated.",
     )
     add(
         "--only",
         metavar="GROUP",
         action="append",
-        help="Send only this group of requests. May be repeated (default: all).",
+        help="Send only requests in this group, such as kv, txn, lease or watch. May be repeated (default: all).",
     )
     add(
         "--shrink",
         type=int,
         default=80,
         metavar="N",
-        help="Maximum number of replays to minimize a difference (default: %(default)s).",
+        help="Maximum number of attempts to shorten a failing script (default: %(default)s).",
     )
-    add("--save", metavar="DIR", help="Save each minimized script in DIR as a test case.")
-    add("--keep-going", action="store_true", help="Continue with the next seed after a difference.")
+    add("--save", metavar="DIR", help="Directory in which to save each minimized script as a test case.")
+    add("--keep-going", action="store_true", help="Continue with the next run after a difference is found.")
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
     _add_connection_options(parser)
 
@@ -190,15 +201,16 @@ def _add_stress(group: CommandParser) -> None:
     where.add_argument(
         "--endpoint",
         metavar="URL[,URL...]",
-        help="Test a running server or cluster, with the URL of each member. It must have no keys, leases or alarms.",
+        help="Comma-separated client URLs of a running cluster to test, one URL per member. The cluster must have no "
+        "keys, leases or alarms.",
     )
     where.add_argument(
-        "--server", metavar="COMMAND", help="Start the server with COMMAND. etcd's flags are appended to COMMAND."
+        "--server",
+        metavar="COMMAND",
+        help="Command that starts the server to test. etcd flags are appended to COMMAND.",
     )
     add = parser.add_argument
-    add(
-        "--seconds", type=float, default=10.0, metavar="N", help="Run the clients for N seconds (default: %(default)g)."
-    )
+    add("--seconds", type=float, default=10.0, metavar="N", help="Test duration in seconds (default: %(default)g).")
     _add_client_options(parser)
     add(
         "--pause",
@@ -207,7 +219,7 @@ def _add_stress(group: CommandParser) -> None:
         metavar="SECONDS",
         help="Average time that a client waits between requests, in seconds (default: %(default)g).",
     )
-    add("--seed", type=int, default=1, metavar="N", help="Random seed for the requests (default: %(default)s).")
+    add("--seed", type=int, default=1, metavar="N", help="Random seed for generating requests (default: %(default)s).")
     add("--allow-dirty", action="store_true", help=ALLOW_DIRTY_HELP)
     _add_connection_options(parser)
 
@@ -217,9 +229,9 @@ def _add_hunt(group: CommandParser) -> None:
         group,
         "hunt",
         "Inject faults and check consistency guarantees",
-        """Start an etcd-compatible cluster, inject faults while clients use it, and check linearizability, durability,
-        watches, leases and locks. The exit status is 0 if all guarantees held, 1 after a violation, and 2 if the test
-        could not run.""",
+        """Start an etcd-compatible cluster, inject faults under client load, and check linearizability, durability,
+        watches, leases and locks. The exit status is 0 if all checks passed, 1 if a guarantee was violated, and 2 if
+        the test could not run.""",
         """
         pyetcd conformance hunt --server etcd --members 3 --seconds 3600
         pyetcd conformance hunt --server pyetcd --server etcd --members 3
@@ -232,18 +244,36 @@ def _add_hunt(group: CommandParser) -> None:
         metavar="COMMAND",
         required=True,
         action="append",
-        help="Start members with COMMAND. etcd's flags are appended to COMMAND, unless COMMAND contains the "
-        "placeholders {port} and {data}. Repeat the option for a mixed cluster.",
+        help="Command that starts a cluster member. etcd flags are appended to COMMAND unless COMMAND contains the "
+        "placeholders {port} and {data}. Repeat the option to mix different servers in one cluster.",
     )
-    add("--members", type=int, metavar="N", help="Run N members: 1, or 3 to 7 (default: one for each --server).")
-    add("--seconds", type=float, default=300.0, metavar="N", help="Start no new round after N seconds (default: 300).")
-    add("--seed", type=int, default=1, metavar="N", help="Seed the choice and the order of faults (default: 1).")
+    add(
+        "--members",
+        type=int,
+        metavar="N",
+        help="Number of cluster members, either 1 or 3 to 7 (default: the number of --server options).",
+    )
+    add(
+        "--seconds",
+        type=float,
+        default=300.0,
+        metavar="N",
+        help="Time limit in seconds (default: 300). The test can run longer to finish injecting the current faults and "
+        "to reproduce a violation.",
+    )
+    add(
+        "--seed",
+        type=int,
+        default=1,
+        metavar="N",
+        help="Random seed for fault injection (default: 1). The same seed injects the same faults in the same order.",
+    )
     add(
         "--only",
         metavar="FAULT",
         action="append",
         default=[],
-        help="Inject only this fault. May be repeated (default: all).",
+        help="Name of a fault to inject, such as power_cut. May be repeated (default: all).",
     )
     add(
         "--known-violations",
@@ -251,7 +281,8 @@ def _add_hunt(group: CommandParser) -> None:
         dest="known",
         metavar="FILE",
         default="",
-        help="Do not fail on the violations that FILE lists. Each line has the form 'GUARANTEE [FAULT]'.",
+        help="File that lists known violations, which do not fail the test. Each line has the form 'GUARANTEE "
+        "[FAULT]'.",
     )
     add(
         "--repro-attempts",
@@ -260,7 +291,8 @@ def _add_hunt(group: CommandParser) -> None:
         type=int,
         default=5,
         metavar="N",
-        help="Try N times to reproduce each violation (default: 5). 0 also disables minimization.",
+        help="Number of attempts to reproduce each violation (default: 5). Set to 0 to skip both reproducing and "
+        "minimizing violations.",
     )
     add(
         "--artifacts-dir",
@@ -268,18 +300,18 @@ def _add_hunt(group: CommandParser) -> None:
         dest="keep",
         metavar="DIR",
         default="",
-        help="Save the members' logs and data in DIR after each violation.",
+        help="Directory in which to save the members' logs and data after each violation.",
     )
     # These abbreviations of --again and --known must keep working, but they also match the longer option names.
     add("--a", dest="again", type=int, default=argparse.SUPPRESS, help=argparse.SUPPRESS)
     add("--kn", "--kno", "--know", dest="known", default=argparse.SUPPRESS, help=argparse.SUPPRESS)
-    add("--outages", action="store_true", help="Print the longest time without a successful write for each fault.")
+    add("--outages", action="store_true", help="Print the longest write outage during each type of fault.")
     _add_hunt_traffic(parser)
     _add_reports(parser)
     add(
         "--json-summary",
         metavar="FILE",
-        help="Write a JSON object with the violations and the faults that were injected, skipped or not tried.",
+        help="Write a JSON summary to FILE. The summary lists the violations and shows which faults were injected.",
     )
 
 
@@ -290,26 +322,34 @@ def _add_hunt_traffic(parser: argparse.ArgumentParser) -> None:
         "--load",
         choices=loads,
         default=loads[0],
-        help="When to add background writes, whose results are not checked (default: sometimes).",
+        help="When to generate background write load (default: sometimes). The results of these writes are not "
+        "checked.",
     )
-    add("--kubernetes", action="store_true", help="Send only the key-value requests of a Kubernetes API server.")
+    add("--kubernetes", action="store_true", help="Send only the types of key-value requests that Kubernetes uses.")
     add(
         "--strict-leases",
         action="store_true",
-        help="Also check renewals that a member acknowledges right after a pause. etcd 3.7.1 can fail this check.",
+        help="Also check lease renewals that a paused member acknowledges right after it resumes. etcd 3.7.1 can fail "
+        "this check.",
     )
 
 
 def _add_client_options(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--clients", type=int, default=8, metavar="N", help="Run N key-value clients (default: 8).")
-    parser.add_argument("--keys", type=int, default=5, metavar="N", help="Share N keys among the clients (default: 5).")
+    parser.add_argument(
+        "--clients", type=int, default=8, metavar="N", help="Number of concurrent key-value clients (default: 8)."
+    )
+    parser.add_argument(
+        "--keys", type=int, default=5, metavar="N", help="Number of keys that the clients read and write (default: 5)."
+    )
 
 
 def _add_reports(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--json", metavar="FILE", help="Write the result as JSON. Use - for standard output.")
-    parser.add_argument("--junit", metavar="FILE", help="Write the result as JUnit XML.")
-    parser.add_argument("--html", metavar="FILE", help="Write a self-contained HTML report.")
-    parser.add_argument("--title", default="", help="Name of the server in reports (default: its command or URL).")
+    parser.add_argument("--json", metavar="FILE", help="Write the results to FILE as JSON. Use - for standard output.")
+    parser.add_argument("--junit", metavar="FILE", help="Write the results to FILE as JUnit XML.")
+    parser.add_argument("--html", metavar="FILE", help="Write a self-contained HTML report to FILE.")
+    parser.add_argument(
+        "--title", default="", help="Server name to show in reports (default: the server's command or URL)."
+    )
 
 
 def _add_selection(parser: argparse.ArgumentParser) -> None:
@@ -318,16 +358,31 @@ def _add_selection(parser: argparse.ArgumentParser) -> None:
         "--only",
         metavar="NAME",
         action="append",
-        help="Run only this group (kv), case (kv/compact) or glob (traps/1*). May be repeated (default: all cases).",
+        help="Run only the test cases that match NAME, which is a group (kv), a test case (kv/compact) or a glob "
+        "pattern (traps/1*). May be repeated (default: all test cases).",
     )
-    add("--skip", metavar="NAME", action="append", default=[], help="Skip this group, case or glob. May be repeated.")
-    add("--cases", metavar="DIR", help="Directory of case files (default: the cases that come with pyetcd).")
-    add("--jobs", type=int, default=2, metavar="N", help="With --server, run N cases at a time (default: %(default)s).")
+    add(
+        "--skip",
+        metavar="NAME",
+        action="append",
+        default=[],
+        help="Skip the test cases that match NAME, which has the same format as for --only. May be repeated.",
+    )
+    add("--cases", metavar="DIR", help="Directory of test case files (default: the built-in test cases).")
+    add(
+        "--jobs",
+        type=int,
+        default=2,
+        metavar="N",
+        help="Number of test cases to run in parallel (default: %(default)s). Applies only with --server.",
+    )
 
 
 def _add_connection_options(parser: argparse.ArgumentParser) -> None:
     """Add the TLS and authentication options for a running server. They have the same names as in etcdctl."""
-    parser.add_argument("--cacert", metavar="FILE", help="CA certificates that are used to verify a running server.")
+    parser.add_argument(
+        "--cacert", metavar="FILE", help="CA bundle for verifying the TLS certificate of a running server."
+    )
     parser.add_argument("--cert", metavar="FILE", help="Client certificate for mutual TLS with a running server.")
     parser.add_argument("--key", metavar="FILE", help="Private key for --cert.")
     add_credential_flags(parser, whose="User with the root role, if the server requires authentication")

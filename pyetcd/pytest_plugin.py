@@ -20,13 +20,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--etcd-endpoint",
         metavar="URL",
-        help="Use the existing server at URL for the etcd fixture, with a separate key prefix for each test (default: "
+        help="URL of an existing server for the etcd fixture to use. Each test gets its own key prefix (default: "
         "start a new server for each test).",
     )
     group.addoption(
         "--etcd-release",
         metavar="3.5,3.6,3.7",
-        help="Run each test that uses an etcd fixture once for each of these comma-separated etcd versions (default: "
+        help="Comma-separated list of etcd versions to emulate. Tests that use an etcd fixture run once per version "
+        "(default: "
         f"{RELEASE}).",
     )
     group.addoption(

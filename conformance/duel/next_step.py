@@ -60,9 +60,9 @@ class ScriptGenerator(RequestGenerator):
         return [line for name in STREAMS if self.streams for line in self.open(name)]
 
     def next(self) -> Lines:
-        """Return the script lines of the next move, which is one or a few related steps.
+        """Generate the next random test step, or a few related steps, and return them as script lines.
 
-        Raises CannotTest if the selected groups have no permitted move.
+        Raises CannotTest if ``permits`` rejects the generated steps ``MAX_ATTEMPTS`` times in a row.
         """
         if self._permits is None:
             return self._draw()

@@ -246,7 +246,10 @@ class StepRunner:
         step.captured = {name: self.numbers.variables[name].recorded for name in step.captures}
 
     def _normalize_for_recording(self, answer: ResponseMessage, kind: type[Message] | None) -> ResponseMessage:
-        """Return the response to record. For a multi-node cluster, its IDs and URLs are mapped first."""
+        """Return the response in the form in which it is recorded.
+
+        In a response from a multi-node cluster, IDs and URLs are replaced with the values that recordings use.
+        """
         return normalize(answer, kind, replace(self.numbers, variables={})) if self.numbers.members else answer
 
 

@@ -81,7 +81,10 @@ def pair_members(view: ClusterView, addresses: Sequence[MemberAddress]) -> list[
 
 
 def _unresponsive_advice(view: ClusterView) -> str:
-    """Return advice about unresponsive members, which may no longer be real members."""
+    """Return an error message suffix that names the unresponsive members, or "" if there are none.
+
+    An unresponsive member may be a stale entry in the member list, which would explain an unexpected member count.
+    """
     names = ", ".join(each.display_name for each in view.members if each.name and not each.answers)
     return (
         f". These members do not respond: {names}. 'pyetcd migrate replace plan' shows how to handle them once the "

@@ -57,7 +57,10 @@ def build_parser() -> CommandParser:
         help="Directory of the write-ahead log (default: in the data directory).",
     )
     add(
-        "--original", action="store_true", help="Check the original etcd files in a directory that pyetcd has imported."
+        "--original",
+        action="store_true",
+        help="Check the original etcd files instead of pyetcd's files. Applies to a data directory that pyetcd has "
+        "imported from etcd.",
     )
     add("--json", action="store_true", help="Print the report as JSON.")
     return parser

@@ -27,5 +27,5 @@ SUMMARIES = {
     "compat": "Test third-party clients against etcd and pyetcd",
     "completion": "Print a shell completion script",
     "version": "Print the version and commit of pyetcd",
-    "help": "Show the help of a command",
+    "help": "Show help for a command",
 }

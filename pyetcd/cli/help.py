@@ -34,7 +34,7 @@ def build_parser() -> CommandParser:
     """Return the parser of ``pyetcd help``."""
     parser = CommandParser(
         "pyetcd help",
-        "Show the help of a command. Without a command, list all commands and the server flags.",
+        "Show help for a command. Without a command, list all commands and the server flags.",
         """
         pyetcd help
         pyetcd help backup restore

@@ -118,7 +118,7 @@ def _add_restore(group: CommandParser) -> None:
         "--initial-cluster-token",
         default="etcd-cluster",
         metavar="TOKEN",
-        help="Text that distinguishes the new cluster from others with the same members (default: %(default)s).",
+        help="Unique token that distinguishes the new cluster from other clusters (default: %(default)s).",
     )
     add(
         "--initial-advertise-peer-urls",
@@ -136,13 +136,15 @@ def _add_restore(group: CommandParser) -> None:
         type=_number,
         default=0,
         metavar="N",
-        help="Increase the revision by N, so that clients never see it decrease (default: %(default)s). "
+        help="Increase the revision by N, so that clients do not see the revision go backward after the restore "
+        "(default: %(default)s). "
         "Requires --mark-compacted.",
     )
     add(
         "--mark-compacted",
         action="store_true",
-        help="Mark earlier revisions as compacted, so that watchers read the data again. Requires --bump-revision.",
+        help="Mark earlier revisions as compacted, so that watch clients reload their caches. Requires "
+        "--bump-revision.",
     )
     parser.set_defaults(run=_restore)
 

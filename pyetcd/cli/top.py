@@ -62,8 +62,8 @@ def build_parser() -> CommandParser:
     """Return the parser of ``pyetcd top``."""
     parser = CommandParser(
         "pyetcd top",
-        """Show the write activity of a running etcd or pyetcd cluster by key prefix. The command prints a new table
-        after each interval, until you press Ctrl-C.
+        """Show the write activity of a running etcd or pyetcd cluster by key prefix. The display refreshes
+        periodically until you press Ctrl-C.
 
         The command uses a watch, so it cannot show reads or identify clients.""",
         """
@@ -83,17 +83,27 @@ def build_parser() -> CommandParser:
         type=float,
         default=2.0,
         metavar="SECONDS",
-        help="Time that each table covers, in seconds (default: %(default)g).",
+        help="Refresh interval in seconds (default: %(default)g).",
     )
-    add("--count", type=int, default=-1, metavar="N", help="Exit after N tables (default: run until Ctrl-C).")
     add(
-        "--lines", type=int, default=20, metavar="N", help="Show up to N prefixes in each table (default: %(default)s)."
+        "--count",
+        type=int,
+        default=-1,
+        metavar="N",
+        help="Number of refreshes before exiting (default: run until Ctrl-C).",
+    )
+    add(
+        "--lines",
+        type=int,
+        default=20,
+        metavar="N",
+        help="Maximum number of key prefixes to show (default: %(default)s).",
     )
     add(
         "--metrics",
         default="",
         metavar="[HOST]:PORT",
-        help="Also serve the counts as Prometheus metrics at this address (default: off).",
+        help="Also serve the write statistics as Prometheus metrics at this address (default: off).",
     )
     access_flags(parser, "", "the cluster")
     return parser

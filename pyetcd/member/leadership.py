@@ -195,9 +195,10 @@ class Leadership:
         self._revoker.stop()
 
     def _lease_time_limit(self) -> float:
-        """Return the latest loop time for which leases may be expired.
+        """Return the cutoff for lease expiry, in event loop time. A lease that expires later must not be revoked yet.
 
-        A quorum has confirmed the leadership up to that time, and no older lease request is waiting.
+        The cutoff is the time until which a quorum has confirmed this leader, or the arrival time of the oldest waiting
+        lease request if that time is earlier.
         """
         waiters = self._waiters
         return min(self.confirmed_until, waiters[0].since) if waiters else self.confirmed_until

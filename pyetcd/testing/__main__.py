@@ -35,10 +35,10 @@ def build_parser() -> CommandParser:
     """Return the parser of ``python -m pyetcd.testing``."""
     parser = CommandParser(
         COMMAND,
-        """Run an in-memory test server on 127.0.0.1, with an HTTP API for fault injection. The command prints both URLs
-        when the server is ready.
+        """Run an in-memory test server on 127.0.0.1, with an HTTP API for fault injection. When the server is ready,
+        the command prints the client URL and the URL of this control API.
 
-        You can add server flags, which 'pyetcd --help' lists.""",
+        The command also accepts server flags (see 'pyetcd --help').""",
         f"""
         {COMMAND} --port 2379 --control 2380
 

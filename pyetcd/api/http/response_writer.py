@@ -178,7 +178,7 @@ class Upload(Protocol):
         """Respond to the request, whose body is now complete."""
 
     def lost(self) -> object:
-        """Abort the upload, because the client has disconnected."""
+        """Abort the upload. Called when the client disconnects."""
 
 
 BeginUpload = Callable[[str, Mapping[str, str]], Upload | None]

@@ -19,7 +19,7 @@ def build_backup_parser() -> CommandParser:
         """Continuous backup and point-in-time recovery for etcd 3.4 to 3.7 and pyetcd.
 
         The backup saves a snapshot and every later change to an archive, which is a local directory or an object
-        storage bucket. You can restore any revision in the archive, or any time with a precision of about a second.""",
+        storage bucket. You can restore any revision in the archive, or any point in time to within about a second.""",
         """
         pyetcd backup run --from http://127.0.0.1:2379 --retention 30d etcd-backup
         pyetcd backup restore etcd-backup --at "10 minutes ago" --output snapshot.db
@@ -33,9 +33,9 @@ def build_backup_parser() -> CommandParser:
 def _add_run(group: CommandParser) -> None:
     parser = group.add_command(
         "run",
-        "Back up a cluster continuously; resumes after a restart",
+        "Start or resume a continuous backup of a cluster",
         """Take a snapshot of a running cluster, and then save every change to the archive until you press Ctrl-C. The
-        command creates the archive if necessary. It prints "safe until", followed by the latest restorable time.
+        command creates the archive if necessary. The "safe until" message shows the latest restorable time.
 
         After a restart, the backup resumes where it stopped, unless the cluster has compacted the missed revisions.""",
         """
@@ -72,7 +72,8 @@ def _add_run(group: CommandParser) -> None:
         type=int,
         default=SPOOL_BYTES,
         metavar="N",
-        help="Maximum size of the queued changes, in bytes (default: 1 GiB). The same limit applies separately to "
+        help="Maximum size of the changes queued in the --spool directory, in bytes (default: 1 GiB). The same limit "
+        "applies separately to "
         "queued snapshots.",
     )
     access_flags(parser, "", "the cluster")
@@ -101,7 +102,12 @@ def _add_restore(group: CommandParser) -> None:
         """,
     )
     _restore_point_flags(parser)
-    parser.add_argument("--output", required=True, metavar="FILE", help="Snapshot file to write. It must not exist.")
+    parser.add_argument(
+        "--output",
+        required=True,
+        metavar="FILE",
+        help="Path of the snapshot file to create. The file must not already exist.",
+    )
     _archive_flags(parser)
 
 
@@ -110,10 +116,10 @@ def _add_serve(group: CommandParser) -> None:
         "serve",
         "Start a temporary server with the data from a given time",
         """Start an in-memory server with the data from a given time or revision, and run it until you press Ctrl-C. The
-        server accepts writes but does not save them. Its leases never expire, and it has no authentication.
+        server accepts writes but does not save them. Leases never expire, and authentication is disabled.
 
-        You can add server flags, which 'pyetcd --help' lists. To serve a snapshot file, pass the file as ARCHIVE and
-        use --at latest.""",
+        The command also accepts server flags (see 'pyetcd --help'). To serve a snapshot file, pass the file as ARCHIVE
+        and use --at latest.""",
         """
         pyetcd backup serve etcd-backup --at "10 minutes ago"
 
@@ -130,7 +136,11 @@ def _add_serve(group: CommandParser) -> None:
         help="URLs to listen on for clients (default: %(default)s).",
     )
     _archive_flags(parser)
-    _kubernetes_flags(parser, "Start this kube-apiserver binary on the data, and print the path of its kubeconfig.")
+    _kubernetes_flags(
+        parser,
+        "Path of a kube-apiserver binary to run against the restored data. The command prints the path of a kubeconfig "
+        "file for kubectl.",
+    )
 
 
 def _add_ui(group: CommandParser) -> None:
@@ -184,15 +194,19 @@ def _add_check(group: CommandParser) -> None:
         """Read every file of an archive, restore several revisions in memory, and compare their hashes with the hashes
         that the cluster reported. You can also pass a snapshot file as ARCHIVE.
 
-        If the backup is intact, the last line is "whole". The exit status is 1 if a file is corrupt or the latest
-        revision cannot be restored. Gaps do not cause a failure.""",
+        If the backup is intact, the last line of output is the word "whole". The exit status is 1 if a file is corrupt
+        or the latest revision cannot be restored. Gaps in the archived history do not fail the check.""",
         """
         pyetcd backup check etcd-backup
         pyetcd backup check snapshot.db --kube-apiserver ./kube-apiserver
         """,
     )
     _archive_flags(parser)
-    _kubernetes_flags(parser, "Also start this kube-apiserver binary on the latest revision, and list its objects.")
+    _kubernetes_flags(
+        parser,
+        "Path of a kube-apiserver binary. The command also checks that this API server can list the Kubernetes objects "
+        "at the latest revision.",
+    )
 
 
 def _archive_flags(parser: argparse.ArgumentParser) -> None:
@@ -200,14 +214,16 @@ def _archive_flags(parser: argparse.ArgumentParser) -> None:
     add(
         "archive",
         metavar="ARCHIVE",
-        help="The archive: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.",
+        help="Location of the backup archive: a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or "
+        "az://CONTAINER/PREFIX.",
     )
     add(
         "--encryption-key-file",
         "--key-file",
         dest="key_file",
         metavar="FILE",
-        help="File with the archive's encryption key, from 'openssl rand -hex 32' (default: no encryption).",
+        help="File that contains the archive's encryption key (default: no encryption). Generate a key with 'openssl "
+        "rand -hex 32'.",
     )
 
 
@@ -216,11 +232,14 @@ def _restore_point_flags(parser: argparse.ArgumentParser) -> None:
     add(
         "--at",
         metavar="TIME",
-        help='Point in time, such as "2026-12-23 10:31:05", "10:31", "10 minutes ago" or "latest". '
+        help='Point in time to restore, such as "2026-12-23 10:31:05", "10:31", "10 minutes ago" or "latest". '
         "The time is local unless it ends with UTC or an offset such as +01:00.",
     )
     add(
-        "--revision", type=int, metavar="N", help="Revision number, as in mod_revision or a Kubernetes resourceVersion."
+        "--revision",
+        type=int,
+        metavar="N",
+        help="Revision to restore, such as a key's mod_revision or a Kubernetes resourceVersion.",
     )
 
 
@@ -233,7 +252,7 @@ def _kubernetes_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
         action="append",
         default=[],
         metavar="FLAG",
-        help="Pass FLAG to the API server, as in --kube-flag=--etcd-prefix=/custom. May be repeated.",
+        help="Extra flag to pass to kube-apiserver, as in --kube-flag=--etcd-prefix=/custom. May be repeated.",
     )
 
 

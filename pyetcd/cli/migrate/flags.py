@@ -13,7 +13,7 @@ from pyetcd.command_line.redact_args import without_url_passwords
 if TYPE_CHECKING:
     from pyetcd.remote_cluster.client import Access
 
-UI_HELP = "Serve a web UI and Prometheus metrics at this address. Without HOST, listen on localhost (default: off)."
+UI_HELP = "Serve a web UI and Prometheus metrics at this address (default: off). HOST defaults to localhost."
 
 
 def build_migrate_parser() -> CommandParser:
@@ -57,12 +57,12 @@ def _add_plan(group: CommandParser) -> None:
 def _add_start(group: CommandParser) -> None:
     parser = group.add_command(
         "start",
-        "Copy a cluster and replicate its changes; run it again to resume",
+        "Start or resume replication from the source cluster",
         """Start the mirror: a pyetcd member that copies the source cluster and then replicates its changes. The mirror
         logs "mirror follows" when the copy is complete. Until the cutover, the mirror serves reads and rejects writes.
 
-        The command runs until you stop it, and it resumes when you run it again. You can add server flags, which
-        'pyetcd --help' lists.""",
+        The command runs until you stop it. To resume, run the same command again. The command also accepts server flags
+        (see 'pyetcd --help').""",
         """
         pyetcd migrate start --from http://10.0.0.1:2379 --data-dir new.etcd --ui :8080
 
@@ -79,7 +79,8 @@ def _add_start(group: CommandParser) -> None:
         "--copy",
         choices=("auto", "snapshot", "range"),
         default="auto",
-        help="Method for the initial copy (default: %(default)s). 'range' copies no history and no password hashes. "
+        help="Method for the initial copy (default: %(default)s). 'range' copies the current keys without their "
+        "history, and does not copy password hashes. "
         "'auto' uses a snapshot if the source supports snapshots.",
     )
     add(
@@ -90,9 +91,9 @@ def _add_start(group: CommandParser) -> None:
     add(
         "--overwrite",
         action="store_true",
-        help="Resume the migration even if --from now points to a different cluster. Before the cutover, this replaces "
-        "the mirror's data with a copy of that cluster. After the cutover, this replaces the keys in that cluster with "
-        "the mirror's keys.",
+        help="Resume the migration even if --from now points to a different cluster. Before the cutover, this option "
+        "replaces the mirror's data with a copy of that cluster. After the cutover, this option replaces the keys in "
+        "that cluster with the mirror's keys.",
     )
     add("--ui", default="", metavar="[HOST]:PORT", help=UI_HELP)
 
@@ -101,8 +102,8 @@ def _add_status(group: CommandParser) -> None:
     parser = group.add_command(
         "status",
         "Show the progress of a migration",
-        """Show the state of a migration or an export, its replication lag, and anything that is stalled. If the process
-        is not running, the command shows the last saved state.""",
+        """Show the state of a migration or an export, including the replication lag and any stalled work. If the
+        migration or export is not running, the command shows the last saved state.""",
         "pyetcd migrate status --data-dir new.etcd --watch",
     )
     _control_flags(parser)
@@ -112,7 +113,7 @@ def _add_status(group: CommandParser) -> None:
 def _add_verify(group: CommandParser) -> None:
     parser = group.add_command(
         "verify",
-        "Compare the mirror with the source",
+        "Verify that the mirror (the new member) matches the source",
         """Compare the hashes, keys, leases, users, roles and permissions of the mirror and the source while both serve
         traffic. The exit status is 1 if they differ. A cutover requires a recent successful comparison.""",
         "pyetcd migrate verify --data-dir new.etcd",
@@ -126,7 +127,7 @@ def _add_verify(group: CommandParser) -> None:
 def _add_cutover(group: CommandParser) -> None:
     parser = group.add_command(
         "cutover",
-        "Make the mirror the primary",
+        "Switch writes from the source cluster to the mirror",
         """Block writes to the source cluster (see --fence), wait for the mirror to catch up, and make the mirror the
         primary. The mirror then replicates its writes to the old cluster, so that you can roll back. If a step fails,
         the cutover is undone. Run 'pyetcd migrate verify' first.""",
@@ -140,13 +141,14 @@ def _add_cutover(group: CommandParser) -> None:
     )
     _control_flags(parser)
     add = parser.add_argument
-    add("--dry-run", action="store_true", help="List the steps and the preconditions, and change nothing.")
+    add("--dry-run", action="store_true", help="Show the steps and preconditions without making any changes.")
     add(
         "--fence",
         choices=("auth", "nospace", "corrupt", "command", "none"),
         default="auth",
         help="How to block writes to the source (default: %(default)s). 'auth' revokes write permissions, and enables "
-        "authentication if necessary. 'nospace' and 'corrupt' raise that alarm. 'command' runs --fence-command.",
+        "authentication if necessary. 'nospace' and 'corrupt' raise etcd's NOSPACE or CORRUPT alarm. 'command' runs "
+        "--fence-command. 'none' does not block writes.",
     )
     add(
         "--fence-command",
@@ -157,20 +159,22 @@ def _add_cutover(group: CommandParser) -> None:
     )
     add("--unfence-command", dest="undo", default="", metavar="COMMAND", help="Command that reverses --fence-command.")
     _switch_limits(parser)
-    _limit(parser, "--max-lag-seconds", 5.0, "SECONDS", "Fail if the replication lag is more than this many seconds")
-    _limit(parser, "--verify-age", 3600.0, "SECONDS", "Fail unless 'verify' has passed within this many seconds")
+    _limit(parser, "--max-lag-seconds", 5.0, "SECONDS", "Maximum allowed replication lag, in seconds")
+    _limit(
+        parser, "--verify-age", 3600.0, "SECONDS", "Maximum allowed time since the last successful 'verify', in seconds"
+    )
 
 
 def _add_rollback(group: CommandParser) -> None:
     parser = group.add_command(
         "rollback",
-        "Make the old cluster the primary again",
+        "Undo a cutover and switch writes back to the old cluster",
         """Reverse a cutover. The command blocks writes to the new member, waits for the old cluster to catch up, and
         makes the old cluster the primary. The new member becomes a mirror again, so you can repeat the cutover.""",
         "pyetcd migrate rollback --data-dir new.etcd",
     )
     _control_flags(parser)
-    parser.add_argument("--dry-run", action="store_true", help="Check the preconditions, and change nothing.")
+    parser.add_argument("--dry-run", action="store_true", help="Check the preconditions without making any changes.")
     _switch_limits(parser)
 
 
@@ -178,10 +182,10 @@ def _add_stop(group: CommandParser) -> None:
     parser = group.add_command(
         "stop",
         "Pause a migration, or complete it after the cutover",
-        """Stop the migration process, including its member. To resume, run 'pyetcd migrate start' again.
+        """Stop the migration process and the new pyetcd member. To resume, run 'pyetcd migrate start' again.
 
-        With --complete, the migration ends permanently and the member keeps running. You can then no longer roll
-        back.""",
+        With --complete, the migration ends permanently and the member keeps running. Rollback is then no longer
+        possible.""",
         """
         pyetcd migrate stop --data-dir new.etcd
         pyetcd migrate stop --data-dir new.etcd --complete
@@ -230,7 +234,7 @@ def _source_flags(parser: argparse.ArgumentParser) -> None:
         type=float,
         default=0.0,
         metavar="BYTES",
-        help="Maximum speed of the initial copy, in bytes per second (default: unlimited).",
+        help="Rate limit for the initial copy, in bytes per second (default: unlimited).",
     )
 
 
@@ -241,8 +245,14 @@ def _control_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def _switch_limits(parser: argparse.ArgumentParser) -> None:
-    _limit(parser, "--max-pause", 10.0, "SECONDS", "Undo the operation if writes pause for more than this many seconds")
-    _limit(parser, "--max-lag", 1000, "REVISIONS", "Fail if the replication lag is more than this many revisions")
+    _limit(
+        parser,
+        "--max-pause",
+        10.0,
+        "SECONDS",
+        "Maximum time to block writes before the operation is undone, in seconds",
+    )
+    _limit(parser, "--max-lag", 1000, "REVISIONS", "Maximum allowed replication lag, in revisions")
 
 
 def _limit(parser: argparse.ArgumentParser, flag: str, default: float, unit: str, text: str) -> None:
@@ -259,7 +269,7 @@ def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> 
     """
     add_credential_flags(parser, prefix, f"User with the root role, if {cluster} requires authentication")
     add = parser.add_argument
-    add(f"--{prefix}cacert", default="", metavar="FILE", help=f"CA certificates that are used to verify {cluster}.")
+    add(f"--{prefix}cacert", default="", metavar="FILE", help=f"CA bundle for verifying {cluster}'s TLS certificates.")
     add(f"--{prefix}cert", default="", metavar="FILE", help=f"Client certificate for mutual TLS with {cluster}.")
     add(f"--{prefix}key", default="", metavar="FILE", help=f"Private key for --{prefix}cert.")
 

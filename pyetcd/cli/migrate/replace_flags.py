@@ -50,12 +50,12 @@ def _add_plan(group: CommandParser) -> None:
 def _add_start(group: CommandParser) -> None:
     parser = group.add_command(
         "start",
-        "Replace the members one at a time; run it again to resume",
+        "Start or resume replacing the members one at a time",
         """Replace the etcd members with pyetcd members, one at a time. The command saves its options in the data
         directory, and it resumes when you run it again.
 
-        You can add server flags for the new members, such as --cert-file. In their values, {name} and {host} are
-        replaced for each member.""",
+        The command also accepts server flags for the new members, such as --cert-file. In flag values, {name} and
+        {host} expand to each member's name and host.""",
         _start_example("start"),
     )
     _replacement_flags(parser)
@@ -79,9 +79,9 @@ def _add_rollback(group: CommandParser) -> None:
         "rollback",
         "Replace the pyetcd members with etcd members",
         """Replace the pyetcd members with etcd members, one at a time. You can roll back at any stage before
-        'complete', even while 'start' is running. By default, the etcd members return with their old names and URLs.
+        'complete', even while 'start' is running. By default, the etcd members reuse their old names and URLs.
 
-        You can add server flags for the etcd members.""",
+        The command also accepts server flags for the etcd members.""",
         "pyetcd migrate replace rollback --data-dir replaced --program /usr/bin/etcd",
     )
     _replacement_flags(parser)
@@ -91,9 +91,9 @@ def _add_complete(group: CommandParser) -> None:
     parser = group.add_command(
         "complete",
         "Finalize the migration and raise the cluster version to 3.7",
-        """Restart the new members without --compat-release, one at a time. The cluster version rises to 3.7, and older
-        etcd versions can no longer join. The command fails if an etcd member is still in the cluster or if a member is
-        down.""",
+        """Finalize the migration by restarting the new members one at a time without --compat-release. The restart
+        upgrades the cluster version to 3.7, so older etcd versions can no longer join. The command fails if an etcd
+        member is still in the cluster or if a member is down.""",
         """
         pyetcd migrate replace complete --data-dir replaced
 
@@ -124,15 +124,14 @@ def _replacement_flags(parser: argparse.ArgumentParser) -> None:
     _cluster_flags(parser)
 
 
-def _common_flags(
-    parser: argparse.ArgumentParser, json_help: str = "This option has no effect on this command."
-) -> None:
+def _common_flags(parser: argparse.ArgumentParser, json_help: str = "Ignored by this command.") -> None:
     add = parser.add_argument
     add(
         "--data-dir",
         required=True,
         metavar="DIR",
-        help="Directory for the state of the replacement, and for the data and logs of new members on this machine.",
+        help="Directory that stores the progress of the replacement. New members that run on this machine also store "
+        "their data and logs in this directory.",
     )
     add("--json", action="store_true", help=json_help)
 
@@ -156,14 +155,14 @@ def _member_flags(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="NAME=CLIENT_URL,PEER_URL",
-        help="Name and URLs of a new member. Repeat the option for each member that is replaced. A rollback uses the "
+        help="Name and URLs of a new member. Specify this option once for each member to replace. A rollback uses the "
         "names and URLs of the old members by default.",
     )
     add(
         "--program",
         default="",
         metavar="COMMAND",
-        help="Server command for the new members (default: pyetcd, or etcd for a rollback).",
+        help="Server executable or command to run for each new member (default: pyetcd, or etcd for a rollback).",
     )
     add(
         "--run",

@@ -1,4 +1,7 @@
-"""Validate user callbacks. Calling an ``async def`` function only creates a coroutine and does not run it."""
+"""Reject ``async def`` callbacks where the client requires a regular function.
+
+The client does not await these callbacks, so the body of an ``async def`` callback would never run.
+"""
 
 from __future__ import annotations
 

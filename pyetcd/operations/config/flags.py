@@ -253,14 +253,14 @@ _group(
         _choice("new", "existing"),
         "new",
         S,
-        "At the first startup, create a cluster (new) or join a running cluster (existing).",
+        "Initial cluster state: new to bootstrap a cluster, or existing to join a running cluster.",
     ),
     (
         "initial-cluster-token",
         STRING,
         "etcd-cluster",
         S,
-        "Text that distinguishes a new cluster from other clusters with the same members.",
+        "Unique token that distinguishes a new cluster from other clusters during bootstrap.",
     ),
     ("advertise-client-urls", URLS, _url("http://localhost:2379"), S, "URLs at which clients can reach this member."),
     ("discovery-token", STRING, "", S, "Token that identifies the cluster at the discovery service."),
@@ -303,8 +303,7 @@ _group(
         BOOL,
         True,
         S,
-        "Start an election only after checking that it can be won, so that a rejoining member does not disrupt the "
-        "leader.",
+        "Enable the Raft pre-vote phase, which prevents a rejoining member from disrupting the leader.",
     ),
     (
         "auto-compaction-retention",
@@ -319,7 +318,7 @@ _group(
         STRING,
         "periodic",
         S,
-        "Measure --auto-compaction-retention in time (periodic) or in revisions (revision).",
+        "How to interpret --auto-compaction-retention: periodic for a duration, or revision for a number of revisions.",
     ),
     (
         "v2-deprecation",
@@ -393,7 +392,7 @@ _group(
         UINT,
         1,
         S,
-        "Validity of the certificates that --auto-tls and --peer-auto-tls generate, in years.",
+        "Validity period of the certificates that --auto-tls and --peer-auto-tls generate, in years.",
     ),
     ("peer-crl-file", STRING, "", S, "Certificate revocation list (CRL) file for member certificates."),
     ("cipher-suites", LIST, (), S, "Allowed TLS cipher suites, in order of preference."),
@@ -434,7 +433,7 @@ _group(
 )
 _group(
     "Logging",
-    ("logger", STRING, "zap", S, "Logging library whose format is used. Only zap is supported."),
+    ("logger", STRING, "zap", S, "Logger type. Only zap is supported."),
     (
         "log-outputs",
         SET,
@@ -468,7 +467,7 @@ _group(
         BOOL,
         False,
         S,
-        "Send traces to an OpenTelemetry collector. Requires the tracing extra.",
+        "Send traces to an OpenTelemetry collector. Requires the optional dependencies in pyetcd-server[tracing].",
     ),
     (
         "distributed-tracing-address",
@@ -526,7 +525,7 @@ _group(
         DURATION,
         5.0,
         S,
-        "Time between checks of the status of a downgrade.",
+        "Time between downgrade status checks.",
     ),
 )
 _group(
@@ -561,7 +560,8 @@ _group(
         URLS,
         (),
         S,
-        "Client URLs to take over after the member in --inherited-from has left the cluster. Specific to pyetcd.",
+        "Additional client URLs to listen on after the replaced member (see --inherited-from) has left the cluster. "
+        "Specific to pyetcd.",
     ),
     ("inherited-from", URLS, (), S, "Peer URLs of the member that this member replaces. Specific to pyetcd."),
     (
@@ -569,7 +569,7 @@ _group(
         STRING,
         "",
         S,
-        "YAML or JSON configuration file. All other flags and ETCD_* variables are then ignored. Durations in the "
+        "YAML or JSON configuration file. If set, all other flags and ETCD_* variables are ignored. Durations in the "
         "file are integer nanoseconds, such as 600000000000 for 10m.",
     ),
     ("version", BOOL, False, S, "Print the version in etcd's format and exit."),

@@ -74,7 +74,7 @@ class TxnBudget:
         self.left = AT_ONCE
 
     def add(self, keys: int) -> None:
-        """Subtract ``keys`` from the budget. Raises NeedsSlices if the budget is exceeded."""
+        """Count ``keys`` more keys or operations against the budget. Raises NeedsSlices if the budget is exceeded."""
         self.left -= keys
         if self.left < 0:
             raise NeedsSlices

@@ -151,7 +151,7 @@ class MemoryBackend:
         return other
 
     def take_over(self, other: MemoryBackend) -> None:
-        """Take over the rows of ``other`` in one step, and treat them as flushed."""
+        """Replace all rows of this backend with the rows of ``other``. The new rows count as already flushed."""
         self._tables = other._tables
         self._open = []
         self._unflushed = []
