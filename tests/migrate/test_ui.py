@@ -45,10 +45,9 @@ class Visitor:
         return connection.getresponse()
 
 
-@pytest.fixture(scope="module")
-def waiting(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mirror]:
+def run_waiting_mirror(directory: Path) -> Iterator[Mirror]:
     port = next(free_ports)
-    mirror = Mirror([NOBODY], tmp_path_factory.mktemp("waiting"), f"--ui=:{port}", "--user=root:secret-word")
+    mirror = Mirror([NOBODY], directory, f"--ui=:{port}", "--user=root:secret-word")
     mirror.ui_port = port  # type: ignore[attr-defined]
     mirror.launch()
     assert until(lambda: b"waiting for the source" in mirror.log.read_bytes())
@@ -56,9 +55,24 @@ def waiting(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mirror]:
     mirror.kill()
 
 
+@pytest.fixture(scope="module")
+def waiting(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mirror]:
+    yield from run_waiting_mirror(tmp_path_factory.mktemp("waiting"))
+
+
+@pytest.fixture
+def unshared(tmp_path: Path) -> Iterator[Mirror]:
+    """A mirror for one test. The server frees the slot of a closed stream only when a later write fails."""
+    yield from run_waiting_mirror(tmp_path)
+
+
+def visitor_with_token(mirror: Mirror) -> Visitor:
+    return Visitor(mirror.ui_port, (mirror.data_dir / "migrate" / "ui-key").read_text().strip())
+
+
 @pytest.fixture
 def owner(waiting: Mirror) -> Visitor:
-    return Visitor(waiting.ui_port, (waiting.data_dir / "migrate" / "ui-key").read_text().strip())  # type: ignore[attr-defined]
+    return visitor_with_token(waiting)
 
 
 def test_api_requires_the_access_token(owner: Visitor) -> None:
@@ -123,7 +137,8 @@ def next_picture(stream: http.client.HTTPResponse) -> dict[str, dict[str, str]]:
     return found
 
 
-def test_unread_event_streams_are_limited_and_block_no_requests(owner: Visitor) -> None:
+def test_unread_event_streams_are_limited_and_block_no_requests(unshared: Mirror) -> None:
+    owner = visitor_with_token(unshared)
     streams: list[http.client.HTTPResponse] = []
     while (stream := owner.listen()).status == 200:
         streams.append(stream)
