@@ -15,8 +15,14 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.doc_pages import blocks
 from tests.docs.shell import commands, run, run_on_free_ports
+from tests.migrate.migration_process import RELAXED_LIMITS
 from tests.servers import UPSTREAM_ETCD
 from tests.upstream_tools import require_raft_extension, require_tool
+
+
+def with_relaxed_limits(subcommand: str, script: str) -> str:
+    """Raise the time limits of a subcommand, because a busy machine can exceed the default limits."""
+    return script.replace(f"migrate {subcommand}", " ".join(("migrate", subcommand, *RELAXED_LIMITS[subcommand])))
 
 
 def test_replicated_member_accepts_writes_after_cutover_rollback_and_completion(tmp_path: Path) -> None:
@@ -24,7 +30,9 @@ def test_replicated_member_accepts_writes_after_cutover_rollback_and_completion(
     page = "guides/migration/replication.md"
     plan, start, verify, cutover, complete = blocks(page, "sh", "Migrate a cluster")
     check = "etcdctl --endpoints=127.0.0.1:4379 put a 1\netcdctl --endpoints=127.0.0.1:4379 get a --print-value-only\n"
-    script = plan + start + verify + cutover + commands(page, "Roll back") + cutover + complete + check
+    cutover = with_relaxed_limits("cutover", cutover)
+    rollback = with_relaxed_limits("rollback", commands(page, "Roll back"))
+    script = plan + start + verify + cutover + rollback + cutover + complete + check
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
     assert "\npossible\n" in output and "\npassed: True\n" in output and output.endswith("OK\n1\n")

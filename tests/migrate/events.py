@@ -93,6 +93,10 @@ def address_rerouted(life: MigrationLifecycle, bystanders: Bystanders) -> None:
         assert until(lambda: WRONG_CLUSTER_ERROR.search(life.mirror.log.read_bytes()[log_start:].decode())), (
             "the migration did not report the wrong cluster"
         )
+    if life.state == "cutting over":
+        # Another thread can report the wrong cluster first. The cutover would succeed if its retry reached the source.
+        assert life.switch is not None
+        assert isinstance(life.switch.exception(300), MigrateError)
     life.proxy.lead(life.source.endpoint)
     if life.state == "copying":
         life.finish_copy()

@@ -119,8 +119,12 @@ def test_failed_unfence_is_reported_at_exit_and_by_later_commands(
 ) -> None:
     gate.key.unlink()
     said = cut_over(mirror, gate, beside)
+    assert mirror.process is not None
+    mirror.process.terminate()
+    # The cutover would succeed if the fence command finished before the shutdown began.
+    assert until(lambda: "closing etcd server" in mirror.log_text(mirror.log_start))
     gate.held.unlink()
-    assert mirror.stop() != -9
+    assert mirror.process.wait(60) != -9
     assert "undone" in said.result(60)["stderr"]
     last = json.loads(mirror.log.read_text().splitlines()[-1])
     assert "an interrupted cutover or rollback at 20" in last["msg"]
