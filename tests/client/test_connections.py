@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.client import AsyncClient, AuthFailed, Client, PermissionDenied, Tls, Unanswered, Unavailable
+from pyetcd.client.core import session
 from pyetcd.launch.certificates import Authority
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
@@ -236,7 +237,7 @@ def test_permission_and_password_errors_have_the_server_message(guarded: EtcdPro
         client.put("app/a", "1")
 
 
-def test_client_connects_with_mutual_tls(tmp_path: Path) -> None:
+def test_client_connects_with_mutual_tls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     authority = Authority(tmp_path)
     own, other = authority.issue("server", ips=["127.0.0.1"]), authority.issue("client", "app")
     port = free_port()
@@ -248,8 +249,9 @@ def test_client_connects_with_mutual_tls(tmp_path: Path) -> None:
         for spelled in ("https://", "HTTPS://", "", "http://"):  # with TLS settings, even http:// uses TLS
             with Client(f"{spelled}127.0.0.1:{port}", tls=Tls(authority.file, other.cert, other.key)) as client:
                 assert client.put("a", "1") > 0
+        monkeypatch.setattr(session, "PAUSE", TIMEOUT)  # The client makes one attempt and waits for the handshake.
         with (
-            Client(f"https://127.0.0.1:{port}", timeout=0.5) as client,
+            Client(f"https://127.0.0.1:{port}") as client,
             pytest.raises(Unavailable, match=r"cannot be reached: .*certificate"),
         ):
             client.put("a", "1")

@@ -116,12 +116,13 @@ def test_count_works_by_prefix_by_revision_and_in_transactions(client: Client) -
 
 
 def test_key_with_ttl_expires(client: Client) -> None:
+    assert client.put_new("b", "1", ttl=60)
+    assert not client.put_new("b", "2", ttl=60)
     with client.watch("a") as changes:
         client.put("a", "1", ttl=1)
-        assert client.get("a").lease != 0  # type: ignore[union-attr]
+        assert next(changes).item.lease != 0
         assert client.put_new("ab", "1", ttl=1)
-        assert not client.put_new("ab", "2", ttl=1)
-        ends = [change.key for change in islice(changes, 4) if change.deleted]
+        ends = [change.key for change in islice(changes, 3) if change.deleted]
     assert sorted(ends) == ["a", "ab"]
 
 

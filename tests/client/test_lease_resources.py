@@ -12,11 +12,13 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from queue import SimpleQueue
 from typing import Any
 
 import pytest
 
 from pyetcd.client import AsyncClient, Client, Instance, LeaseLost, NotAcquired, NotHeld, put
+from pyetcd.client.sync import transport
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from tests.servers import etcdctl
@@ -26,9 +28,10 @@ TIMEOUT = 60
 
 
 def test_lease_expires_without_renewal(client: Client) -> None:
-    lease = client.lease(1)
-    client.put("a", "1", lease=lease)
     with client.watch("a") as changes:
+        lease = client.lease(1)
+        client.put("a", "1", lease=lease)
+        assert next(changes).created
         assert next(changes).deleted
     with pytest.raises(LeaseLost):
         lease.renew()
@@ -85,12 +88,14 @@ def test_revoked_lease_is_marked_lost(client: Client, etcd: EtcdProcess) -> None
 
 
 def test_lease_is_lost_when_no_server_responds_within_ttl(own_etcd: EtcdProcess) -> None:
-    with Client(own_etcd.endpoint) as client, client.lease(2) as lease:
+    """The client has no timeout, so only the TTL limits the renewal request.
+
+    test_core_lease_races.py checks the exact time of the loss on a simulated clock.
+    """
+    with Client(own_etcd.endpoint, timeout=None) as client, client.lease(2) as lease:
         os.kill(own_etcd.pid, signal.SIGSTOP)
-        began = time.monotonic()
         try:
             assert lease.lost.wait(TIMEOUT)
-            assert time.monotonic() - began < lease.ttl + 0.5
         finally:
             os.kill(own_etcd.pid, signal.SIGCONT)
 
@@ -167,18 +172,20 @@ def test_next_candidate_becomes_leader_when_leader_resigns(client: Client) -> No
 
 
 def test_live_mapping_of_a_prefix_reflects_puts_and_deletes(client: Client) -> None:
-    reported = []
+    reported: SimpleQueue[tuple[str, object]] = SimpleQueue()
     client.put("app/colour", '"red"')
     client.put("app/size", "1")
-    with client.mapping("app/", load=json.loads, on_change=lambda key, value: reported.append((key, value))) as config:
+    with client.mapping("app/", load=json.loads, on_change=lambda key, value: reported.put((key, value))) as config:
         assert config == {"colour": "red", "size": 1}
         client.put("app/colour", '"blue"')
         client.put("app/size", "no JSON")
         client.delete("app/size")
         assert config.wait_for(lambda: "size" not in config, TIMEOUT)
         assert dict(config) == {"colour": "blue"}
-        assert reported == [("colour", "blue"), ("size", None)]
+        # The mapping calls ``on_change`` after it wakes ``wait_for``.
+        assert [reported.get(timeout=TIMEOUT) for _ in range(2)] == [("colour", "blue"), ("size", None)]
         assert not config.wait_for(lambda: len(config) == 5, 0.01)
+        assert reported.empty()
 
 
 def test_mapping_catches_up_after_missed_changes_are_compacted(own_etcd: EtcdProcess) -> None:
@@ -219,30 +226,35 @@ def test_service_list_reflects_registrations_and_removals(client: Client) -> Non
 
 
 def test_service_registers_again_after_its_lease_is_lost(client: Client, etcd: EtcdProcess) -> None:
-    with client.services("web") as web, client.register("web", "10.0.0.1:80", ttl=2):
-        assert web.wait_for(lambda: bool(web), TIMEOUT)
-        [item] = client.items("web/")
+    """The key can return before etcdctl exits, so only a watch is certain to see the deletion."""
+    with client.services("web") as web, client.watch("web/") as changes, client.register("web", "10.0.0.1:80", ttl=2):
+        item = changes.next(timeout=TIMEOUT).item
         etcdctl(etcd.endpoint, "lease", "revoke", f"{item.lease:x}")
-        assert web.wait_for(lambda: not web, TIMEOUT)
+        assert changes.next(timeout=TIMEOUT).deleted
+        assert changes.next(timeout=TIMEOUT).item.lease not in (0, item.lease)
         assert web.wait_for(lambda: bool(web), TIMEOUT)
 
 
-def test_closing_client_stops_all_background_threads(own_etcd: EtcdProcess) -> None:
-    before = threading.active_count()
+def test_closing_client_stops_all_background_threads(own_etcd: EtcdProcess, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transport, "JOIN_SECONDS", TIMEOUT)
+    before = set(threading.enumerate())
     with Client(own_etcd.endpoint) as client:
         client.lease(10).keep()
         client.lock("jobs").acquire()
         client.register("web", "10.0.0.1:80")
         client.mapping("app/")
         client.watch("app/")
-        assert threading.active_count() >= before + 4
-    assert threading.active_count() <= before
+        assert len(set(threading.enumerate()) - before) >= 4
+    for thread in set(threading.enumerate()) - before:
+        assert thread.name != "pyetcd.client"
+        thread.join(TIMEOUT)  # grpcio does not wait for its own thread when a channel closes
+        assert not thread.is_alive()
 
 
 def test_async_client_supports_leases_locks_elections_and_services(etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="awaited and held/") as client:
-            async with client.lease(3) as lease, client.mapping("app/") as config:
+            async with client.lease(60) as lease, client.mapping("app/") as config:
                 await client.put("app/a", "1", lease=lease)
                 assert await config.wait_for(lambda: "a" in config, TIMEOUT)
                 assert not await config.wait_for(lambda: "b" in config, 0.01)

@@ -175,8 +175,8 @@ def test_server_enforces_the_grpc_timeout(server: Server) -> None:
     raw = Raw(greet=False)
     with server.connect() as connection:
         request = raw.call(1, fields=headers(WAIT, (b"grpc-timeout", b"200m")))
-        connection.sendall(f.PREFACE + f.settings_frame({}) + request)
         begin = time.monotonic()
+        connection.sendall(f.PREFACE + f.settings_frame({}) + request)
         received = b""
         while b"context deadline exceeded" not in received:
             received += connection.recv(65536)

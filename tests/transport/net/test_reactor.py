@@ -63,9 +63,11 @@ def test_reactor_implements_the_twisted_interfaces(kind: Kind) -> None:
 def test_timers_run_in_order_and_support_reset_and_cancel_as_in_twisted(kind: Kind) -> None:
     async def scene(reactor: LoopReactor) -> None:
         said: list[str] = []
-        late = reactor.callLater(0.02, said.append, "late")
-        reactor.callLater(0.01, said.append, "first")
+        # The timers are created in reverse order. The delays are set in firing order, so a pause cannot reorder them.
         moved = reactor.callLater(60, said.append, "moved")
+        late = reactor.callLater(60, said.append, "late")
+        reactor.callLater(0.01, said.append, "first")
+        late.reset(0.02)
         cancelled = reactor.callLater(0.01, said.append, "cancelled")
         assert reactor.getDelayedCalls() and moved.getTime() > reactor.seconds() + 50
         moved.reset(0.03)
