@@ -14,6 +14,8 @@ from tests.clusters.dns_server import DnsServer, can_redirect
 from tests.servers import LOW_BCRYPT_COST, UPSTREAM_ETCD, NotReady, Server, command_under_test, etcdctl
 
 SIZE = "/_etcd/registry/secret/_config/size"
+LONG_TIMEOUTS = ("--discovery-dial-timeout=60s", "--discovery-request-timeout=60s")
+"""A busy machine can exceed the default timeouts of two and five seconds."""
 
 
 def without_list(flags: Sequence[str]) -> tuple[str, ...]:
@@ -37,7 +39,7 @@ def test_cluster_bootstraps_through_discovery_service(kinds: str, service: str, 
     with Cluster(service, tmp_path / "service") as meeting:
         endpoint = meeting.members["a"].endpoint
         meeting.ask("a", "put", SIZE, str(len(kinds)))
-        flags = ["--discovery-token=secret", f"--discovery-endpoints=http://{endpoint}"]
+        flags = ["--discovery-token=secret", f"--discovery-endpoints=http://{endpoint}", *LONG_TIMEOUTS]
         cluster = Cluster(kinds, tmp_path, flags)
         unlisted(cluster)
         with cluster:
@@ -98,7 +100,7 @@ def test_cluster_bootstraps_through_discovery_service_with_tls_and_auth(checked:
 def test_discovery_fails_on_missing_or_invalid_size_or_full_cluster(command: Sequence[str], tmp_path: Path) -> None:
     with Cluster("o", tmp_path / "service") as meeting:
         endpoint = meeting.members["a"].endpoint
-        flags = ["--discovery-token=secret", f"--discovery-endpoints={endpoint}"]
+        flags = ["--discovery-token=secret", f"--discovery-endpoints={endpoint}", *LONG_TIMEOUTS]
         cases = {None: "size key not found", "many": "size key is bad", "-1": "size key is bad", "1": "cluster is full"}
         for size, text in cases.items():
             if size is not None:

@@ -25,8 +25,15 @@ def test_quota_exceeded_on_one_member_blocks_writes_on_all(kinds: str, tmp_path:
             return etcdctl(cluster.members[name].endpoint, "put", key, stdin=LARGE).stderr
 
         keys = iter(range(1000))
-        eventually(lambda: cluster.ask("c", "alarm", "list") or (write("a", f"key/{next(keys)}") and ""))
-        assert cluster.ask("c", "alarm", "list").split() == [f"memberID:{id}", "alarm:NOSPACE"]
+
+        def next_write_exceeds_quota() -> bool:
+            """Member b logs every write that exceeds its quota until the alarm is active, so b must not lag."""
+            write("a", f"key/{next(keys)}")
+            cluster.ask("b", "get", "absent")  # a linearizable read waits until b has applied the write
+            return "message exceeded backend quota" in small.log.read_text()
+
+        eventually(next_write_exceeds_quota)
+        assert eventually(lambda: cluster.ask("c", "alarm", "list")).split() == [f"memberID:{id}", "alarm:NOSPACE"]
         (line,) = [line for line in small.log.read_text().splitlines() if "message exceeded backend quota" in line]
         shown = {name: value for name, value in json.loads(line).items() if name not in ("ts", "caller")}
         assert shown == {

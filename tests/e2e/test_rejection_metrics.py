@@ -16,6 +16,7 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
+from tests.clusters.cluster import eventually
 from tests.e2e.metrics_page import Page, scrape
 from tests.servers import UPSTREAM_ETCD, Server, command_under_test
 from tests.upstream_tools import require_tool
@@ -128,6 +129,11 @@ def families(page: Page) -> set[str]:
     return {line.split()[2] for line in page.comments if line.startswith("# TYPE")}
 
 
+def has_failed_to_reach_learner(client: Client) -> bool:
+    """Return whether the server has counted a failed message. The server contacts its learner in the background."""
+    return "etcd_network_peer_sent_failures_total" in families(scrape(client.server))
+
+
 def counts(client: Client, page: Page) -> dict[Any, str]:
     """Return the samples of the COUNTED families. The learner's ID is masked, because it differs between runs."""
     learner = f"{client.learner:x}"
@@ -142,8 +148,7 @@ def test_metric_families_match_etcd_after_each_rejected_request(clients: tuple[C
     for step in STEPS:
         for client in clients:
             step(client)
-        while "etcd_network_peer_sent_failures_total" not in families(scrape(clients[0].server)):
-            pass  # etcd tries to connect to its learner
+        eventually(lambda: all(map(has_failed_to_reach_learner, clients)))
         official, ours = (scrape(client.server) for client in clients)
         assert families(ours) == families(official), step.__name__
         assert counts(clients[1], ours) == counts(clients[0], official), step.__name__

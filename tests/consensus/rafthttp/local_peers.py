@@ -69,6 +69,8 @@ class UnresponsivePeer:
         self.url = url()
         self._answer = answer
         self.connections = 0
+        self._writers: list[asyncio.StreamWriter] = []
+        """Prevents the garbage collector from closing connections that are no longer read."""
 
     async def __aenter__(self) -> UnresponsivePeer:
         port = int(self.url.rpartition(":")[2])
@@ -77,7 +79,10 @@ class UnresponsivePeer:
 
     async def __aexit__(self, *_: object) -> None:
         self._server.close()
+        for writer in self._writers:
+            writer.close()
 
     async def _serve(self, _reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.connections += 1
+        self._writers.append(writer)
         writer.write(self._answer)

@@ -234,7 +234,8 @@ def test_peer_that_stops_reading_does_not_delay_other_peers(run: Run, monkeypatc
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two), UnresponsivePeer() as deaf:
             one.transport.add_peer(3, [deaf.url])
-            await ask_for_stream(MemberIdentity(3, CLUSTER, "3.7.1", (deaf.url,)), "message", one)
+            # Without a reference to the reader, the garbage collector can close the connection.
+            _reader = await ask_for_stream(MemberIdentity(3, CLUSTER, "3.7.1", (deaf.url,)), "message", one)
             await until(lambda: streams(one, 3) == 1 and streams(one, 2) == 2)
             for _ in range(40):
                 one.transport.send([heartbeat(3, 1 << 20), heartbeat(2, 10)])
@@ -332,11 +333,13 @@ def test_exception_in_a_message_handler_closes_only_its_connection(run: Run) -> 
         async with members(CLUSTER, CLUSTER) as (one, two):
             await until(lambda: streams(one, 2) == 2)
             asyncio.get_running_loop().set_exception_handler(lambda *_: None)
+            writers = one.transport.peers[2]._writers
+            failed = writers["message"]
             two.seen = None  # type: ignore[assignment]
             one.transport.send([heartbeat(2)])
             await until(lambda: two.log.count("lost TCP streaming connection with remote peer"))
             two.seen = []
-            await until(lambda: streams(one, 2) == 2)
+            await until(lambda: streams(one, 2) == 2 and writers["message"] is not failed)
             one.transport.send([heartbeat(2)])
             await until(lambda: two.seen)
 

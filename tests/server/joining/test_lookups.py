@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from pyetcd.operations.config.command_line import parse_command_line
+from pyetcd.operations.config.initial_cluster import Resolver
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.joining import running_cluster
@@ -54,13 +55,22 @@ class Member(BaseHTTPRequestHandler):
 
 @pytest.mark.usefixtures("names")
 def test_member_joins_when_one_peer_name_cannot_be_resolved(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(running_cluster, "_REQUEST_TIMEOUT", SOON)
+    """Only lookups of the unresolvable name have a short timeout, so that all other requests can be slow."""
+
+    def look_up(host: str, timeout: float) -> list[str]:
+        return addresses(host, SOON if host == "silent.test" else timeout)
+
+    def lookups(hosts: list[str], resolve: Resolver) -> Resolver:
+        short, normal = Lookups(hosts, SOON, resolve), Lookups(hosts, resolve=resolve)
+        return lambda host: short(host) if host == "silent.test" else normal(host)
+
+    monkeypatch.setattr(running_cluster, "addresses", look_up)
+    monkeypatch.setattr(running_cluster, "Lookups", lookups)
     server = ThreadingHTTPServer(("127.0.0.1", 0), Member)
     Thread(target=server.serve_forever, daemon=True).start()
     cluster = f"a={SILENT},b={OWN},c=http://127.0.0.1:{server.server_address[1]}"
     flags = ["--name=b", f"--initial-advertise-peer-urls={OWN}", f"--initial-cluster={cluster}"]
     config, _ = load_config(["test"], parse_command_line(flags), {}, Logger(LogOutput([])))
-    monkeypatch.setattr(running_cluster, "Lookups", lambda hosts, resolve: Lookups(hosts, SOON, resolve))
     try:
         assert running_cluster.fetch_join_info(config).own_id == 2
     finally:
