@@ -38,7 +38,7 @@ class ExternalServer:
         self._baseline = replace(survey.standing, keys=0, leases={})
         self._passwords: list[str] = []  # the passwords that cases have set for root
         self._created = CreatedResources()
-        self._printed_commands: set[str] = set()
+        self._last_undo_commands: dict[str, str] = {}  # by RPC
         self._in_use = False  # the store may contain data from a case
         self._begun = self._unreachable = False
 
@@ -77,9 +77,9 @@ class ExternalServer:
         if "authenticate" not in step.method.lower():
             self._passwords += ROOT_PASSWORD.findall(step.request)
         command = self._undo_command(step)
-        if not command or command in self._printed_commands:
+        if not command or command == self._last_undo_commands.get(step.method):
             return ""
-        self._printed_commands.add(command)
+        self._last_undo_commands[step.method] = command
         return f"the next step briefly blocks other clients. If this process is killed, undo the step with: {command}"
 
     def _undo_command(self, step: Step) -> str:

@@ -1,0 +1,20 @@
+"""Before a step blocks the other clients of a running server, the run prints a command that undoes the step."""
+
+from unittest.mock import Mock
+
+from pyetcd.conformance.case_format.parse import parse_step
+from pyetcd.conformance.targets.external import server
+
+
+def test_undo_command_is_printed_whenever_the_root_password_has_changed(monkeypatch):
+    monkeypatch.setattr(server, "replace", Mock())
+    external = server.ExternalServer(Mock(url="http://127.0.0.1:2379", credentials=Mock(ca=None)))
+
+    def enable_auth(password):
+        external.sent(parse_step(f'Auth.UserAdd name: "root" password: "{password}"'))
+        return external.sent(parse_step("Auth.AuthEnable"))
+
+    assert "--user=root:first auth disable" in enable_auth("first")
+    assert enable_auth("first") == ""
+    assert "--user=root:second auth disable" in enable_auth("second")
+    assert "--user=root:first auth disable" in enable_auth("first")
