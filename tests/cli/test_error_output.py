@@ -18,7 +18,7 @@ SENTENCES = [
     ("migrate export --from x:1 --to x:2 --data-dir /dev/null/x", 1, "/dev/null/x"),
     ("migrate replace start --data-dir /dev/null/d", 1, "/dev/null/d"),
     ("migrate replace plan --data-dir /no/d", 1, "no cluster specified; pass --from"),
-    ("migrate replace status --data-dir /no/d", 1, "no replacement found in /no/d"),
+    ("migrate replace status --data-dir /no/d", 1, "no rolling replacement state found in /no/d"),
     ("migrate replace plan surplus --data-dir /no/d", 1, "unknown argument surplus"),
     ("conformance run --endpoint https://127.0.0.1:9 --cacert /no/ca", 2, "/no/ca: No such file or directory"),
     ("conformance run --endpoint http://127.0.0.1:9 --json /no/x", 2, "/no/x: No such file or directory"),

@@ -191,7 +191,7 @@ def test_status_rejects_invalid_revision_key(tmp_path: Path, capsys: pytest.Capt
     path = tmp_path / "db"
     path.write_bytes(b"".join(made.pages()))
     assert main(["status", str(path)]) == FAILED
-    assert f"bucket key: row {raw.hex()} is not a valid key revision" in capsys.readouterr().err
+    assert f"bucket 'key': row {raw.hex()} is not a valid key revision" in capsys.readouterr().err
 
 
 def test_missing_file_fails_status_and_restore(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

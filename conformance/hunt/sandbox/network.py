@@ -24,7 +24,7 @@ def make_machines(count: int) -> list[Machine]:
     Raises UnsupportedHost.
     """
     if not has_private_namespace("network"):
-        raise UnsupportedHost("separate networks require Linux, iproute2 and permission to create namespaces")
+        raise UnsupportedHost("network isolation requires Linux, iproute2 and permission to create namespaces")
     _make_switch()
     machines = [Machine(number) for number in range(1, count + 1)]
     for machine in machines:

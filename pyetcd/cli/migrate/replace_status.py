@@ -64,7 +64,7 @@ def _status_from_cluster(given: argparse.Namespace) -> dict[str, Any]:
 
     record = read_replacement(Path(given.data_dir))
     if not record.exchanges:
-        raise MigrateError(f"no replacement found in {given.data_dir}")
+        raise MigrateError(f"no rolling replacement state found in {given.data_dir}")
     membership = connect_membership(given, record)
     try:
         return summary(record, membership.poll())

@@ -264,4 +264,4 @@ def _check_revision(path: str, raw: bytes, body: bytes) -> None:
         if body[0] != 0x0A or not key_of_body(body):
             raise ValueError
     except (ValueError, IndexError):
-        raise BrokenFile(f"{path}: bucket key: row {raw.hex()} is not a valid key revision") from None
+        raise BrokenFile(f"{path}: bucket 'key': row {raw.hex()} is not a valid key revision") from None

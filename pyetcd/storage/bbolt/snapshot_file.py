@@ -90,7 +90,7 @@ class _Keys:
                 packed = from_key(raw)
                 key = key_of_body(body) if body else b""  # a restore with a revision bump leaves a row without a key
             except (ValueError, IndexError):
-                raise BrokenFile(f"{path}: bucket key: row {raw.hex()} is not a valid key revision") from None
+                raise BrokenFile(f"{path}: bucket 'key': row {raw.hex()} is not a valid key revision") from None
             self.revision = main_revision(packed)
             if packed & TOMBSTONE:
                 self.live.discard(key)

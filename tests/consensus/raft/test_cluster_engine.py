@@ -51,7 +51,7 @@ def test_committed_entries_are_matched_to_their_requests_only_on_the_proposing_m
     assert {id: member.answered for id, member in cluster.members.items() if member.answered} == {at: requests}
 
 
-def test_proposals_and_reads_raise_no_leader_without_a_leader() -> None:
+def test_proposals_and_reads_fail_when_there_is_no_leader() -> None:
     alone = engine()
     with pytest.raises(NoLeader):
         alone.propose([(b"a", None)])
@@ -433,7 +433,7 @@ def test_first_candidate_campaigns_again_when_others_detect_the_leader_exit_late
     assert {(cluster.members[id].engine.leader, cluster.members[id].engine.term) for id in (1, 2)} == {(1, term + 1)}
 
 
-def test_false_report_of_a_leader_exit_does_not_replace_the_leader() -> None:
+def test_leader_is_kept_when_a_follower_wrongly_concludes_that_it_exited() -> None:
     cluster = Cluster(3)
     term = cluster.elect(1).engine.term
     cluster.members[2].engine.process_ended(3)

@@ -125,7 +125,7 @@ def test_learner_can_be_removed_but_the_last_voter_cannot(strict: bool) -> None:
 
 
 @pytest.mark.parametrize("seconds", [0.1, 4.9])
-def test_removal_is_rejected_while_peers_are_connected_for_under_five_seconds(seconds: float) -> None:
+def test_removal_is_rejected_until_peers_have_been_connected_for_five_seconds(seconds: float) -> None:
     """Only a member that is down can be removed without a check of the other members."""
     three = cluster(*(MemberInfo(id, (f"http://{id}:1",), name=str(id)) for id in (1, 2, 3)))
     links = {1: math.inf, 2: seconds, 3: 0.0}

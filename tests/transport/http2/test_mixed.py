@@ -124,7 +124,7 @@ def test_http_response_can_be_empty_large_reset_or_have_trailers(path: str) -> N
     assert not pair.server.state.streams
 
 
-def test_large_request_body_is_accepted_and_counted_as_held_memory() -> None:
+def test_large_request_body_is_accepted_and_counted_as_buffered_bytes() -> None:
     pair = Pair()
     body = bytes(3_000_000)
     stream = pair.client.get_next_available_stream_id()
