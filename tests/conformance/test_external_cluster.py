@@ -136,7 +136,7 @@ def test_run_requires_root_credentials_when_auth_is_enabled(
     assert main([*run, "--user", "bystander:b"]) == 2
     assert "Pass --user NAME[:PASSWORD]" in capsys.readouterr().err
     assert main([*run, "--user", "root"]) == 2
-    assert "the password of root is needed" in capsys.readouterr().err
+    assert "cannot prompt for the password of user root" in capsys.readouterr().err
     monkeypatch.setenv("ETCDCTL_USER", "root:word")
     assert main(run) == 0, capsys.readouterr().err
     monkeypatch.setenv("ETCDCTL_USER", "root")
