@@ -141,7 +141,7 @@ def test_run_requires_root_credentials_when_auth_is_enabled(
     assert main(run) == 0, capsys.readouterr().err
     monkeypatch.setenv("ETCDCTL_USER", "root")
     monkeypatch.setattr("sys.stdin", SimpleNamespace(isatty=lambda: True))
-    monkeypatch.setattr("pyetcd.command_line.passwords.getpass", {"Password of root (--user): ": "word"}.__getitem__)
+    monkeypatch.setattr("pyetcd.command_line.passwords.getpass", {"Password for root (--user): ": "word"}.__getitem__)
     assert main(run) == 0, capsys.readouterr().err
     assert alone.read_state(*root) == before
 
