@@ -27,9 +27,9 @@ MAX_REQUEST_BYTES = 100_000
 def import_all() -> None:
     """Import the modules that ``pyetcd`` needs to serve as a single node, a cluster member or a migration target."""
     gc.disable()
-    from pyetcd.server.process.unused_libraries import block_unused_libraries
+    from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
 
-    block_unused_libraries()
+    leave_out_unused_libraries()
     for name in MODULES:
         with suppress(ImportError):  # The Raft extension may not be built.
             import_module(name)

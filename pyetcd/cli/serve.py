@@ -59,9 +59,9 @@ def _start(command: Sequence[str], settings: Settings) -> int:
     end_at_once()
     from pyetcd.operations.config.load import load_config
     from pyetcd.server.datadir.layout import lock_and_check, with_data_dir
-    from pyetcd.server.process.unused_libraries import block_unused_libraries
+    from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
 
-    block_unused_libraries()
+    leave_out_unused_libraries()
     config, log = load_config(command, settings, os.environ)
     config = with_data_dir(config, log)
     lock_and_check(config, log)  # The directory stays locked until the process exits.

@@ -265,9 +265,9 @@ def _run(migration: Migration, config: Config, log: Logger) -> int:
         show_page()
         with bar(lambda: copy_progress(m.progress.as_dict())):
             m.prepare()
-        from pyetcd.server.process.unused_libraries import block_unused_libraries
+        from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
 
-        block_unused_libraries()
+        leave_out_unused_libraries()
         from pyetcd.server.process.serve import serve
 
         return serve(config, log, partial(_build, m, show_page, m.journal.state in PRIMARY_STATES))

@@ -13,7 +13,7 @@ a new version of cryptography.
 """
 
 
-def block_unused_libraries() -> None:
+def leave_out_unused_libraries() -> None:
     """Make imports of Twisted's optional TLS and HTTP/2 libraries fail.
 
     Call this function before Twisted is imported, and only in a pyetcd process.
