@@ -14,7 +14,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from prometheus_client.registry import Collector
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
-from pyetcd.remote_cluster.client import WATCH, ClusterClient
+from pyetcd.remote_cluster.client import WATCH, ClusterClient, is_retryable
 from pyetcd.remote_cluster.error_tracker import describe_error
 from pyetcd.remote_cluster.errors import SourceError, SourceLost
 
@@ -47,7 +47,8 @@ class WriteStats:
         else:
             self.writes += 1
             self.bytes += len(event.kv.key) + len(event.kv.value)
-            self.growth += event.kv.version == 1
+            # kine does not set the version.
+            self.growth += event.kv.version == 1 or 0 < event.kv.create_revision == event.kv.mod_revision
 
 
 def total(parts: Iterable[WriteStats]) -> WriteStats:
@@ -111,11 +112,12 @@ class WriteCounter:
             self._watch()
         except (grpc.RpcError, SourceError, OSError) as error:
             self.problem = f"{endpoint}: {describe_error(error)}"
-        self.source.discard_tokens()
+            if not (isinstance(error, grpc.RpcError) and is_retryable(error)):
+                self.source.discard_tokens()  # only if the token may be the cause, because each login is a Raft entry
         self.source.next_endpoint(endpoint)
 
     def _watch(self) -> None:
-        create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", fragment=True)
+        create = rpc.WatchCreateRequest(key=b"\0", range_end=self.source.end_of_keys, fragment=True)
         for body in chain.from_iterable(self.source.bulk(WATCH, rpc.WatchRequest(create_request=create))):
             response = rpc.WatchResponse.FromString(body)
             if response.canceled:

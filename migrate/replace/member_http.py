@@ -5,30 +5,20 @@ from __future__ import annotations
 import json
 import time
 from email.utils import parsedate_to_datetime
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any
-from urllib.parse import urlsplit
 
-from pyetcd.remote_cluster.client import Access
-
-SECONDS = 2.0
+from pyetcd.grpc_client.https import HTTPResponse
+from pyetcd.remote_cluster.access import Access
 
 
 def clock_offset(url: str, access: Access) -> float | None:
     """Return how many seconds a member's clock is ahead, to within half a second, or None if that is unknown."""
-    connection = _connection(url, access)
-    try:
-        before = time.time()
-        connection.request("GET", "/version")
-        date = connection.getresponse().getheader("Date")
-        after = time.time()
-    except (OSError, HTTPException):
+    before = time.time()
+    response = _get(url, "/version", access)
+    after = time.time()
+    if response is None or not response.date:
         return None
-    finally:
-        connection.close()
-    if date is None:
-        return None
-    return parsedate_to_datetime(date).timestamp() + 0.5 - (before + after) / 2
+    return parsedate_to_datetime(response.date).timestamp() + 0.5 - (before + after) / 2
 
 
 def command_of(url: str, access: Access) -> list[str]:
@@ -49,20 +39,13 @@ def raft_members(url: str, access: Access) -> frozenset[int]:
 
 def _variables(url: str, access: Access) -> dict[str, Any]:
     """Return the variables from a member's /debug/vars, or an empty dictionary if they are unavailable."""
-    connection = _connection(url, access)
+    response = _get(url, "/debug/vars", access)
     try:
-        connection.request("GET", "/debug/vars")
-        found = json.loads(connection.getresponse().read())
-    except (OSError, HTTPException, ValueError):
+        found = json.loads(response.body) if response else None
+    except ValueError:
         return {}
-    finally:
-        connection.close()
     return found if isinstance(found, dict) else {}
 
 
-def _connection(url: str, access: Access) -> HTTPConnection:
-    parts = urlsplit(url)
-    host = parts.hostname or ""
-    if parts.scheme != "https":
-        return HTTPConnection(host, parts.port, timeout=SECONDS)
-    return HTTPSConnection(host, parts.port, timeout=SECONDS, context=access.context())
+def _get(url: str, path: str, access: Access) -> HTTPResponse | None:
+    return access.get(access.parse_endpoints([url])[0], path)

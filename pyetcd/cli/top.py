@@ -8,13 +8,14 @@ import time
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pyetcd.cli.migrate.flags import access_flags, access_from_args, split_endpoints
+from pyetcd.cli.access_flags import access_flags, access_from_args, split_endpoints
 from pyetcd.command_line.parser import CommandParser
 
 if TYPE_CHECKING:
     from pyetcd.backup.write_stats import WriteCounter, WriteStats
 
 FAILED = 1
+RETRY_SECONDS = 1.0  # how long a failed first connection is retried
 CONNECT_SECONDS = 15.0
 CLEAR = "\033[H\033[2J"
 NOTICE = "Showing writes only. This command cannot show reads or identify clients."
@@ -26,19 +27,25 @@ def main(arguments: Sequence[str]) -> int:
     Return the exit status.
     """
     args = build_parser().parse_args(arguments)
+    import grpc
+
     from pyetcd.backup.errors import BackupError
     from pyetcd.backup.metrics_port import serve_metrics
     from pyetcd.backup.write_stats import WriteCounter, WriteMetrics
     from pyetcd.remote_cluster.client import ClusterClient
+    from pyetcd.remote_cluster.error_tracker import describe_error
     from pyetcd.remote_cluster.errors import SourceError
+    from pyetcd.remote_cluster.first_contact import connect
 
     try:
         with serve_metrics(args.metrics) as metrics:
-            counter = WriteCounter(ClusterClient(split_endpoints(args.source), access_from_args(args)))
+            source = ClusterClient(split_endpoints(args.source), access_from_args(args))
+            connect(source, RETRY_SECONDS)
+            counter = WriteCounter(source)
             metrics.register(WriteMetrics(counter))
             _show(counter, args)
-    except (SourceError, BackupError) as error:
-        print(f"Error: {error}", file=sys.stderr)
+    except (SourceError, BackupError, grpc.RpcError) as error:
+        print(f"Error: {describe_error(error)}", file=sys.stderr)
         return FAILED
     return FAILED if counter.problem else 0
 

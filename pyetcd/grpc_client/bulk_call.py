@@ -30,6 +30,7 @@ from pyetcd.transport.http2.frames import (
 
 from .endpoints import Endpoint
 from .response_parser import STREAM, UNAVAILABLE, CallEnded, ResponseParser
+from .sockets import authority, open_socket
 
 WINDOW = 4 << 20
 """The flow control window: the number of bytes that the server may send before they are read."""
@@ -60,8 +61,10 @@ class BulkCall:
         self._pause = pause
         self._parser = ResponseParser()
         self._last_read_size = 0  # size of the previous read, in bytes
+        if context is not None:
+            context.set_alpn_protocols(["h2"])
         try:
-            self._socket = _connect(endpoint, context)
+            self._socket = open_socket(endpoint, context, CONNECT_SECONDS)
             self._send(_encode_request(endpoint, path, request, metadata))
         except OSError as problem:
             raise _unavailable_error(problem) from None
@@ -123,37 +126,13 @@ class BulkCall:
             self._socket.sendall(data)
 
 
-def _connect(endpoint: Endpoint, context: ssl.SSLContext | None) -> socket.socket:
-    """Connect to ``endpoint``. Raises OSError."""
-    host, _, port = endpoint.target.rpartition(":")
-    host = host.strip("[]")
-    is_file = endpoint.target.startswith("unix:")
-    plain = _connect_unix(endpoint) if is_file else socket.create_connection((host, int(port)), CONNECT_SECONDS)
-    if context is None:
-        return plain
-    context.set_alpn_protocols(["h2"])
-    return context.wrap_socket(plain, server_hostname=endpoint.server_name or host)
-
-
-def _connect_unix(endpoint: Endpoint) -> socket.socket:
-    """Connect to a Unix socket. Raises OSError."""
-    found = socket.socket(socket.AF_UNIX)
-    try:
-        found.settimeout(CONNECT_SECONDS)
-        found.connect(endpoint.target.removeprefix("unix:"))
-    except OSError:
-        found.close()
-        raise
-    return found
-
-
 def _encode_request(endpoint: Endpoint, path: str, request: bytes, metadata: Iterable[tuple[str, str]]) -> bytes:
     """Return the HTTP/2 connection preface followed by the complete request."""
     fields = [
         (":method", "POST"),
         (":scheme", "https" if endpoint.secure else "http"),
         (":path", path),
-        (":authority", "localhost" if endpoint.target.startswith("unix:") else endpoint.target),
+        (":authority", authority(endpoint)),
         ("te", "trailers"),
         ("content-type", "application/grpc"),
         *metadata,

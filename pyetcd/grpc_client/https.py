@@ -1,12 +1,27 @@
-"""TLS contexts for the HTTP API that etcd serves in addition to gRPC."""
+"""TLS contexts and requests for the HTTP API that etcd serves in addition to gRPC."""
 
 from __future__ import annotations
 
 import ssl
+from contextlib import closing
+from http.client import HTTPConnection
+from typing import NamedTuple
 
 from pyetcd.grpc_client.credentials import File, check_files
+from pyetcd.grpc_client.endpoints import Endpoint
+from pyetcd.grpc_client.sockets import authority, open_socket
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.info import TLSInfo
+
+MAX_BODY_BYTES = 64 << 20
+
+
+class HTTPResponse(NamedTuple):
+    """The status and body of a response, and its Date header, which is "" if it is missing."""
+
+    status: int
+    body: bytes
+    date: str
 
 
 def https_context(ca: File = None, certificate: File = None, key: File = None) -> ssl.SSLContext:
@@ -18,3 +33,12 @@ def https_context(ca: File = None, certificate: File = None, key: File = None) -
     check_files(ca, certificate, key)
     info = TLSInfo(cert_file=str(certificate or ""), key_file=str(key or ""), trusted_ca_file=str(ca or ""))
     return ClientContexts(info).current()
+
+
+def http_get(endpoint: Endpoint, path: str, context: ssl.SSLContext | None, seconds: float) -> HTTPResponse:
+    """Send a GET request on a new connection, with TLS if there is a ``context``. Raises OSError or HTTPException."""
+    with closing(HTTPConnection("localhost")) as connection:
+        connection.sock = open_socket(endpoint, context, seconds)
+        connection.request("GET", path, headers={"Host": authority(endpoint)})
+        with connection.getresponse() as response:
+            return HTTPResponse(response.status, response.read(MAX_BODY_BYTES), response.getheader("Date", ""))

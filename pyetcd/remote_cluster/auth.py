@@ -1,25 +1,170 @@
-"""Query a cluster's authentication status."""
+"""Query a cluster's authentication status, if possible without adding an entry to its Raft log.
+
+Every RPC of etcd's Auth service is a log entry, even if it only reads. An AuthStatus entry also crashes members of
+etcd 3.4.0 to 3.4.30, which a cluster still has during a rolling upgrade. This module therefore reads the auth revision
+from the member's metrics. It uses AuthStatus only if the metrics are unavailable and no member is older than 3.5.
+"""
 
 from __future__ import annotations
+
+import time
+from threading import Lock
 
 import grpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import ClusterClient, is_unimplemented
+from .client import AUTHENTICATE, ClusterClient, details, is_unimplemented
+from .metrics import samples
+from .versions import parse_version
 
 AUTH = "/etcdserverpb.Auth/"
+DOWNGRADE = "/etcdserverpb.Maintenance/Downgrade"
+HASH_KV = "/etcdserverpb.Maintenance/HashKV"
+REVISION_METRIC = "etcd_debugging_auth_revision"
+LOGIN_REQUIRED = ("user name is empty", "permission denied")
+POLL_SECONDS = 2.0  # the minimum interval between reads after log entries that did not change a key
+BUSY_POLL_SECONDS = 30.0  # the interval between reads while every log entry changes a key
+AuthStatus = tuple[bool, int]
+"""Whether authentication is enabled, and the auth revision."""
 
 
-def auth_status(source: ClusterClient) -> tuple[bool, int] | None:
-    """Return whether authentication is enabled, and the auth revision.
+class AuthPoller:
+    """Polls the authentication status. The status is read again only if the member has applied new log entries."""
 
-    Returns None if the cluster has no AuthStatus RPC, as with etcd before 3.5 and other implementations.
+    def __init__(self, source: ClusterClient) -> None:
+        self._source = source
+        self._lock = Lock()
+        self._status: AuthStatus | None = None
+        self._position: tuple[int, ...] = ()  # the cluster ID, the applied index and the revision at the last read
+        self._read_at = 0.0
+
+    def status(self, *, fresh: bool = False) -> AuthStatus | None:
+        """Return the status, or None if it is unknown. Unless ``fresh`` is true, it can be POLL_SECONDS old.
+
+        Raises grpc.RpcError or SourceError.
+        """
+        if self._source.is_kine:
+            return None
+        with self._lock:
+            if fresh:
+                self._source.revision()  # The member applies all committed entries before it responds.
+            member = self._source.status()
+            position = member.header.cluster_id, member.raftAppliedIndex, member.header.revision
+            if self._is_due(position, fresh):
+                status, entries = _read(self._source, self._status)
+                self._status, self._read_at = status, time.monotonic()
+                self._position = position[0], position[1] + entries, position[2]
+            return self._status
+
+    def _is_due(self, position: tuple[int, int, int], fresh: bool) -> bool:
+        if position == self._position:
+            return False
+        if fresh or not self._position:
+            return True
+        only_writes = position[1] - self._position[1] == position[2] - self._position[2]
+        return time.monotonic() - self._read_at >= (BUSY_POLL_SECONDS if only_writes else POLL_SECONDS)
+
+
+def read_auth_status(source: ClusterClient) -> AuthStatus | None:
+    """Return the status, or None if it is unknown. No log entry is added if the member serves its metrics."""
+    return None if source.is_kine else _read(source, None)[0]
+
+
+def auth_status(source: ClusterClient) -> AuthStatus | None:
+    """Return the status, or None if the cluster has no authentication. The revision is 0 if it is unknown.
+
+    This adds a log entry, so use it only before changing the cluster. The result is exact even behind a load balancer,
+    where the metrics may come from a member that lags behind.
     """
+    if not source.is_kine and (status := _from_rpc(source) or _from_metrics(source, None)):
+        return status
+    enabled = is_auth_enabled(source)
+    return None if enabled is None else (enabled, 0)
+
+
+def is_auth_enabled(source: ClusterClient) -> bool | None:
+    """Return whether authentication is enabled, or None if the cluster does not support authentication."""
+    anonymous = source.without_login()
+    return _requires_login(anonymous) or _accepts_logins(anonymous)
+
+
+def has_root_role(source: ClusterClient) -> bool:
+    """Return whether the client has the ``root`` role. Only root may ask for a hash, and a future one costs nothing."""
     try:
+        source.call(HASH_KV, rpc.HashKVRequest(revision=1 << 62), bytes)
+    except grpc.RpcError as error:
+        if any(text in details(error) for text in LOGIN_REQUIRED):
+            return False
+        if "future revision" not in details(error):
+            raise
+    return True
+
+
+def _read(source: ClusterClient, known: AuthStatus | None) -> tuple[AuthStatus | None, int]:
+    """Return the status, and the number of log entries that reading it has added."""
+    if status := _from_metrics(source, known):
+        return status, 0
+    status = _from_rpc(source)
+    return status, int(status is not None)
+
+
+def _from_metrics(source: ClusterClient, known: AuthStatus | None) -> AuthStatus | None:
+    anonymous = source.without_login()
+    enabled = _requires_login(anonymous)
+    revision = int(sum(each.value for each in samples(anonymous.http_get("/metrics"), REVISION_METRIC)))
+    if not revision:
+        return None
+    # A client certificate may have served as the login. Enabling authentication needs a user, which raises the
+    # revision above 1, and disabling it raises the revision again.
+    return enabled or (revision > 1 and (known == (True, revision) or bool(_accepts_logins(anonymous)))), revision
+
+
+def _requires_login(anonymous: ClusterClient) -> bool:
+    """Return whether the member rejects a read. It applies all committed entries before it checks the permission."""
+    try:
+        anonymous.revision()
+    except grpc.RpcError as error:
+        if not any(text in details(error) for text in LOGIN_REQUIRED):
+            raise
+        return True
+    return False
+
+
+def _accepts_logins(anonymous: ClusterClient) -> bool | None:
+    """Return whether authentication is enabled. A login without a user name fails before it reaches the Raft log."""
+    try:
+        anonymous.call(AUTHENTICATE, rpc.AuthenticateRequest(), bytes)
+    except grpc.RpcError as error:
+        return None if is_unimplemented(error) else "authentication is not enabled" not in details(error)
+    return True
+
+
+def _from_rpc(source: ClusterClient) -> AuthStatus | None:
+    try:
+        if not _all_members_know_auth_status(source):
+            return None
         response = source.call(AUTH + "AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse.FromString)
     except grpc.RpcError as error:
         if is_unimplemented(error):
             return None
         raise
     return response.enabled, response.authRevision
+
+
+def _all_members_know_auth_status(source: ClusterClient) -> bool:
+    """Return whether the cluster version, which is that of the oldest member, is 3.5 or later.
+
+    The members of a cluster differ by at most one minor version. Validating a downgrade to 3.4 changes nothing, and
+    succeeds only if the cluster version is 3.5.
+    """
+    version = parse_version(source.status().version)
+    if version is None or version[:2] != (3, 5):
+        return version is None or version >= (3, 6)
+    try:
+        source.call(DOWNGRADE, rpc.DowngradeRequest(action=rpc.DowngradeRequest.VALIDATE, version="3.4"), bytes)
+    except grpc.RpcError as error:
+        if any(text in details(error) for text in LOGIN_REQUIRED):
+            raise
+        return False
+    return True

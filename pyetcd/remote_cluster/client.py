@@ -1,27 +1,25 @@
-"""A cluster client with failover between endpoints and automatic renewal of auth tokens."""
+"""A cluster client that fails over between endpoints, and renews its auth tokens and credentials."""
 
 from __future__ import annotations
 
-import ssl
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from copy import copy
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from typing import Any, TypeVar
 
 import grpc
 
-from pyetcd.command_line.redact_args import without_url_passwords
 from pyetcd.grpc_client.bulk_call import BulkCall
-from pyetcd.grpc_client.channel import KEEPALIVE, open_channel
-from pyetcd.grpc_client.credentials import BadCertificate, channel_credentials
-from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
-from pyetcd.grpc_client.https import https_context
+from pyetcd.grpc_client.https import HTTPResponse
 from pyetcd.pb import rpc_pb2 as rpc
 
+from . import kine
+from .access import Access as Access  # Callers import it together with the client.
+from .access import read_endpoints
 from .endpoint_check import AnyCluster, IdentityCheck
-from .errors import SourceError, SourceLost, WrongCluster
+from .errors import SourceLost, WrongCluster
 
 T = TypeVar("T")
 TIMEOUT = 7.0  # seconds for one unary call
@@ -30,11 +28,12 @@ RETRY_SECONDS = 15.0  # seconds for which a request is retried across the endpoi
 RETRYABLE_CODES = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 IDENTITY_TIMEOUT_SECONDS = 3.0  # timeout for checking the identity of one endpoint
 STATUS = "/etcdserverpb.Maintenance/Status"
-AUTH_STATUS = "/etcdserverpb.Auth/AuthStatus"
+AUTHENTICATE = "/etcdserverpb.Auth/Authenticate"
 RANGE = "/etcdserverpb.KV/Range"
 TXN = "/etcdserverpb.KV/Txn"
 ALARM = "/etcdserverpb.Maintenance/Alarm"
 WATCH = "/etcdserverpb.Watch/Watch"
+LEARNER_ERROR = "rpc not supported for learner"  # FAILED_PRECONDITION since etcd 3.6, and UNAVAILABLE before
 STALE_TOKEN_ERRORS = ("invalid auth token", "revision of auth store is old")
 AUTH_ADVICE = "pass --user with a user that has the root role"
 ERROR_HINTS = {
@@ -42,71 +41,66 @@ ERROR_HINTS = {
     "etcdserver: authentication failed, invalid user ID or password": "check the user name and password",
 }
 """Explanations for the etcd errors that do not tell the user what to do."""
+CLIENT_VERSION = "pyetcd"
+"""The API version that every request declares. etcd counts requests by version, which tells other clients apart."""
 Metadata = list[tuple[str, str]]
-
-
-@dataclass(frozen=True, slots=True)
-class Access:
-    """The credentials for a cluster: user, password and TLS files. An unset field is ""."""
-
-    user: str = ""
-    password: str = field(default="", repr=False)
-    ca: str = ""
-    certificate: str = ""
-    key: str = ""
-
-    def credentials(self) -> grpc.ChannelCredentials:
-        """Return the credentials of a gRPC channel.  Raises SourceError, OSError."""
-        try:
-            return channel_credentials(self.ca, self.certificate, self.key)
-        except BadCertificate as problem:
-            raise SourceError(str(problem)) from None
-
-    def context(self) -> ssl.SSLContext:
-        """Return the TLS context for HTTP requests. Raises SourceError or OSError."""
-        try:
-            return https_context(self.ca, self.certificate, self.key)
-        except BadCertificate as problem:
-            raise SourceError(str(problem)) from None
+ANONYMOUS: Metadata = [("client-api-version", CLIENT_VERSION)]
 
 
 class ClusterClient:
     """A thread-safe client for one cluster.
 
     ``endpoints`` have the same form as on the command line, with or without a scheme.
+
+    ``first_contact.connect`` sets ``is_kine`` and ``has_quorum``. Range requests are adapted to kine, and they read
+    the member's local data while there is no quorum.
     """
 
     def __init__(self, endpoints: Sequence[str], access: Access | None = None) -> None:
         """Raises SourceError for an invalid endpoint or certificate, and OSError for an unreadable file."""
-        self.access = access or Access()
-        read = read_endpoints(endpoints, bool(self.access.ca or self.access.certificate))
-        self._addresses = {each.target: each for each in read}
-        self._channels = self._open_channels(read)
-        self.endpoints = list(self._channels)
+        self.access = self._given_access = access or Access()
+        self._addresses = {each.target: each for each in self.access.parse_endpoints(endpoints)}
+        self._channels = self.access.open_channels(self._addresses.values())
+        self.endpoints = list(self._addresses)
         self.patience = RETRY_SECONDS
         self.identity: IdentityCheck = AnyCluster()
-        self.has_comparable_history = (
-            True  # False if the mirror was copied key by key, so that history hashes cannot match.
-        )
+        self.has_comparable_history = True  # False if the mirror was copied key by key, so that hashes cannot match
+        self.is_kine, self.has_quorum = False, True
         self._current = 0
         self._tokens: dict[str, str] = {}  # by user
+        self._answered = threading.Event()
+        self._explains_silence = True
         self._lock = threading.Lock()
 
-    def _open_channels(self, endpoints: Sequence[Endpoint]) -> dict[str, grpc.Channel]:
-        """Return a gRPC channel for each endpoint, keyed by its gRPC target address."""
-        credentials = self.access.credentials() if any(each.secure for each in endpoints) else None
-        return {each.target: open_channel(each, credentials, KEEPALIVE) for each in dict.fromkeys(endpoints)}
-
     def close(self) -> None:
-        for channel in self._channels.values():
-            channel.close()
+        self._channels.close()
 
     def only(self, endpoint: str, patience: float = IDENTITY_TIMEOUT_SECONDS) -> ClusterClient:
         """Return a client for one endpoint that skips the identity check, for use by the check itself."""
         one = copy(self)
-        one.endpoints, one._current = [endpoint], 0
+        one.endpoints, one._current, one._explains_silence = [endpoint], 0, False
         one.identity, one.patience = AnyCluster(), min(self.patience, patience)
         return one
+
+    def without_login(self) -> ClusterClient:
+        """Return a client that shares the connections, but sends no auth token."""
+        anonymous = copy(self)
+        anonymous.access = replace(self.access, user="")
+        return anonymous
+
+    @property
+    def has_answered(self) -> bool:
+        """Whether any endpoint has ever responded to a unary request."""
+        return self._answered.is_set()
+
+    def diagnose(self, endpoints: Sequence[str]) -> list[str]:
+        """Return for each endpoint the likely reason why it does not respond. This can take a few seconds."""
+        return self.access.diagnose([self._addresses[each] for each in endpoints])
+
+    def explain_silence(self, endpoints: Sequence[str]) -> str:
+        """Return an error message with the likely reason why each of these endpoints does not respond."""
+        causes = zip(endpoints, self.diagnose(endpoints), strict=True)
+        return "; ".join(f"cannot connect to {endpoint}: {cause}" for endpoint, cause in causes)
 
     # -- endpoint selection -----------------------------------------------------------------------------------------
 
@@ -121,6 +115,10 @@ class ClusterClient:
             if self.endpoint == failed:
                 self._current = (self._current + 1) % len(self.endpoints)
 
+    def switch_to(self, endpoint: str) -> None:
+        with self._lock:
+            self._current = self.endpoints.index(endpoint)
+
     def switch_to_leader(self) -> None:
         """Switch to the leader's endpoint if it responds promptly, so that writes do not have to be forwarded."""
         for endpoint in self.endpoints if len(self.endpoints) > 1 else ():
@@ -130,8 +128,7 @@ class ClusterClient:
                 continue
             status = rpc.StatusResponse.FromString(body)
             if status.leader == status.header.member_id:
-                with self._lock:
-                    self._current = self.endpoints.index(endpoint)
+                self.switch_to(endpoint)
                 return
 
     # -- authentication ---------------------------------------------------------------------------------------------
@@ -139,18 +136,18 @@ class ClusterClient:
     def metadata(self, endpoint: str) -> Metadata:
         """Return the gRPC metadata for a request, which contains an auth token if a user is configured."""
         if not self.access.user:
-            return []
+            return ANONYMOUS
         with self._lock:
             if self.access.user not in self._tokens:
-                request = rpc.AuthenticateRequest(name=self.access.user, password=self.access.password)
+                request = rpc.AuthenticateRequest(name=self.access.user, password=self.access.current_password())
                 try:
-                    body = self._send(endpoint, "/etcdserverpb.Auth/Authenticate", request, [], TIMEOUT)
+                    body = self._send(endpoint, AUTHENTICATE, request, ANONYMOUS, TIMEOUT)
                 except grpc.RpcError as error:
                     if "authentication is not enabled" in details(error):
-                        return []
+                        return ANONYMOUS
                     raise
                 self._tokens[self.access.user] = rpc.AuthenticateResponse.FromString(body).token
-            return [("token", self._tokens[self.access.user])]
+            return [*ANONYMOUS, ("token", self._tokens[self.access.user])]
 
     def discard_tokens(self) -> None:
         with self._lock:
@@ -159,7 +156,9 @@ class ClusterClient:
     def log_in_as(self, user: str, password: str) -> None:
         """Switch to another user. An empty ``user`` sends requests without credentials."""
         with self._lock:
-            self.access = replace(self.access, user=user, password=password)
+            given = self._given_access
+            is_given = (user, password) == (given.user, given.password)
+            self.access = given if is_given else replace(given, user=user, password=password, password_file="")
             self._tokens.clear()
 
     # -- requests ---------------------------------------------------------------------------------------------------
@@ -183,7 +182,9 @@ class ClusterClient:
                 self._raise_unless_retryable(error)
                 problem = f"{target}: {details(error)}"
             if time.monotonic() > began + self.patience:  # ``patience`` can be lowered during the request
-                raise SourceLost(problem)
+                is_silent = self._explains_silence and not self.has_answered
+                tried = [endpoint] if endpoint else self.endpoints
+                raise SourceLost(self.explain_silence(tried) if is_silent else problem)
             self.next_endpoint(target)
             time.sleep(0.1)
 
@@ -191,7 +192,7 @@ class ClusterClient:
         """Raise the error unless a retry might succeed."""
         if self._is_stale(error):
             self.discard_tokens()
-        elif error.code() not in RETRYABLE_CODES:
+        elif not is_retryable(error):
             raise error
 
     def _checked_metadata(self, endpoint: str, path: str) -> Metadata:
@@ -209,26 +210,46 @@ class ClusterClient:
         return answer(self._send(target, path, request, self._checked_metadata(target, path), timeout))
 
     def _send(self, endpoint: str, path: str, request: Any, metadata: Metadata, timeout: float) -> bytes:
+        if path == RANGE and self.is_kine:
+            request = kine.adapt_range(request)
+        elif path == RANGE and not self.has_quorum:
+            request = rpc.RangeRequest.FromString(request.SerializeToString())
+            request.serializable = True
         method = self._channels[endpoint].unary_unary(path)
         try:
             body: bytes = method(request.SerializeToString(), metadata=metadata, timeout=timeout)
         except grpc.RpcError as error:
             self.met(endpoint, error)
             raise
-        return body
+        self._answered.set()
+        return kine.clean_range(body) if path == RANGE and self.is_kine else body
 
     def met(self, endpoint: str, error: grpc.RpcError) -> None:
-        """Record a failed request. After a lost connection, a different cluster may be at the same address."""
+        """Record a failed request.
+
+        After a lost connection, a different cluster may be at the same address, and the TLS files may have changed.
+        """
+        if details(error).startswith("etcdserver: "):
+            self._answered.set()
         if error.code() in RETRYABLE_CODES:
             self.identity.doubt(endpoint)
+            self._channels.reload(endpoint)
 
     def unauthenticated_header(self) -> rpc.ResponseHeader | None:
-        """Return the current endpoint's response header from an unauthenticated request, or None if that fails."""
+        """Return the current endpoint's response header without a login, or None if that fails.
+
+        etcd sends the header even when it rejects a watch, and a watch adds no entry to the Raft log.
+        """
+        create = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"\0")).SerializeToString()
+        method = self._channels[self.endpoint].stream_stream(WATCH)
+        call = method(iter([create]), metadata=ANONYMOUS, timeout=IDENTITY_TIMEOUT_SECONDS)
         try:
-            body = self._send(self.endpoint, AUTH_STATUS, rpc.AuthStatusRequest(), [], IDENTITY_TIMEOUT_SECONDS)
+            header = rpc.WatchResponse.FromString(next(call, b"")).header
         except grpc.RpcError:
             return None
-        return rpc.AuthStatusResponse.FromString(body).header
+        finally:
+            call.cancel()
+        return header if header.cluster_id else None
 
     def many(self, path: str, requests: Sequence[Any], answer: Callable[[bytes], T]) -> list[T]:
         """Send unary requests of one kind to one endpoint, 100 at a time.
@@ -287,6 +308,20 @@ class ClusterClient:
 
     # -- common requests --------------------------------------------------------------------------------------------
 
+    @property
+    def end_of_keys(self) -> bytes:
+        """The ``range_end`` of a watch on all keys."""
+        return kine.END_OF_KEYS if self.is_kine else b"\0"
+
+    def http_response(self, path: str, endpoint: str = "") -> HTTPResponse | None:
+        """Send an HTTP GET request without a login, and return the response or None if there is no response."""
+        return self.access.get(self._addresses[endpoint or self.endpoint], path)
+
+    def http_get(self, path: str, endpoint: str = "") -> bytes | None:
+        """Return the body of the response to a GET request, or None if the request fails or its status is not 200."""
+        response = self.http_response(path, endpoint)
+        return response.body if response is not None and response.status == 200 else None
+
     def status(self, endpoint: str = "") -> rpc.StatusResponse:
         return self.call(STATUS, rpc.StatusRequest(), rpc.StatusResponse.FromString, endpoint=endpoint)
 
@@ -298,23 +333,20 @@ class ClusterClient:
         return self.range(rpc.RangeRequest(key=b"\0", count_only=True)).header.revision
 
 
-def read_endpoints(given: Sequence[str], certificates: bool = False) -> list[Endpoint]:
-    """Parse endpoints with ``parse_endpoints``. Raises SourceError."""
-    try:
-        return parse_endpoints(given, certificates)
-    except ValueError as problem:
-        raise SourceError(without_url_passwords(str(problem))) from None
-
-
 def normalize_endpoint(endpoint: str) -> str:
     """Return an endpoint in the form that ClusterClient uses: host:port or unix:/path. Raises SourceError."""
     return read_endpoints([endpoint])[0].target
 
 
 def details(error: grpc.RpcError) -> str:
-    """Return the server's error message, with its explanation from MEANINGS if there is one."""
+    """Return the server's error message, with its explanation from ERROR_HINTS if there is one."""
     message = str(error.details() or error.code().name)
     return f"{message} ({ERROR_HINTS[message]})" if message in ERROR_HINTS else message
+
+
+def is_retryable(error: grpc.RpcError) -> bool:
+    """Return whether the request might succeed later or at another endpoint."""
+    return error.code() in RETRYABLE_CODES or LEARNER_ERROR in details(error)
 
 
 def is_compacted(error: grpc.RpcError) -> bool:
@@ -322,5 +354,6 @@ def is_compacted(error: grpc.RpcError) -> bool:
 
 
 def is_unimplemented(error: grpc.RpcError) -> bool:
-    """Return whether the cluster does not implement the RPC."""
-    return error.code() is grpc.StatusCode.UNIMPLEMENTED
+    """Return whether the cluster does not implement the RPC. kine reports this with the code UNKNOWN."""
+    is_unsupported = error.code() is grpc.StatusCode.UNKNOWN and details(error).endswith(" is not supported")
+    return is_unsupported or error.code() is grpc.StatusCode.UNIMPLEMENTED

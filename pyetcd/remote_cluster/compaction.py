@@ -21,9 +21,12 @@ def compact(cluster: ClusterClient, revision: int) -> None:
 
 
 def is_revision_compacted(source: ClusterClient, revision: int) -> bool:
-    """Return whether ``revision`` has been compacted. The result is False for a future revision."""
+    """Return whether ``revision`` has been compacted. The result is False for a future revision.
+
+    The read is linearizable, because etcd's gRPC proxy answers serializable reads from its cache.
+    """
     try:
-        source.range(rpc.RangeRequest(key=b"\0", revision=revision, serializable=True, count_only=True))
+        source.range(rpc.RangeRequest(key=b"\0", revision=revision, count_only=True))
     except grpc.RpcError as error:
         if is_compacted(error):
             return True

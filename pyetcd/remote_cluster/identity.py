@@ -172,6 +172,9 @@ class ClusterIdentity:
         except WrongCluster:
             self.forget()
             raise
+        except SourceLost:
+            self.source.next_endpoint(self.source.endpoint)  # so that a retry asks another endpoint
+            raise
 
     def _adopt_first(self) -> None:
         self.refresh()
@@ -183,8 +186,10 @@ class ClusterIdentity:
 
         If ``strict`` is true, an endpoint whose identity cannot be verified is also rejected. Raises WrongCluster.
         """
+        # Without a quorum, a member that lags behind the chosen member would look like a different cluster.
+        endpoints = self.source.endpoints if self.source.has_quorum else [self.source.endpoint]
         with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda endpoint: self._check_endpoint(endpoint, strict), self.source.endpoints))
+            list(pool.map(lambda endpoint: self._check_endpoint(endpoint, strict), endpoints))
 
     def _check_endpoint(self, endpoint: str, strict: bool) -> None:
         try:

@@ -32,6 +32,8 @@ def describe_leases(
     source: ClusterClient, ids: Iterable[int], *, keys: bool = False
 ) -> list[rpc.LeaseTimeToLiveResponse]:
     """Return the granted and remaining TTL of each lease that still exists, and its keys if ``keys`` is true."""
+    if source.is_kine:  # kine has no leases. It stores the TTL of each key in place of a lease ID.
+        return [rpc.LeaseTimeToLiveResponse(ID=each, TTL=each, grantedTTL=each) for each in ids if each > 0]
     requests = [rpc.LeaseTimeToLiveRequest(ID=each, keys=keys) for each in ids]
     responses = source.many(TIME_TO_LIVE, requests, rpc.LeaseTimeToLiveResponse.FromString)
     return [each for each in responses if each.grantedTTL > 0]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+from functools import partial
 from pathlib import Path
 
 import grpc
@@ -12,7 +13,7 @@ from pyetcd.durable_files import sync_directory
 from pyetcd.errors import naming
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .client import RETRYABLE_CODES, ClusterClient, details, is_unimplemented
+from .client import ClusterClient, details, is_retryable, is_unimplemented
 from .errors import SourceError, SourceLost
 from .progress import Progress
 
@@ -41,7 +42,7 @@ def download(source: ClusterClient, target: Path, progress: Progress) -> None:
             problem = f"{endpoint}: {details(error)}"
             if is_unimplemented(error):
                 raise NoSnapshot(f"{endpoint} does not support the Snapshot RPC: {details(error)}") from None
-            if error.code() not in RETRYABLE_CODES:
+            if not is_retryable(error):
                 raise SourceError(f"{endpoint} rejected the snapshot request: {details(error)}") from None
         source.next_endpoint(endpoint)
     raise SourceLost(f"cannot download a snapshot from any endpoint; last error: {problem}")
@@ -62,8 +63,7 @@ def _download_from(source: ClusterClient, endpoint: str, target: Path, progress:
 def _download_to(scratch: Path, source: ClusterClient, endpoint: str, progress: Progress) -> None:
     scratch.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     digest, last = hashlib.sha256(), b""
-    with naming(scratch), open(scratch, "wb") as file:
-        os.fchmod(file.fileno(), 0o600)
+    with naming(scratch), open(scratch, "wb", opener=partial(os.open, mode=0o600)) as file:
         for body in source.download(SNAPSHOT, rpc.SnapshotRequest(), endpoint):
             message = rpc.SnapshotResponse.FromString(body)
             digest.update(last)

@@ -1,12 +1,13 @@
-"""Upstream etcd servers for use as a source: a three-member cluster, and a node with TLS and authentication."""
+"""Upstream etcd servers for use as a source: a three-member cluster, a secured node and a gRPC proxy."""
 
 from __future__ import annotations
 
 from pathlib import Path
 
 from pyetcd.launch.certificates import Authority
+from pyetcd.launch.program import Program
 from tests.migrate.migration_process import upstream_server
-from tests.servers import Server, etcdctl
+from tests.servers import Server, etcdctl, free_ports
 from tests.upstream_tools import require_tool
 
 
@@ -31,7 +32,7 @@ class SecuredSource:
 
     def __init__(self, folder: Path, password: str) -> None:
         require_tool("etcd")
-        authority = Authority(folder / "ca")
+        authority = self.authority = Authority(folder / "ca")
         pair, own = authority.server(), authority.issue("own")
         self.files = {"cacert": authority.file, "cert": own.cert, "key": own.key}
         self.password = folder / "password"
@@ -60,3 +61,18 @@ class SecuredSource:
         done = etcdctl(self.endpoint, *files, *user, *words)
         assert done.returncode == 0, done.stderr
         return done.stdout.decode()
+
+
+class GrpcProxy(Program):
+    """An ``etcd grpc-proxy`` process in front of one endpoint."""
+
+    def __init__(self, target: str, folder: Path) -> None:
+        super().__init__([str(require_tool("etcd")), "grpc-proxy", "start"], folder, ())
+        self.target, self.endpoint = target, f"127.0.0.1:{next(free_ports)}"
+
+    def arguments(self) -> list[str]:
+        addresses = [f"--listen-addr={self.endpoint}", f"--advertise-client-url={self.endpoint}"]
+        return [*self.command, f"--endpoints={self.target}", *addresses, f"--data-dir={self.folder}"]
+
+    def is_ready(self) -> bool:
+        return "started gRPC proxy" in self.log_text()

@@ -1,0 +1,119 @@
+"""Find out why an endpoint does not respond to gRPC requests. grpcio reports most causes with the same message."""
+
+from __future__ import annotations
+
+import socket
+import ssl
+from http.client import HTTPException
+
+from .endpoints import Endpoint
+from .https import http_get
+from .sockets import open_socket
+
+SECONDS = 1.5  # the timeout of each probe
+PEER_PORT = ":2380"
+WRONG_NAME = (62, 64)  # OpenSSL's verification codes for a host name and an IP address that do not match
+WRONG_TIME = (9, 10)  # OpenSSL's verification codes for a certificate that is not valid yet or has expired
+IS_PEER_PORT = "this is a peer port of etcd. Use the member's client URL, which usually has port 2379"
+IS_SILENT = (
+    "the port accepts connections but sends no valid response. Check that it is the client port of etcd, and that "
+    "the member has finished starting"
+)
+
+
+def diagnose(endpoint: Endpoint, context: ssl.SSLContext | None, prefix: str = "") -> str:
+    """Return the likely reason why ``endpoint`` does not respond, and what to do about it.
+
+    ``context`` is the TLS context for a secure endpoint. ``prefix`` precedes the names of the options in the advice.
+    """
+    if cause := _diagnose_address(endpoint):
+        return cause
+    try:
+        return _diagnose_http(endpoint, context)
+    except (OSError, HTTPException) as error:
+        cause = _diagnose_tls(endpoint, error, prefix) if endpoint.secure else _diagnose_plain(endpoint, prefix)
+    if endpoint.target.endswith(PEER_PORT):
+        cause += ". Port 2380 is usually etcd's peer port, and the client port is 2379"
+    return cause
+
+
+def _diagnose_address(endpoint: Endpoint) -> str:
+    """Return why a connection cannot be opened, or "" if it can be opened."""
+    try:
+        open_socket(endpoint, None, SECONDS).close()
+    except (socket.gaierror, UnicodeError):
+        return "the host name cannot be resolved. Check its spelling"
+    except FileNotFoundError:
+        return "the socket file does not exist. Check the path, and that the server is running"
+    except ConnectionRefusedError:
+        return "connection refused, so nothing listens at this address. Check the port, and that the server is running"
+    except TimeoutError:
+        return "the connection timed out. Check the address, and that no firewall blocks the port"
+    except OSError as error:
+        return f"cannot connect ({error.strerror or error}). Check the address and the network"
+    return ""
+
+
+def _diagnose_http(endpoint: Endpoint, context: ssl.SSLContext | None) -> str:
+    """Identify the server by its responses to HTTP requests. Raises OSError or HTTPException."""
+    version = http_get(endpoint, "/version", context, SECONDS)
+    if b"HTTP request to an HTTPS server" in version.body:
+        raise HTTPException("the server expects TLS")
+    if b"etcdserver" not in version.body:
+        return (
+            f"this is an HTTP server, but not etcd (status {version.status} for /version). Check the port, and that "
+            "any proxy in between forwards gRPC"
+        )
+    members = http_get(endpoint, "/members", context, SECONDS)
+    if members.status == 200 and b"peerURLs" in members.body:
+        return IS_PEER_PORT
+    return (
+        "etcd responds to HTTP requests, but not to gRPC requests. Check that the cluster has a quorum, that the port "
+        "is not one of --listen-client-http-urls, and that any proxy in between forwards gRPC"
+    )
+
+
+def _diagnose_tls(endpoint: Endpoint, error: Exception, prefix: str) -> str:
+    """Explain the error of an HTTPS request."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return _explain_verification(error, prefix)
+    if isinstance(error, TimeoutError):
+        return IS_SILENT
+    reason = str(getattr(error, "reason", "") or "")
+    if "ALERT_CERTIFICATE_EXPIRED" in reason:
+        return f"the server rejected the client certificate as expired. Renew the file of --{prefix}cert"
+    if _uses_tls(endpoint):  # A server that rejects a certificate may reset the connection before its alert is read.
+        return (
+            "the server ended the TLS connection, probably because it requires a client certificate from a CA that it "
+            f"trusts. Check --{prefix}cert and --{prefix}key"
+        )
+    return "the server does not use TLS. Use http:// instead of https://"
+
+
+def _explain_verification(error: ssl.SSLCertVerificationError, prefix: str) -> str:
+    detail = error.verify_message.rstrip(".")
+    if error.verify_code in WRONG_NAME:
+        return (
+            f"the server's TLS certificate is for another name ({detail}). Connect to a name in the certificate, or "
+            f"pass that name with --{prefix}tls-server-name"
+        )
+    if error.verify_code in WRONG_TIME:
+        return f"the server's TLS certificate is not valid now ({detail}). Renew it, or check this machine's clock"
+    return f"the server's TLS certificate is not trusted ({detail}). Pass the file of its CA with --{prefix}cacert"
+
+
+def _diagnose_plain(endpoint: Endpoint, prefix: str) -> str:
+    if _uses_tls(endpoint):
+        return f"the server requires TLS. Use https://, and pass the file of its CA with --{prefix}cacert"
+    return IS_SILENT
+
+
+def _uses_tls(endpoint: Endpoint) -> bool:
+    """Return whether the server takes part in a TLS handshake. No data is sent, so the server is not verified."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    try:
+        open_socket(endpoint, context, SECONDS).close()
+    except OSError as error:
+        return "ALERT" in str(getattr(error, "reason", ""))
+    return True

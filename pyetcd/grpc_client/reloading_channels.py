@@ -1,0 +1,54 @@
+"""gRPC channels that pick up renewed TLS files, because grpcio reads a channel's credentials only once."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from threading import Lock
+
+import grpc
+
+from .channel import KEEPALIVE, open_channel
+from .credentials import BadCertificate, channel_credentials
+from .endpoints import Endpoint
+
+
+class ReloadingChannels:
+    """One channel for each endpoint, by gRPC target. Raises BadCertificate or OSError for an unusable TLS file."""
+
+    def __init__(self, endpoints: Iterable[Endpoint], ca: str = "", certificate: str = "", key: str = "") -> None:
+        self._endpoints = {each.target: each for each in endpoints}
+        self._files = ca, certificate, key
+        self._lock = Lock()
+        self._is_closed = False
+        is_secure = any(each.secure for each in self._endpoints.values())
+        self._contents = dict.fromkeys(self._endpoints, self._read_files() if is_secure else ())
+        credentials = channel_credentials(*self._files) if is_secure else None
+        self._channels = {name: open_channel(each, credentials, KEEPALIVE) for name, each in self._endpoints.items()}
+
+    def __getitem__(self, target: str) -> grpc.Channel:
+        return self._channels[target]
+
+    def reload(self, target: str) -> None:
+        """Replace the channel to ``target`` if the TLS files have changed. Call this after a connection has failed.
+
+        A working connection is never replaced, because the server may not accept the new files yet. Files that are
+        missing or only partly written are ignored until the next call.
+        """
+        endpoint = self._endpoints[target]
+        with self._lock, suppress(BadCertificate, OSError):
+            if endpoint.secure and not self._is_closed and (contents := self._read_files()) != self._contents[target]:
+                # grpcio closes the old channel when the last request that uses it has ended.
+                self._channels[target] = open_channel(endpoint, channel_credentials(*self._files), KEEPALIVE)
+                self._contents[target] = contents
+
+    def close(self) -> None:
+        with self._lock:
+            self._is_closed = True
+        for channel in self._channels.values():
+            channel.close()
+
+    def _read_files(self) -> tuple[bytes, ...]:
+        """Return the contents of the TLS files. A pipe is skipped, because it can be read only once."""
+        return tuple(Path(each).read_bytes() if each and Path(each).is_file() else b"" for each in self._files)

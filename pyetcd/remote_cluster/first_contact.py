@@ -1,0 +1,126 @@
+"""Choose the endpoint at which a command starts, or explain why no endpoint can be used."""
+
+from __future__ import annotations
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import grpc
+
+from pyetcd.pb import rpc_pb2 as rpc
+
+from .client import STATUS, ClusterClient, details, is_retryable
+from .errors import SourceLost
+from .kine import is_kine
+
+PROBE_SECONDS = 5.0  # the timeout of one status request
+ELECTION_SECONDS = 5.0  # A cluster that has no leader for this long is considered to have lost its quorum.
+PAUSE_SECONDS = 0.2
+Probe = rpc.StatusResponse | grpc.RpcError
+"""The status of an endpoint, or the error of the status request."""
+
+
+def connect(source: ClusterClient, seconds: float = 15.0, *, without_quorum: bool = False) -> None:
+    """Switch ``source`` to the first endpoint that is a voting member with a leader. Retry for ``seconds``.
+
+    With ``without_quorum``, a cluster that has no leader is accepted, and its most advanced member is chosen.
+
+    Raises SourceLost with the likely cause, or grpc.RpcError if the login is rejected.
+    """
+    began = time.monotonic()
+    while True:
+        probes = probe_endpoints(source)
+        waited = time.monotonic() - began
+        if choose_endpoint(source, probes, without_quorum=without_quorum and waited >= min(seconds, ELECTION_SECONDS)):
+            return
+        if waited >= seconds:
+            raise SourceLost("; ".join(f"cannot use {each}: {why}" for each, why in explain(source, probes).items()))
+        time.sleep(PAUSE_SECONDS)
+
+
+def probe_endpoints(source: ClusterClient) -> dict[str, Probe]:
+    """Ask all endpoints for their status at the same time. Raises grpc.RpcError if the login is rejected.
+
+    The first requests have no auth token, because a login at an endpoint that is down would delay the other requests.
+    """
+    with ThreadPoolExecutor(len(source.endpoints)) as pool:
+        found = pool.map(partial(_probe, source.without_login()), source.endpoints)
+        probes = dict(zip(source.endpoints, found, strict=True))
+    refused = [name for name, each in probes.items() if _is_refusal(each)]
+    if source.access.user and refused:
+        start = refused.index(source.endpoint) if source.endpoint in refused else 0
+        error = _log_in(source, refused[start:] + refused[:start])
+        probes.update({each: _probe(source, each) if error is None else error for each in refused})
+    return probes
+
+
+def _log_in(source: ClusterClient, endpoints: list[str]) -> grpc.RpcError | None:
+    """Log in at the first endpoint that is not a learner. Return a temporary error, and raise any other error."""
+    problem = None
+    for endpoint in endpoints:
+        try:
+            source.metadata(endpoint)
+        except grpc.RpcError as error:
+            if not is_retryable(error):
+                raise
+            problem = error
+            if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:  # The next round begins with another member.
+                source.switch_to(endpoints[(endpoints.index(endpoint) + 1) % len(endpoints)])
+                break
+        else:
+            return None
+    return problem
+
+
+def _probe(source: ClusterClient, endpoint: str) -> Probe:
+    try:
+        return source.only(endpoint).once(STATUS, rpc.StatusRequest(), rpc.StatusResponse.FromString, PROBE_SECONDS)
+    except grpc.RpcError as error:
+        return error
+
+
+def choose_endpoint(source: ClusterClient, probes: dict[str, Probe], *, without_quorum: bool = False) -> bool:
+    """Switch ``source`` to the best of the probed endpoints. Return False if none of them can be used."""
+    statuses = {name: each for name, each in probes.items() if isinstance(each, rpc.StatusResponse)}
+    voters = {name: each for name, each in statuses.items() if not each.isLearner}
+    usable = [name for name, each in voters.items() if each.leader or is_kine(each)]
+    # A server that denies the status request may still serve the command's requests, or reject them with a reason.
+    usable += [name for name, each in probes.items() if _is_refusal(each)]
+    if usable:
+        chosen = source.endpoint if source.endpoint in voters and source.endpoint in usable else usable[0]
+    elif voters and without_quorum:
+        chosen = max(voters, key=lambda name: voters[name].raftAppliedIndex)
+    else:
+        return False
+    source.switch_to(chosen)
+    source.has_quorum = bool(usable)
+    source.is_kine = chosen in statuses and is_kine(statuses[chosen])
+    return True
+
+
+def explain(source: ClusterClient, probes: dict[str, Probe]) -> dict[str, str]:
+    """Return for each of the probed endpoints the reason why it cannot be used."""
+    silent = [name for name, each in probes.items() if _is_silent(each)]
+    causes = dict(zip(silent, source.diagnose(silent), strict=True))
+    return {name: causes.get(name) or _explain_response(each) for name, each in probes.items()}
+
+
+def _is_silent(probe: Probe) -> bool:
+    """Return whether no gRPC server has responded. grpcio turns the status of a web server into a gRPC error."""
+    if isinstance(probe, rpc.StatusResponse) or details(probe).startswith("etcdserver: "):
+        return False
+    return is_retryable(probe) or "http2 header with status" in details(probe)
+
+
+def _is_refusal(probe: Probe) -> bool:
+    """Return whether a gRPC server has rejected the status request, for example because it requires a login."""
+    return not (isinstance(probe, rpc.StatusResponse) or is_retryable(probe) or _is_silent(probe))
+
+
+def _explain_response(probe: Probe) -> str:
+    if not isinstance(probe, rpc.StatusResponse):
+        return details(probe)
+    if probe.isLearner:
+        return "the member is a learner. Pass the client URL of a voting member"
+    return "the member has no leader, so the cluster has probably lost its quorum. Start the members that are down"

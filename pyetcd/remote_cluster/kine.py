@@ -1,0 +1,48 @@
+"""Adapt reads to kine, which implements the part of etcd's API that Kubernetes uses on top of an SQL database."""
+
+from __future__ import annotations
+
+from pyetcd.pb import rpc_pb2 as rpc
+
+END_OF_KEYS = b"\xff" * 8
+"""An upper bound for all keys. Some kine versions take the usual ``range_end`` of a zero byte literally."""
+HEALTH_KEY = b"/registry/health"
+"""A key that kine creates in every database."""
+COMPACT_KEY, STORED_COMPACT_KEY = b"compact_rev_key", b"compact_rev_key_apiserver"
+"""The key in which the API server records compactions, and the name under which kine stores that key.
+
+kine keeps its own bookkeeping in an empty row with the first name, and it lists both rows under that name.
+"""
+
+
+def is_kine(status: rpc.StatusResponse) -> bool:
+    """Return whether a status comes from kine, which has neither IDs nor a Raft log."""
+    return not (status.header.cluster_id or status.header.member_id or status.raftTerm)
+
+
+def adapt_range(request: rpc.RangeRequest) -> rpc.RangeRequest:
+    """Return a request to which kine responds as etcd responds to ``request``."""
+    adapted = rpc.RangeRequest.FromString(request.SerializeToString())
+    adapted.serializable = False
+    if request.key == b"\0" and not request.range_end:  # For a missing key, kine's revision can be out of date.
+        adapted.key = HEALTH_KEY
+    if request.range_end == b"\0":
+        adapted.range_end = END_OF_KEYS
+    if request.range_end and request.key == COMPACT_KEY + b"\0":
+        adapted.key = STORED_COMPACT_KEY + b"\0"
+    if request.range_end and request.limit == 1:  # The first row may be the row that ``clean_range`` removes.
+        adapted.limit = 2
+    return adapted
+
+
+def clean_range(body: bytes) -> bytes:
+    """Remove kine's bookkeeping row from a RangeResponse."""
+    if COMPACT_KEY not in body:
+        return body
+    response = rpc.RangeResponse.FromString(body)
+    for index, kv in enumerate(response.kvs):
+        if kv.key == COMPACT_KEY and not (kv.value or kv.version):
+            del response.kvs[index]
+            response.count -= 1
+            break
+    return response.SerializeToString()
