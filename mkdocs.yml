@@ -65,6 +65,7 @@ nav:
           - guides/migration/in-place.md
           - guides/migration/rolling-replacement.md
           - guides/migration/replication.md
+          - guides/migration/kine.md
       - Test an application:
           - guides/testing/pytest.md
           - guides/testing/other-languages.md

@@ -19,6 +19,9 @@ class Options:
     access: Access = field(default_factory=Access)
     max_rate: float = 0.0  # bytes per second for the initial copy, or 0 for no limit
     patience: float = 3600.0  # how long the initial copy is retried while no endpoint responds
+    first_contact_seconds: float | None = None  # a shorter limit that applies if the source has never responded
+    once: bool = False  # whether the migration ends as soon as the copy is verified
+    accept_v2_loss: bool = False  # whether to migrate a source that has v2 keys or v2 clients
     copy: str = "auto"  # "auto", "snapshot" or "range"
     overwrite: bool = False  # whether to accept a different cluster as the source
     forward_writes: bool = False  # whether the mirror forwards client writes to the source

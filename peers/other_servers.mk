@@ -4,14 +4,15 @@
 #+  Other servers:
 #+  make hunt                Reproduce known bugs in old etcd versions with fault injection.
 #+                             Example: HUNT="--only 3.5.5 --seed 2"
+#+  make kine-binary         Build .peers/bin/kine, which the tests of a migration from kine need. Requires Go.
 #+  make kine                Test kine with SQLite, and write build/kine-run.html and build/kine-hunt.html.
 
 RELEASES := .peers/bin
 
-.PHONY: releases release-reports hunt kine
+.PHONY: releases release-reports hunt kine kine-binary
 releases: $(RELEASES)/.releases
 
-$(RELEASES)/.releases: $(wildcard peers/*/go.mod peers/*/go.sum) peers/build_older_versions.sh
+$(RELEASES)/.releases: $(wildcard peers/etcd-*/go.mod peers/etcd-*/go.sum) peers/build_older_versions.sh
 	bash peers/build_older_versions.sh $(RELEASES)
 	@touch $@
 
@@ -26,6 +27,12 @@ $(RELEASES)/etcd-3.5.%:
 
 hunt: $(VENV)/.installed-test $(addprefix $(RELEASES)/etcd-,3.5.2 3.5.5 3.5.17)
 	$(BIN)/python -m tests.conformance.old_releases $(HUNT)
+
+kine-binary: $(RELEASES)/kine
+
+$(RELEASES)/kine: peers/kine/go.mod peers/kine/go.sum peers/build_kine.sh
+	bash peers/build_kine.sh $(RELEASES)
+	@touch $@
 
 KINE_VERSION := 0.17.8
 KINE_DEFAULTS := _journal_mode=WAL&_busy_timeout=30000&_synchronous=NORMAL&_txlock=immediate&_stmt_cache_size=20&cache=shared

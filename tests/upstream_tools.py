@@ -38,9 +38,9 @@ def require_raft_extension() -> None:
 
 
 def require_tool(name: str) -> Path:
-    """Return the upstream program ``name``: etcd, etcdctl, etcdutl, benchmark, h2spec, etcd-3.6 or etcd-3.5."""
+    """Return the upstream program ``name``: etcd, etcdctl, etcdutl, benchmark, h2spec, etcd-3.6, etcd-3.5 or kine."""
     path = TOOLS_DIRECTORY / name
     if not path.exists():
-        target = "releases" if name.startswith("etcd-") else "peers"
+        target = "releases" if name.startswith("etcd-") else "kine-binary" if name == "kine" else "peers"
         skip_or_fail(f"upstream {name} is not built: install Go and run `make {target}`")
     return path

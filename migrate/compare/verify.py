@@ -11,15 +11,13 @@ from functools import partial
 from typing import Any
 
 from pyetcd.durable_files import write_atomically
-from pyetcd.remote_cluster.auth import auth_status
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceLost
-from pyetcd.remote_cluster.leases import lease_ids
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised, until_done
 
 from ..errors import MigrateError
 from ..follow.leases import Leases
-from ..follow.users import Users, mirrored_users_and_roles, users_and_roles
+from ..follow.users import Users, comparable
 from ..journal import VERIFIED, Journal
 from .diff import Diff, run_diff
 from .hashes import compare_hashes
@@ -28,6 +26,7 @@ SAVE_INTERVAL_SECONDS = 1.0  # interval for saving the progress
 LEASE_ATTEMPTS = 3
 SETTLE_SECONDS = 0.3
 NO_PROGRESS_TIMEOUT_SECONDS = 60.0  # after this long without progress, the command fails with the last error
+NO_USERS = (False, 1)  # the authentication status of a cluster that has never had a user or a role
 RESULT_FILE_COMPONENT = "the notes of the verification"
 
 
@@ -40,6 +39,7 @@ class Verification:
     def __init__(self, journal: Journal, leases: Leases, users: Users, troubles: ErrorTracker) -> None:
         self.path = journal.folder / VERIFIED
         self.troubles = troubles
+        self._has_snapshots = journal.get("is_etcd", True)
         self.source = leases.source
         self.member = leases.member
         self.leases = leases
@@ -164,8 +164,9 @@ class Verification:
         missing: set[int] | None = None
         extra: set[int] | None = None
         for _ in range(LEASE_ATTEMPTS):
-            self.leases.refresh()
-            local, remote = self.member.leases(), set(lease_ids(self.leases.source))
+            if self.source.has_quorum:  # only a leader knows the remaining TTLs
+                self.leases.refresh()
+            local, remote = self.member.leases(), set(self.leases.source_ids())
             missing = remote - local.keys() if missing is None else missing & (remote - local.keys())
             extra = local.keys() - remote if extra is None else extra & (local.keys() - remote)
             if not (missing or extra):
@@ -177,16 +178,23 @@ class Verification:
     def _users(self) -> dict[str, Any]:
         """Compare users and roles.
 
-        Password hashes cannot be queried. They come from the snapshot that was taken at this auth revision.
+        They are read from a new snapshot, because only a snapshot has the password hashes, and because every request
+        to etcd's Auth API is an entry in the Raft log.
         """
-        self.users.refresh()
-        remote = auth_status(self.source)
-        if remote is None:
+        remote = self.users.source_status() if self.source.has_quorum else None
+        if remote is None and not self._has_snapshots:
             return {"equal": True, "reason": "the source does not report its authentication status"}
         mirrored = self.member.auth()
         local = (mirrored.enabled, mirrored.revision)
-        equal = remote == local and users_and_roles(self.source) == mirrored_users_and_roles(self.member)
-        return {"equal": equal, "source": list(remote), "mirror": list(local), "users": len(mirrored.users)}
+        equal = remote == local == NO_USERS and not (mirrored.users or mirrored.roles)
+        if not equal:
+            fresh = self.users.reread()
+            remote = (fresh.enabled, fresh.revision)
+            if remote != local:  # the users have changed since they were last replicated
+                self.users.replace(fresh)
+                mirrored, local = self.member.auth(), remote
+            equal = comparable(fresh) == comparable(mirrored)
+        return {"equal": equal, "source": list(remote or local), "mirror": list(local), "users": len(mirrored.users)}
 
 
 def _summary(outcome: dict[str, Any]) -> dict[str, Any]:

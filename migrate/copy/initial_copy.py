@@ -13,9 +13,9 @@ from collections.abc import Callable
 
 import grpc
 from pyetcd.durable_files import sync_directory
-from pyetcd.remote_cluster.client import RETRYABLE_CODES, ClusterClient, details
+from pyetcd.remote_cluster.client import ClusterClient, details, is_retryable
 from pyetcd.remote_cluster.errors import SourceLost
-from pyetcd.remote_cluster.leases import granted_seconds
+from pyetcd.remote_cluster.leases import describe_leases, granted_seconds
 from pyetcd.remote_cluster.progress import Progress
 from pyetcd.remote_cluster.snapshot import NoSnapshot, download
 
@@ -23,7 +23,7 @@ from ..errors import MigrateError
 from ..journal import VERIFIED, Journal
 from ..mirror_interface import Builder
 from ..states import PRIMARY_STATES
-from .range_copy import Pages
+from .range_copy import Pages, require_complete_listing
 
 PAGES = "pages.sqlite"
 
@@ -46,6 +46,8 @@ def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Pr
                 raise
             _copy_pages(journal, source, builder, progress)
             journal.note(is_etcd=False)
+    if source.is_kine:
+        journal.note(is_etcd=False, is_kine=True)
     source.identity.check_still_same()  # check that all of the data came from the source
     journal.note(next_ready=True, endpoint=source.endpoint, **source.identity.record())
     for leftover in (journal.folder / "base.db", journal.folder / PAGES):
@@ -66,12 +68,16 @@ def _copy_pages(journal: Journal, source: ClusterClient, builder: Builder, progr
     pages = Pages(journal.folder / PAGES)
     try:
         progress.begin("reading")
+        require_complete_listing(source)
         pages.read(source, progress)
         progress.begin("loading")
-        leases = granted_seconds(source)
+        if source.is_kine:  # kine cannot list leases
+            leases = {each.ID: each.grantedTTL for each in describe_leases(source, pages.lease_ids())}
+        else:
+            leases = granted_seconds(source)
         source.identity.learn(builder.from_keys(pages.rows, pages.revision, leases, journal.folder / "next"))
     except grpc.RpcError as error:
-        if error.code() in RETRYABLE_CODES:
+        if is_retryable(error):
             raise SourceLost(details(error)) from None
         raise MigrateError(f"cannot read the keys of the source: {details(error)}") from None
     finally:

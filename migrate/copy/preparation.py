@@ -6,6 +6,7 @@ from functools import partial
 
 from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
 from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
+from pyetcd.remote_cluster.first_contact import connect
 from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.progress import Progress
 
@@ -15,7 +16,10 @@ from ..journal import Journal
 from ..mirror_interface import Builder
 from ..options import Options
 from ..states import PRIMARY_STATES, State
+from ..v2_usage import refuse_v2_loss
 from .initial_copy import copy, discard_copy, install_copy, retry_while_unreachable
+
+CONNECT_SECONDS = 5.0  # how long the source may be unreachable before the log gives the likely cause
 
 
 class Preparation:
@@ -29,6 +33,7 @@ class Preparation:
         self.builder = builder
         self.identity = identity
         self.source = identity.source
+        self.source.is_kine = bool(journal.get("is_kine"))
         self.troubles = troubles
         self.progress = Progress(options.max_rate)
 
@@ -76,14 +81,26 @@ class Preparation:
                 f"{self.options.data_dir} already contains a member that is not a mirror; choose an empty directory"
             )
         self.journal.enter(State.COPYING, moved_in=None, source=list(self.options.endpoints))
+        if self.options.first_contact_seconds is not None and not self.source.has_answered:
+            self._connect(self.options.first_contact_seconds)
         retry_while_unreachable(
             self._copy_from_the_source,
             self.options.patience,
             lambda problem: self.troubles.record("waiting for the source", problem),
         )
 
-    def _copy_from_the_source(self) -> None:
+    def _connect(self, seconds: float) -> None:
+        """Choose the member to copy. A member without a quorum may lag, so it never replaces an existing mirror."""
         self.progress.begin("waiting for the source")
+        connect(self.source, seconds, without_quorum=self.options.copy != "range" and not self._has_member())
+
+    def _copy_from_the_source(self) -> None:
+        self._connect(CONNECT_SECONDS)
+        if not self.source.has_quorum:
+            text = "mirror: the source has no quorum; copying a surviving member, which may lack the last writes"
+            self.troubles.log.warn(text, member=self.source.endpoint)
+        if not (self.options.accept_v2_loss or self.source.is_kine or self._has_member()):
+            refuse_v2_loss(self.source)
         self.identity.settle()
         copy(self.journal, self.source, self.builder, self.progress, self.options.copy)
 

@@ -17,9 +17,11 @@ import grpc
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, is_compacted
+from pyetcd.remote_cluster.kine import HEALTH_KEY
 from pyetcd.remote_cluster.progress import Progress
 
 from ..compare.diff import PAGE, next_size
+from ..errors import MigrateError
 
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS kv (mod INTEGER, number INTEGER, body BLOB, PRIMARY KEY (mod, number)) WITHOUT ROWID;
@@ -69,6 +71,10 @@ class Pages:
             main = mod
             yield main, sub, body
 
+    def lease_ids(self) -> set[int]:
+        """Return the IDs of the leases that the copied keys have."""
+        return {kv.KeyValue.FromString(body).lease for (body,) in self._db.execute("SELECT body FROM kv")} - {0}
+
     def forget(self) -> None:
         """Delete all rows, so that the copy starts over."""
         with self._db:
@@ -96,6 +102,17 @@ class Pages:
         with self._db:
             self._db.executemany("INSERT INTO kv VALUES (?, ?, ?)", rows)
             self._db.executemany("INSERT OR REPLACE INTO place VALUES (?, ?)", position.items())
+
+
+def require_complete_listing(source: ClusterClient) -> None:
+    """Raise MigrateError if the source is a kine version that silently omits keys from a request for all keys."""
+    if source.is_kine and source.range(rpc.RangeRequest(key=HEALTH_KEY)).kvs:
+        first = source.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True))
+        if not first.kvs:
+            raise MigrateError(
+                "this kine version cannot list all keys; serve its database with kine 0.17 or later, and migrate from "
+                "that server"
+            )
 
 
 def serialize_with_defaults(each: kv.KeyValue) -> bytes:

@@ -39,9 +39,13 @@ class Leases:
         with self._lock:
             self.known = self.member.leases()
 
+    def source_ids(self) -> list[int]:
+        """Return the IDs of the source's leases. kine cannot list them, but the mirror has learned them from keys."""
+        return list(self.member.leases()) if self.source.is_kine else lease_ids(self.source)
+
     def refresh(self) -> dict[int, float]:
         """Replicate lease grants, lease deletions and remaining TTLs. Return the remaining TTLs by lease ID."""
-        described = {each.ID: each for each in describe_leases(self.source, lease_ids(self.source))}
+        described = {each.ID: each for each in describe_leases(self.source, self.source_ids())}
         self.source.identity.check_still_same()  # check that the responses came from the source
         with self._lock:
             known = self.member.leases()

@@ -11,9 +11,11 @@ import queue
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Any
 
 import grpc
+from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import WATCH, ClusterClient, details
@@ -26,6 +28,7 @@ from .leases import Leases
 
 STREAM = -1  # the watch ID in the response to a progress request
 PROGRESS_SECONDS = 0.25  # interval between progress requests
+POLL_TIMEOUT_SECONDS = 1.0  # timeout for reading the revision of a source that ignores progress requests
 SILENCE_SECONDS = 5.0  # an endpoint that is silent for this long is abandoned
 BATCH = 256  # maximum number of transactions per WAL write
 MAX_PENDING = 512  # maximum number of transactions that are received but not applied
@@ -50,6 +53,7 @@ class FollowSession:
         self._last_response_at = time.monotonic()
         self._call: Any = None
         self._has_progress_response = False  # whether the source has responded to a progress request
+        self._is_created = self._knows_revision = False
         self._stopped = threading.Event()
 
     def run(self, current: Callable[[], object]) -> None:
@@ -82,18 +86,35 @@ class FollowSession:
     # -- requests to the source -------------------------------------------------------------------------------------
 
     def _requests(self) -> Iterator[bytes]:
+        end, start = self.source.end_of_keys, self.transactions.last
         create = rpc.WatchCreateRequest(
-            key=b"\0", range_end=b"\0", start_revision=self.transactions.last, progress_notify=True, fragment=True
+            key=b"\0", range_end=end, start_revision=start, progress_notify=True, fragment=True
         )
         yield rpc.WatchRequest(create_request=create).SerializeToString()
         progress = rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()).SerializeToString()
+        attempts = 0
         while not self._stopped.is_set():
             try:
                 if self._outbox.get(timeout=PROGRESS_SECONDS) is None:
                     return
             except queue.Empty:
-                if self.lag.ask():
+                if not self.lag.ask():
+                    continue
+                attempts += 1
+                # etcd's gRPC proxy logs an error for each progress request, so unanswered requests become rarer.
+                if self._has_progress_response or attempts.bit_count() == 1:
                     yield progress
+                if attempts > 1 and self._is_created and not self._has_progress_response:
+                    self._poll_revision()
+
+    def _poll_revision(self) -> None:
+        """Read the revision of a source that does not respond to progress requests, such as etcd's gRPC proxy."""
+        with suppress(grpc.RpcError, SourceLost):  # a source that stays silent ends the session
+            revision = self.source.only(self.endpoint, POLL_TIMEOUT_SECONDS).revision()
+            self.lag.answered(revision)
+            self._knows_revision = True
+            if revision <= self.transactions.last:  # otherwise the watch must show that it is alive
+                self._last_response_at = time.monotonic()
 
     # -- responses from the source ----------------------------------------------------------------------------------
 
@@ -114,6 +135,7 @@ class FollowSession:
 
     def _handle_response(self, response: rpc.WatchResponse) -> None:
         if response.created:  # the stream may be on a new connection
+            self.source.has_quorum = self._is_created = True  # the watch requires a leader
             self.source.identity.check_still_same(self.endpoint)
         if response.compact_revision:
             raise SourceCompacted(
@@ -123,11 +145,16 @@ class FollowSession:
         if response.canceled:
             self.source.discard_tokens()
             raise SourceLost(f"{self.endpoint} canceled the watch: {response.cancel_reason or 'no reason given'}")
+        for event in response.events if self.source.is_kine else ():
+            if event.type == kvpb.Event.PUT:
+                self.lag.written_at = time.monotonic()
+            else:  # kine can report the lease of a deleted key
+                event.kv.lease = 0
         for transaction in self.transactions.take(response):
             self._inbox.put(transaction)
         if response.watch_id == STREAM:
             self.lag.answered(response.header.revision)
-            self._has_progress_response = True
+            self._has_progress_response = self._knows_revision = True
         else:
             self.lag.seen(response.header.revision)
 
@@ -144,7 +171,7 @@ class FollowSession:
             self.lag.reached(self.replica.revision)
             if time.monotonic() - self._last_response_at > SILENCE_SECONDS:
                 raise SourceLost(f"{self.endpoint} has not responded for {SILENCE_SECONDS:.0f} s") from None
-            return self._has_progress_response
+            return self._knows_revision
         batch, failure = self._batch(first)
         if batch:
             different = self.replica.mirror(self._encode(batch))

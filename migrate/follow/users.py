@@ -8,7 +8,7 @@ from typing import Any
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.auth import AUTH, auth_status
+from pyetcd.remote_cluster.auth import AUTH, AuthPoller, read_auth_status
 from pyetcd.remote_cluster.client import ClusterClient
 
 from ..mirror_interface import FencedMember
@@ -20,26 +20,34 @@ class Users:
     def __init__(self, source: ClusterClient, member: FencedMember, reread: Callable[[], mirror.MirroredAuth]) -> None:
         self.source = source
         self.member = member
-        self._reread = reread
+        self.reread = reread
+        self._poller = AuthPoller(source)
 
     def refresh(self) -> bool:
         """Replicate users and roles if they have changed, and return whether they had changed."""
         if self.are_current():
             return False
-        fresh = self._reread()
+        self.replace(self.reread())
+        return True
+
+    def replace(self, fresh: mirror.MirroredAuth) -> None:
+        """Give the mirror the users and roles that have just been read from the source."""
         self.source.identity.check_still_same()  # check that the responses came from the source
         self.member.mirror([mirror.MirrorRequest(auth=fresh).SerializeToString()])
-        return True
+
+    def source_status(self) -> tuple[bool, int] | None:
+        """Return whether the source has authentication enabled and its auth revision, or None if that is unknown."""
+        return self._poller.status(fresh=True)
 
     def are_current(self) -> bool:
         """Return whether the mirror has the source's auth revision. The result is True if the source reports none."""
-        remote, local = auth_status(self.source), self.member.auth()
+        remote, local = self.source_status(), self.member.auth()
         return remote is None or remote == (local.enabled, local.revision)
 
 
 def auth_by_api(source: ClusterClient) -> mirror.MirroredAuth:
     """Return the users and roles that the Auth API exposes, which excludes passwords."""
-    enabled, revision = auth_status(source) or (False, 1)
+    enabled, revision = read_auth_status(source) or (False, 1)
     known = users_and_roles(source)
     users = [authpb.User(name=name.encode(), roles=roles) for name, roles in known["users"].items()]
     roles = [
@@ -80,10 +88,10 @@ def permissions(perms: Any) -> list[tuple[int, str, str]]:
     return sorted((int(p.permType), p.key.hex(), p.range_end.hex()) for p in perms)
 
 
-def mirrored_users_and_roles(member: FencedMember) -> dict[str, Any]:
-    """Return the mirror's users and roles in the form of ``users_and_roles``."""
-    auth = member.auth()
+def comparable(auth: mirror.MirroredAuth) -> dict[str, Any]:
+    """Return the contents of ``auth`` in a form that does not depend on their order."""
     return {
-        "users": {user.name.decode(): sorted(user.roles) for user in auth.users},
-        "roles": {role.name.decode(): permissions(role.keyPermission) for role in auth.roles if role.name != b"root"},
+        "status": (auth.enabled, auth.revision),
+        "users": {user.name: (sorted(user.roles), user.password) for user in auth.users},
+        "roles": {role.name: permissions(role.keyPermission) for role in auth.roles if role.name != b"root"},
     }

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 import grpc
-from pyetcd.remote_cluster.client import RETRYABLE_CODES, ClusterClient, details
+from pyetcd.remote_cluster.client import ClusterClient, details, is_retryable
 from pyetcd.remote_cluster.error_tracker import describe_error
 from pyetcd.remote_cluster.leases import KEEP_ALIVE
 
@@ -62,6 +62,9 @@ class Forward:
         threading.Thread(target=self._query_revision, args=(known,), daemon=True).start()
 
     def _query_revision(self, known: OnRevision) -> None:
+        if not self.source.has_quorum:  # the revision of a surviving member would not make a read linearizable
+            known(0, "etcdserver: no leader")
+            return
         try:
             known(self.source.revision(), "")
         except Exception as error:  # a client is waiting, so report every kind of error
@@ -90,7 +93,7 @@ class Forward:
 
     def _report_error(self, endpoint: str, error: grpc.RpcError, on_response: OnResponse) -> None:
         self.source.met(endpoint, error)
-        if error.code() in RETRYABLE_CODES:
+        if is_retryable(error):
             self.source.next_endpoint(endpoint)
         on_response(b"", error.code().value[0], details(error))
 

@@ -1,0 +1,40 @@
+"""The results of the checks before a migration, which both migration methods report in the same form."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+OK, WARNING, BLOCKER = "ok", "warning", "blocker"
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """The result of one check before a migration. ``level`` is ok, warning or blocker."""
+
+    what: str
+    level: str
+    text: str
+
+
+class PlanResult:
+    """The results of the checks before a migration, and whether they allow the migration."""
+
+    __slots__ = ()
+    findings: Sequence[Finding]
+
+    @property
+    def possible(self) -> bool:
+        return all(each.level != BLOCKER for each in self.findings)
+
+    def verdict(self) -> dict[str, Any]:
+        """Return the JSON fields that say whether the migration is possible and list the findings."""
+        result = [{"what": each.what, "level": each.level, "text": each.text} for each in self.findings]
+        return {"possible": self.possible, "findings": result}
+
+    def format_with_findings(self, lines: Iterable[str]) -> str:
+        """Format the findings, then ``lines``, and then the overall result."""
+        found = [f"{each.level:8} {each.what}: {each.text}" for each in self.findings]
+        end = "possible" if self.possible else "not possible: fix the blockers listed above"
+        return "\n".join([*found, "", *lines, "", end])

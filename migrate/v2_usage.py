@@ -1,0 +1,66 @@
+"""Detect keys and clients of etcd's v2 API, which etcd 3.4 and 3.5 serve with --enable-v2. pyetcd has no v2 API."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.metrics import samples
+
+from .errors import MigrateError
+from .findings import BLOCKER, OK, WARNING, Finding
+
+MAX_NAMES = 3
+WRITES = ("PUT", "POST", "DELETE")
+ADVICE = "Move these clients and their data to the v3 API first, or pass --accept-v2-loss"
+
+
+def check_v2(source: ClusterClient, endpoints: Iterable[str], *, accept_loss: bool) -> Iterator[Finding]:
+    """Check each of the endpoints, because only some members may serve the v2 API."""
+    with ThreadPoolExecutor() as pool:
+        found = [each for each in pool.map(partial(_signs_of_use, source), endpoints) if each is not None]
+    signs = list(dict.fromkeys(sign for each in found for sign in each))
+    if signs:
+        text = f"the cluster has {' and '.join(signs)}. pyetcd has no v2 API, so the v2 keys are not migrated"
+        yield Finding("v2 API", WARNING, text) if accept_loss else Finding("v2 API", BLOCKER, f"{text}. {ADVICE}")
+    elif found:
+        yield Finding("v2 API", OK, "enabled, but it has no keys, and no client has written to it")
+
+
+def refuse_v2_loss(source: ClusterClient) -> None:
+    """Raise MigrateError if the source has keys or clients of the v2 API."""
+    for finding in check_v2(source, source.endpoints, accept_loss=False):
+        if finding.level == BLOCKER:
+            raise MigrateError(finding.text)
+
+
+def _signs_of_use(source: ClusterClient, endpoint: str) -> list[str] | None:
+    """Describe the v2 keys and clients of one member. Return None if the member does not serve the v2 API."""
+    response = source.http_response("/v2/keys/", endpoint)
+    try:
+        listing = json.loads(response.body) if response else None
+    except ValueError:
+        return None
+    if not isinstance(listing, dict) or not ("action" in listing or "errorCode" in listing):
+        return None
+    return [*_keys(listing), *_clients(source.http_get("/metrics", endpoint))]
+
+
+def _keys(listing: dict[str, object]) -> Iterator[str]:
+    root = listing.get("node")
+    if not isinstance(root, dict):  # The v2 API has its own users, for which the migration has no credentials.
+        yield f"v2 keys that cannot be listed ({listing.get('message')!r})"
+    elif names := sorted(repr(each.get("key")) for each in root.get("nodes", ())):
+        more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+        yield f"v2 keys ({', '.join(names[:MAX_NAMES])}{more})"
+
+
+def _clients(metrics: bytes | None) -> Iterator[str]:
+    """Describe the clients. Writes also reveal hidden keys. Reads do not count, because this check is itself a read."""
+    if any(each.value for each in samples(metrics, "etcd_http_received_total") if each.labels.get("method") in WRITES):
+        yield "clients that have written through the v2 API"
+    if any(each.value for each in samples(metrics, "etcd_debugging_store_watchers")):
+        yield "clients that watch v2 keys"
