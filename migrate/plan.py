@@ -1,14 +1,11 @@
 """Plan a migration by inspecting the source and this machine.
 
-The plan reports what is preserved and what blocks the migration.
+The plan reports what is preserved, who uses the source, and what would make ``start`` or ``cutover`` fail.
 """
 
 from __future__ import annotations
 
-import os
-import shutil
-from collections.abc import Iterable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -16,25 +13,24 @@ from typing import Any
 
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.auth import AUTH, auth_status
-from pyetcd.remote_cluster.client import ALARM, AUTH_ADVICE, ClusterClient, details, is_unimplemented
-from pyetcd.remote_cluster.errors import SourceLost
-from pyetcd.remote_cluster.leases import LEASES, describe_leases
-from pyetcd.remote_cluster.snapshot import SNAPSHOT
+from pyetcd.remote_cluster.auth import is_auth_enabled
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.error_tracker import describe_error
+from pyetcd.remote_cluster.first_contact import choose_endpoint, connect, probe_endpoints
 
+from . import source_checks as checks
 from .errors import MigrateError
+from .findings import BLOCKER, OK, WARNING, Finding, PlanResult
+from .machine_checks import check_disk, check_ports, check_quota
+from .source_usage import SourceUsage, fence_effect, observe_usage
+from .v2_usage import check_v2
 
-OK, WARNING, BLOCKER = "ok", "warning", "blocker"
-RELIABLE_PROGRESS = (3, 5, 13)
-OLDEST = (3, 4, 0)
-COPIES = 3  # disk space as a multiple of the source's size: the snapshot, the new data directory and the old one
-SHORT_TTL = 10
 TIMEOUT_SECONDS = 5.0  # short, because a user is waiting for the plan
-NO_RESPONSE, REJECTED = "does not respond: ", "rejected the status request: "
-DEFAULT_QUOTA = 2 << 30
+KEYS = "all keys, with their values, create and mod revisions, versions and lease IDs"
+HISTORY = "the revision history since the last compaction, so that watches can resume"
 PRESERVED = (
-    "all keys, with their values, create and mod revisions, versions and lease IDs",
-    "the revision history since the last compaction, so that watches can resume",
+    KEYS,
+    HISTORY,
     "leases, with their IDs, granted TTLs and remaining TTLs",
     "users, roles, permissions and password hashes",
 )
@@ -42,8 +38,19 @@ NOT_PRESERVED = (
     "cluster and member IDs (the new member has its own IDs)",
     "auth tokens (clients authenticate again)",
     "alarms (they belong to the old members)",
-    "open watch streams (clients reconnect and resume from their last revision)",
+    "connections and watch streams (once a client has the new address, it resumes from its last revision)",
 )
+KINE_PRESERVED = (
+    "all keys, with their values and their create and mod revisions, which are Kubernetes resource versions",
+    "the TTLs of keys, which start over when the new member begins to accept writes",
+)
+KINE_STEPS = (
+    "check that the replication lag is small and that a recent verification has passed",
+    "check that clients have stopped writing to kine, which cannot be fenced",
+    "read kine's last revision and wait until the mirror has it",
+    "make this member the primary and complete the migration; writes are not replicated back to kine",
+)
+CLOCK = Finding("clock", OK, "clocks do not need to be synchronized, because lease TTLs are copied as durations")
 FENCES = {
     "auth": "revoke write access for all users except root, and enable authentication if it is disabled",
     "nospace": "raise the NOSPACE alarm during the cutover, which blocks puts but not deletes or lease expiry",
@@ -54,58 +61,45 @@ FENCES = {
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
-    """The result of one check before a migration. ``level`` is ok, warning or blocker."""
-
-    what: str
-    level: str
-    text: str
-
-
-class PlanResult:
-    """The results of the checks before a migration, and whether they allow the migration."""
-
-    __slots__ = ()
-    findings: Sequence[Finding]
-
-    @property
-    def possible(self) -> bool:
-        return all(each.level != BLOCKER for each in self.findings)
-
-    def verdict(self) -> dict[str, Any]:
-        """Return the JSON fields that say whether the migration is possible and list the findings."""
-        result = [{"what": each.what, "level": each.level, "text": each.text} for each in self.findings]
-        return {"possible": self.possible, "findings": result}
-
-    def format_with_findings(self, lines: Iterable[str]) -> str:
-        """Format the findings, then ``lines``, and then the overall result."""
-        found = [f"{each.level:8} {each.what}: {each.text}" for each in self.findings]
-        end = "possible" if self.possible else "not possible: fix the blockers listed above"
-        return "\n".join([*found, "", *lines, "", end])
-
-
-@dataclass(frozen=True, slots=True)
 class Plan(PlanResult):
+    """The plan of a migration. ``fence`` is "" if there will be no cutover, and ``usage`` is None if it is unknown."""
+
     findings: Sequence[Finding]
     fence: str
+    copy: str = "auto"
+    is_kine: bool = False
+    usage: SourceUsage | None = None
+
+    @property
+    def preserved(self) -> list[str]:
+        return [each for each in (KINE_PRESERVED if self.is_kine else PRESERVED) if each not in self.not_preserved]
+
+    @property
+    def not_preserved(self) -> list[str]:
+        if self.is_kine:
+            return [HISTORY, NOT_PRESERVED[-1]]
+        return [HISTORY, *NOT_PRESERVED] if self.copy == "range" else list(NOT_PRESERVED)
+
+    @property
+    def steps(self) -> list[str]:
+        if not self.fence:
+            return []
+        return list(KINE_STEPS) if self.is_kine else cutover_steps(self.fence)
 
     def as_dict(self) -> dict[str, Any]:
         return {
             **self.verdict(),
-            "kept": list(PRESERVED),
-            "not_kept": list(NOT_PRESERVED),
-            "cutover": cutover_steps(self.fence),
+            "kept": self.preserved,
+            "not_kept": self.not_preserved,
+            "cutover": self.steps,
+            "usage": self.usage and self.usage.as_dict(),
         }
 
     def text(self) -> str:
-        lines = [
-            "preserved:",
-            *(f"  {each}" for each in PRESERVED),
-            "not preserved:",
-            *(f"  {each}" for each in NOT_PRESERVED),
-        ]
-        lines += ["cutover steps:"]
-        lines += [f"  {n}. {step}" for n, step in enumerate(cutover_steps(self.fence), 1)]
+        lines = ["preserved:", *(f"  {each}" for each in self.preserved)]
+        lines += ["not preserved:", *(f"  {each}" for each in self.not_preserved)]
+        if self.steps:
+            lines += ["cutover steps:", *(f"  {n}. {step}" for n, step in enumerate(self.steps, 1))]
         return self.format_with_findings(lines)
 
 
@@ -123,178 +117,95 @@ def cutover_steps(fence: str) -> list[str]:
     ]
 
 
-def make_plan(source: ClusterClient, data_dir: Path, quota_bytes: int, fence: str, obstacle: str = "") -> Plan:
+def make_plan(
+    source: ClusterClient,
+    data_dir: Path,
+    quota_bytes: int,
+    fence: str,
+    obstacle: str = "",
+    *,
+    listen_urls: Sequence[str] = (),
+    copy: str = "auto",
+    once: bool = False,
+    accept_v2_loss: bool = False,
+) -> Plan:
     """Inspect the source and this machine without changing anything.
 
-    ``quota_bytes`` is the member's --quota-backend-bytes. ``obstacle`` is the reason why its data directory is
-    unusable, if there is one.
+    ``quota_bytes`` and ``listen_urls`` are settings of the new member. ``obstacle`` is the reason why its data
+    directory is unusable, if there is one. The other arguments are options of ``start`` and ``cutover``.
     """
-    findings = [Finding("directory", BLOCKER, obstacle)] if obstacle else []
+    fence = "" if once else fence
     source.patience = TIMEOUT_SECONDS
-    members = _members(source)
+    findings = [Finding("directory", BLOCKER, obstacle)] if obstacle else []
+    members, responding = _contact(source)
     findings += members
-    if reason := _unreachable_reason(members):
-        return Plan([*findings, Finding("source", BLOCKER, reason)], fence)
-    return Plan(findings + _check_cluster(source, data_dir, quota_bytes), fence)
+    if not responding:
+        return Plan([*findings, *check_ports(listen_urls)], fence, copy)
+    if len(responding) > 1:
+        findings += _run("endpoints", partial(checks.check_one_cluster, source))
+    findings += checks.check_quorum(source, once=once, copy=copy)
+    findings += _run("base copy", partial(checks.check_copy, source, copy))
+    usage = None
+    if not source.is_kine:
+        findings += _check_etcd(source, fence)
+        findings += check_v2(source, responding, accept_loss=accept_v2_loss)
+        usage, observed = _observe(source, fence)
+        findings += observed
+    elif fence:
+        text = "kine cannot be fenced, so stop the API server before the cutover. The cutover cannot be rolled back"
+        findings.append(Finding("fence", WARNING, text))
+    findings += _run("disk", partial(_check_size, source, data_dir, quota_bytes))
+    return Plan([*findings, *check_ports(listen_urls), CLOCK], fence, copy, source.is_kine, usage)
 
 
-def _unreachable_reason(members: Sequence[Finding]) -> str:
-    """Return the reason why the source cannot be inspected, or "" if any member has reported its status."""
-    if not all(each.text.startswith((NO_RESPONSE, REJECTED)) for each in members):
-        return ""
-    refusals = (each.text.removeprefix(REJECTED) for each in members if each.text.startswith(REJECTED))
-    return next(refusals, "no endpoint responds; check --from, and use https:// if the source requires TLS")
+def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:
+    """Choose an endpoint. Return the findings about the members, and the responding endpoints if one can be used."""
+    try:
+        probes = probe_endpoints(source)
+        findings = list(checks.check_members(source, probes))
+        if not choose_endpoint(source, probes, without_quorum=True):
+            text = "no voting member responds; check --from and the reasons above"
+            return [*findings, Finding("source", BLOCKER, text)], []
+        if not source.has_quorum:  # Wait for an election that may be in progress.
+            connect(source, TIMEOUT_SECONDS, without_quorum=True)
+        source.status()  # Raise the error of a source that requires a login.
+    except (grpc.RpcError, MigrateError) as error:
+        return [Finding("source", BLOCKER, describe_error(error))], []
+    return findings, [name for name, each in probes.items() if isinstance(each, rpc.StatusResponse)]
 
 
-def _check_cluster(source: ClusterClient, data_dir: Path, quota_bytes: int) -> list[Finding]:
-    """Run all checks other than the member checks."""
-    findings: list[Finding] = []
-    for check in (_snapshot, _alarms, _auth, _leases):
-        try:
-            findings += check(source)
-        except (grpc.RpcError, SourceLost) as error:
-            text = details(error) if isinstance(error, grpc.RpcError) else str(error)
-            findings.append(Finding(check.__name__.strip("_"), BLOCKER, text))
-    findings += _disk_and_quota(source, data_dir, quota_bytes)
-    findings.append(
-        Finding("clock", OK, "clocks do not need to be synchronized, because lease TTLs are copied as durations")
-    )
+def _run(what: str, check: Callable[[], Iterable[Finding]]) -> list[Finding]:
+    """Run a check, and report an error as a blocker."""
+    try:
+        return list(check())
+    except (grpc.RpcError, MigrateError) as error:
+        return [Finding(what, BLOCKER, describe_error(error))]
+
+
+def _check_etcd(source: ClusterClient, fence: str) -> list[Finding]:
+    findings = _run("alarms", partial(checks.check_alarms, source, once=not fence))
+    findings += _run("auth", partial(checks.check_auth, source, fence))
+    findings += _run("leases", partial(checks.check_leases, source))
+    if fence and source.has_quorum:
+        findings += _run("migration lock", partial(checks.check_migration_lock, source))
     return findings
 
 
-def _members(source: ClusterClient) -> list[Finding]:
-    """Query all members concurrently, so that unreachable members cost only one timeout."""
-    with ThreadPoolExecutor(len(source.endpoints)) as pool:
-        return list(pool.map(partial(_member, source), source.endpoints))
+def _check_size(source: ClusterClient, data_dir: Path, quota_bytes: int) -> list[Finding]:
+    size = source.status().dbSize
+    return [check_disk(data_dir, size), check_quota(quota_bytes, size)]
 
 
-def _member(source: ClusterClient, endpoint: str) -> Finding:
-    what = f"member {endpoint}"
+def _observe(source: ClusterClient, fence: str) -> tuple[SourceUsage | None, list[Finding]]:
+    """Find out who uses the source, and what the cutover does to the clients that remain there."""
+    if not source.has_quorum:
+        return None, []
     try:
-        status = source.status(endpoint)
-    except grpc.RpcError as error:
-        return Finding(what, WARNING, REJECTED + details(error))
-    except MigrateError as error:
-        return Finding(what, WARNING, f"{NO_RESPONSE}{error}")
-    version = parse_version(status.version)
-    text = f"etcd {status.version}, {status.dbSize} bytes, revision {status.header.revision}"
-    if version is None:
-        return Finding(what, WARNING, f"version {status.version!r} is not a known etcd version and has not been tested")
-    if version < OLDEST:
-        return Finding(
-            what, BLOCKER, f"version {status.version!r} is not supported; upgrade the source to etcd 3.4 or later"
-        )
-    if status.isLearner:
-        return Finding(what, WARNING, text + "; this member is a learner, so the mirror cannot replicate from it")
-    if version < RELIABLE_PROGRESS:
-        return Finding(
-            what, WARNING, text + "; versions before 3.5.13 can cause the replication lag to be underreported"
-        )
-    return Finding(what, OK, text)
-
-
-def _snapshot(source: ClusterClient) -> Iterator[Finding]:
-    """Start a snapshot and cancel it, to verify that the RPC exists and that the user may call it."""
-    stream = source.download(SNAPSHOT, rpc.SnapshotRequest(), source.endpoint)
-    try:
-        first = next(iter(map(rpc.SnapshotResponse.FromString, stream)))
-    except grpc.RpcError as error:
-        if is_unimplemented(error):
-            text = (
-                "the source does not support snapshots, so it is copied with range requests, without its revision "
-                "history, the order of keys within transactions, or password hashes"
-            )
-            yield Finding("base copy", WARNING, text)
-        else:
-            yield Finding("base copy", BLOCKER, f"{source.endpoint} rejected the snapshot request: {details(error)}")
-        return
-    finally:
-        stream.cancel()
-    yield Finding("base copy", OK, f"uses a snapshot of about {len(first.blob) + first.remaining_bytes} bytes")
-
-
-def active_alarms(client: ClusterClient) -> list[str]:
-    """Return the distinct names of the active alarms."""
-    response = client.call(ALARM, rpc.AlarmRequest(), rpc.AlarmResponse.FromString)
-    return sorted({rpc.AlarmType.Name(each.alarm) for each in response.alarms})
-
-
-def _alarms(source: ClusterClient) -> Iterator[Finding]:
-    raised = active_alarms(source)
-    if "CORRUPT" in raised:
-        yield Finding(
-            "alarms",
-            BLOCKER,
-            "the source has a CORRUPT alarm, so its members have different data; repair the source first",
-        )
-    elif raised:
-        yield Finding("alarms", WARNING, f"the source has active alarms that are not copied: {', '.join(raised)}")
-    else:
-        yield Finding("alarms", OK, "none")
-
-
-def is_root(client: ClusterClient) -> bool:
-    """Return whether the client's user has the ``root`` role."""
-    request = rpc.AuthUserGetRequest(name=client.access.user)
-    return "root" in client.call(AUTH + "UserGet", request, rpc.AuthUserGetResponse.FromString).roles
-
-
-def _auth(source: ClusterClient) -> Iterator[Finding]:
-    status = auth_status(source)
-    if status is None:
-        yield Finding("auth", WARNING, "the source does not report whether authentication is enabled")
-    elif not status[0]:
-        yield Finding("auth", OK, "disabled")
-    elif not source.access.user:
-        yield Finding("auth", BLOCKER, f"enabled; {AUTH_ADVICE}")
-    else:
-        has_root = is_root(source)
-        text = f"enabled; the user {source.access.user} {'has' if has_root else 'needs'} the root role"
-        yield Finding("auth", OK if has_root else BLOCKER, text)
-
-
-def _leases(source: ClusterClient) -> Iterator[Finding]:
-    ids = source.call(LEASES, rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse.FromString).leases
-    sample = describe_leases(source, (each.ID for each in ids[:200]))
-    shortest = min((each.grantedTTL for each in sample), default=0)
-    text = f"{len(ids)} active" + (f"; the shortest TTL is {shortest} s" if shortest else "")
-    if 0 < shortest < SHORT_TTL:
-        yield Finding(
-            "leases", WARNING, f"{text}, so clients must reconnect to this member within that time after the cutover"
-        )
-    else:
-        yield Finding("leases", OK, text)
-
-
-def free_space(folder: Path) -> tuple[Path, int]:
-    """Return the nearest existing directory at or above ``folder``, and its free space in bytes."""
-    existing = next(each for each in (folder, *folder.parents) if each.exists())
-    return existing, shutil.disk_usage(existing).free
-
-
-def _disk_and_quota(source: ClusterClient, data_dir: Path, quota_bytes: int) -> Iterator[Finding]:
-    try:
-        size = source.status().dbSize
-    except (grpc.RpcError, MigrateError):
-        return
-    existing, free = free_space(data_dir)
-    enough = free > COPIES * size and os.access(existing, os.W_OK)
-    yield Finding(
-        "disk",
-        OK if enough else BLOCKER,
-        f"{free} bytes are free in {existing}, and {COPIES * size} bytes are required",
-    )
-    quota = quota_bytes or DEFAULT_QUOTA
-    if 0 < quota <= size:
-        text = f"the source has {size} bytes, but the new member's quota is {quota} bytes; raise --quota-backend-bytes"
-        yield Finding("quota", BLOCKER, text)
-    else:
-        yield Finding("quota", OK, "large enough" if quota > 0 else "unlimited")
-
-
-def parse_version(text: str) -> tuple[int, int, int] | None:
-    """Parse a version such as ``3.7.1``. Return None if ``text`` is not an etcd version."""
-    parts = text.split("-")[0].split(".")
-    if len(parts) != 3 or not all(part.isdigit() for part in parts):
-        return None
-    return int(parts[0]), int(parts[1]), int(parts[2])
+        usage, auth_enabled = observe_usage(source), bool(is_auth_enabled(source))
+    except (grpc.RpcError, MigrateError) as error:
+        return None, [Finding("direct clients", WARNING, f"unknown: {describe_error(error)}")]
+    level = WARNING if usage.has_clients else OK
+    findings = [Finding(what, level if what == "direct clients" else OK, text) for what, text in usage.describe()]
+    if fence:
+        findings.append(Finding("clients that remain at the source", level, fence_effect(fence, auth_enabled)))
+    return usage, findings

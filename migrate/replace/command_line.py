@@ -8,7 +8,8 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-from ..plan import parse_version
+from pyetcd.remote_cluster.versions import parse_version
+
 from .cluster_view import OLDER_RELEASES, ClusterView, MemberAddress, MemberPair, MemberView
 from .member_pairs import peer_host
 

@@ -63,6 +63,20 @@ class Launcher:
         succeeded = bool(self._run) and process is not None and process.poll() == 0
         return succeeded and time.monotonic() - since > START_GRACE_SECONDS
 
+    def describe_members(self, places: Sequence[MemberAddress]) -> str:
+        """Tell the user where the members' command lines and logs are, and which members have no supervisor."""
+        lines = []
+        for place in places:
+            files = {"command line": self._directory / f"{place.name}.command", "log": self._log(place)}
+            found = [f"{what} in {file}" for what, file in files.items() if file.exists()]
+            lines.append(f"  {place.name}: {', '.join([*place.client_urls, *found])}")
+        if not self._run or "{command}" in self._run:
+            lines.append(
+                "No process supervisor restarts these members after a crash or a reboot. Copy their command lines "
+                "into a supervisor such as systemd."
+            )
+        return "\n".join(lines)
+
     def _print_command(self, place: MemberAddress, words: Sequence[str]) -> None:
         text = quote_command(words)
         if text not in self._printed:

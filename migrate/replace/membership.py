@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TypeVar
@@ -14,6 +14,8 @@ from pyetcd.remote_cluster.errors import Diverged, SourceLost, WrongCluster
 
 from ..compare.hashes import HASH_KV
 from ..errors import MigrateError
+from ..findings import Finding
+from ..v2_usage import check_v2
 from .cluster_view import ClusterView, MemberView
 from .member_http import command_of, raft_members
 
@@ -111,6 +113,11 @@ class Membership:
     def command_of(self, member: MemberView) -> list[str]:
         """Return a member's command line, or an empty list if the member does not report it."""
         return next(filter(None, (command_of(url, self.access) for url in member.client_urls)), [])
+
+    def check_v2(self, view: ClusterView, *, accept_loss: bool) -> Iterator[Finding]:
+        """Check the responding members for keys and clients of the v2 API."""
+        endpoints = [normalize_endpoint(url) for each in view.members if each.answers for url in each.client_urls]
+        return check_v2(self._all_members, endpoints, accept_loss=accept_loss)
 
     def raft_members(self, view: ClusterView) -> frozenset[int]:
         """Return the IDs of the members that take part in Raft, which can differ from the member list.

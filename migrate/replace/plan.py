@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ..plan import Finding, PlanResult
+from ..findings import Finding, PlanResult
 from ..ui.formatting import duration, size
 from .cluster_view import ClusterView, MemberPair
 from .member_pairs import peer_host
@@ -86,8 +86,9 @@ def _is_idle(step: ReplaceStep, view: ClusterView, exchange: MemberPair) -> bool
 
 
 def make_replace_plan(
-    membership: Membership, view: ClusterView, exchanges: Sequence[MemberPair], folder: Path
+    membership: Membership, view: ClusterView, exchanges: Sequence[MemberPair], folder: Path, accept_v2_loss: bool
 ) -> ReplacePlan:
     steps, largest = remaining_steps(view, exchanges), max((each.size for each in view.members), default=0)
     count = sum(next_step(view, each) is not None for each in exchanges)
-    return ReplacePlan(run_preflight_checks(membership, view, exchanges, folder), steps, largest, count)
+    findings = run_preflight_checks(membership, view, exchanges, folder)
+    return ReplacePlan([*findings, *membership.check_v2(view, accept_loss=accept_v2_loss)], steps, largest, count)

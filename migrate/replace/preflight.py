@@ -8,11 +8,14 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import grpc
-from pyetcd.remote_cluster.auth import auth_status
+from pyetcd.remote_cluster.alarms import active_alarms
+from pyetcd.remote_cluster.auth import has_root_role, is_auth_enabled
 from pyetcd.remote_cluster.client import AUTH_ADVICE, details
+from pyetcd.remote_cluster.versions import parse_version
 
 from ..errors import MigrateError
-from ..plan import BLOCKER, DEFAULT_QUOTA, OK, WARNING, Finding, active_alarms, free_space, is_root, parse_version
+from ..findings import BLOCKER, OK, WARNING, Finding
+from ..machine_checks import DEFAULT_QUOTA, free_space
 from ..ui.formatting import size
 from .cluster_view import ClusterView, MemberAddress, MemberPair, MemberView
 from .command_line import oldest_release
@@ -123,15 +126,15 @@ def _alarms(membership: Membership) -> Iterator[Finding]:
 
 def _auth(membership: Membership) -> Iterator[Finding]:
     """Check that the user has the ``root`` role, which membership changes require."""
-    status, user = auth_status(membership.client), membership.access.user
-    if status is None or not status[0]:
+    user = membership.access.user
+    if not is_auth_enabled(membership.client):
         yield Finding("auth", OK, "disabled")
         return
     if not user:
         yield Finding("auth", BLOCKER, f"enabled; {AUTH_ADVICE}")
         return
     try:
-        has_root = is_root(membership.client)
+        has_root = has_root_role(membership.client)
     except (grpc.RpcError, MigrateError) as error:
         yield Finding("auth", BLOCKER, details(error) if isinstance(error, grpc.RpcError) else str(error))
         return

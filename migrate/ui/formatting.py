@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import time
+from collections.abc import Iterable, Sequence
 
 BLOCKS = "▁▂▃▄▅▆▇█"
 
@@ -26,6 +27,27 @@ def duration(seconds: float) -> str:
     return f"{whole // 3600} h {whole % 3600 // 60} min"
 
 
+def format_time(seconds: float) -> str:
+    """Format a Unix time in the local time zone."""
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(seconds))
+
+
+def format_past(moment: float) -> str:
+    """Format a Unix time in the local time zone, followed by how long ago it was."""
+    return f"{format_time(moment)} ({duration(max(time.time() - moment, 0.0))} ago)"
+
+
+def count(number: int, noun: str) -> str:
+    """Format a number with a noun that has a regular plural."""
+    return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def listing(items: Iterable[str], limit: int = 5) -> str:
+    """Join up to ``limit`` items with commas, and say how many were left out."""
+    every = list(items)
+    return ", ".join(every[:limit]) + (f" and {len(every) - limit:,} more" if len(every) > limit else "")
+
+
 def sparkline(values: Sequence[float]) -> str:
     """Return a sparkline with one block character per value. The largest value gets the tallest block."""
     top = max(values, default=0) or 1
@@ -46,7 +68,7 @@ def format_verification(verify: dict[str, float]) -> str:
         return f"running, {verify['compared']:,} of {verify['total']:,} keys"
     if "passed" not in verify:
         return "interrupted; run it again to resume" if "unfinished" in verify else "not run yet"
-    when = f"{duration(verify['age_seconds'])} ago, {verify['compared']:,} keys"
+    when = f"{duration(verify['age_seconds'])} ago, {count(int(verify['compared']), 'key')}"
     if verify["passed"]:
         return f"no differences, {when}"
     found = ", ".join(f"{verify[kind]:,} {kind}" for kind in ("missing", "extra", "different"))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import shlex
 import shutil
 import signal
 import sys
@@ -29,6 +30,7 @@ if TYPE_CHECKING:
 FAILED = 1
 REPLACED_MESSAGE = "finished: all members have been replaced"
 ROLLED_BACK_MESSAGE = "finished: the cluster has only etcd members again"
+NEXT_STEP = "When you no longer need to roll back, run: pyetcd migrate replace complete --data-dir {}"
 COMPLETE = "complete: the cluster version will rise to 3.7 within a few seconds"
 
 
@@ -113,7 +115,7 @@ def _plan(given: argparse.Namespace, rest: list[str]) -> int:
     membership = connect_membership(given, record)
     view = membership.poll()
     exchanges = resolve_pairs(record, TO_PYETCD, view, given.new)
-    plan = make_replace_plan(membership, view, exchanges, Path(given.data_dir))
+    plan = make_replace_plan(membership, view, exchanges, Path(given.data_dir), given.accept_v2_loss)
     print(json.dumps(plan.as_dict(), indent=1) if given.json else plan.text())
     return 0 if plan.possible else FAILED
 
@@ -159,9 +161,8 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     if not (prepare or _prepare_replacement)(record, membership, towards, settings, given):
         return FAILED
     program, errors = _program(settings, towards, record.exchanges), ErrorTracker(_StderrLogger())
-    replacement = Replacement(
-        record, membership, program, Launcher(data_dir, settings["run"], _print_line), errors, _print_line
-    )
+    launcher = Launcher(data_dir, settings["run"], _print_line)
+    replacement = Replacement(record, membership, program, launcher, errors, _print_line)
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: replacement.stop())
     handlers: dict[str, CommandHandler] = {"status": lambda _: replacement.status(), "stop": replacement.end}
@@ -179,6 +180,10 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
         else ROLLED_BACK_MESSAGE
     )
     _print_line(ends if is_over else "stopped: run the same command again to resume")
+    if is_over:
+        _print_line(launcher.describe_members([each.joins for each in record.exchanges]))
+    if is_over and ends == REPLACED_MESSAGE:
+        _print_line(NEXT_STEP.format(shlex.quote(given.data_dir)))
     return 0
 
 
@@ -208,7 +213,8 @@ def _prepare_replacement(
     if found == record.exchanges and record.towards == towards:
         record.begin(towards, exchanges, settings)
         return True
-    plan = make_replace_plan(membership, view, exchanges, Path(given.data_dir))
+    accept_v2_loss = given.verb == "rollback" or given.accept_v2_loss  # A rollback must always be possible.
+    plan = make_replace_plan(membership, view, exchanges, Path(given.data_dir), accept_v2_loss)
     if not plan.possible:
         print(plan.text(), file=sys.stderr)
         return False

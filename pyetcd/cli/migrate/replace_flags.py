@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import argparse
 
-from pyetcd.cli.migrate.flags import UI_HELP, access_flags, split_endpoints
+from pyetcd.cli.access_flags import access_flags, split_endpoints
+from pyetcd.cli.migrate.flags import UI_HELP
 from pyetcd.command_line.parser import CommandParser
 
 
@@ -45,6 +46,7 @@ def _add_plan(group: CommandParser) -> None:
     _common_flags(parser, json_help="Print the plan as JSON.")
     _member_flags(parser)
     _cluster_flags(parser)
+    _v2_flag(parser)
 
 
 def _add_start(group: CommandParser) -> None:
@@ -59,6 +61,7 @@ def _add_start(group: CommandParser) -> None:
         _start_example("start"),
     )
     _replacement_flags(parser)
+    _v2_flag(parser)
 
 
 def _add_status(group: CommandParser) -> None:
@@ -146,6 +149,15 @@ def _cluster_flags(parser: argparse.ArgumentParser) -> None:
         help="Client URLs of the cluster. One URL is enough (default: the URLs that are saved in --data-dir).",
     )
     access_flags(parser, "", "the cluster")
+
+
+def _v2_flag(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--accept-v2-loss",
+        action="store_true",
+        help="Replace the members even if the cluster has keys or clients of the v2 API, which pyetcd does not "
+        "support. The v2 keys are lost permanently, even if you roll back.",
+    )
 
 
 def _member_flags(parser: argparse.ArgumentParser) -> None:

@@ -1,0 +1,178 @@
+"""Check the conditions that ``start`` and ``cutover`` place on the source cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import grpc
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.alarms import active_alarms
+from pyetcd.remote_cluster.auth import AUTH, has_root_role, is_auth_enabled, read_auth_status
+from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, details, is_retryable, is_unimplemented
+from pyetcd.remote_cluster.endpoint_check import AnyCluster
+from pyetcd.remote_cluster.first_contact import Probe, explain
+from pyetcd.remote_cluster.identity import ClusterIdentity
+from pyetcd.remote_cluster.kine import is_kine
+from pyetcd.remote_cluster.leases import describe_leases, lease_ids
+from pyetcd.remote_cluster.snapshot import SNAPSHOT
+from pyetcd.remote_cluster.versions import parse_version
+
+from .copy.range_copy import require_complete_listing
+from .cutover.fences import ROOT
+from .cutover.migration_lock import PREFIX, lock_held_message
+from .findings import BLOCKER, OK, WARNING, Finding
+from .ui.formatting import size
+
+RELIABLE_PROGRESS = (3, 5, 13)
+OLDEST = (3, 4, 0)
+SHORT_TTL = 10
+MAX_LEASES = 200
+ONCE_ADVICE = "To copy its data without a cutover, pass --once"
+
+
+def check_members(source: ClusterClient, probes: dict[str, Probe]) -> Iterator[Finding]:
+    """Report the version and size of each member, or the reason why it does not respond."""
+    failed = {name: each for name, each in probes.items() if not isinstance(each, rpc.StatusResponse)}
+    causes = explain(source, dict(failed))
+    for name, probe in probes.items():
+        if isinstance(probe, rpc.StatusResponse):
+            yield Finding(f"member {name}", *_member(probe))
+        else:
+            problem = "does not respond" if is_retryable(probe) else "rejected the status request"
+            yield Finding(f"member {name}", WARNING, f"{problem}: {causes[name]}")
+
+
+def _member(status: rpc.StatusResponse) -> tuple[str, str]:
+    version = parse_version(status.version)
+    text = f"etcd {status.version}, {size(status.dbSize)}, revision {status.header.revision}"
+    if is_kine(status):
+        return OK, f"kine, {size(status.dbSize)}"
+    if version is None:
+        return WARNING, f"version {status.version!r} is not a known etcd version and has not been tested"
+    if version < OLDEST:
+        return BLOCKER, f"version {status.version!r} is not supported; upgrade the source to etcd 3.4 or later"
+    if status.isLearner:
+        return WARNING, f"{text}; this member is a learner, so the mirror skips it"
+    if version < RELIABLE_PROGRESS:
+        return WARNING, f"{text}; versions before 3.5.13 can cause the replication lag to be underreported"
+    return OK, text
+
+
+class _NoStateFile:
+    """Stands in for the state file, because a plan saves nothing."""
+
+    def get(self, name: str, default: Any = None) -> Any:
+        return default
+
+    def note(self, **values: Any) -> None: ...
+
+
+def check_one_cluster(source: ClusterClient) -> Iterator[Finding]:
+    """Check that all endpoints belong to one cluster, as ``start`` does. Raises WrongCluster."""
+    advice = "Pass only the URLs of one cluster to --from"
+    try:
+        ClusterIdentity(source, _NoStateFile(), "cluster", lambda _: None, lambda: advice, source.endpoint).settle()
+    finally:
+        source.identity = AnyCluster()
+    yield Finding("endpoints", OK, "all responding endpoints belong to one cluster")
+
+
+def check_quorum(source: ClusterClient, *, once: bool, copy: str) -> Iterator[Finding]:
+    if source.has_quorum:
+        return
+    text = f"the source has no leader, so {source.endpoint} may lack the last writes"
+    if copy == "range":
+        yield Finding("quorum", BLOCKER, f"{text}; such a member can be copied only with --copy snapshot")
+    elif once:
+        yield Finding("quorum", WARNING, text)
+    else:
+        yield Finding("quorum", BLOCKER, f"{text}, and a cutover cannot fence it. {ONCE_ADVICE}")
+
+
+def check_copy(source: ClusterClient, copy: str) -> Iterator[Finding]:
+    """Start a snapshot and cancel it, to verify that the RPC exists and that the user may call it."""
+    by_range = "uses range requests, which do not copy the revision history or the order of keys within transactions"
+    stream = source.download(SNAPSHOT, rpc.SnapshotRequest(), source.endpoint)
+    try:
+        first = next(iter(map(rpc.SnapshotResponse.FromString, stream)))
+    except grpc.RpcError as error:
+        if not is_unimplemented(error):
+            yield Finding("base copy", BLOCKER, f"{source.endpoint} rejected the snapshot request: {details(error)}")
+        elif copy == "snapshot":
+            yield Finding("base copy", BLOCKER, "the source does not support snapshots; remove --copy snapshot")
+        else:
+            require_complete_listing(source)
+            yield Finding("base copy", WARNING, f"{by_range}, because the source does not support snapshots")
+        return
+    finally:
+        stream.cancel()
+    if copy == "range":
+        yield Finding("base copy", WARNING, by_range)
+    else:
+        yield Finding("base copy", OK, f"uses a snapshot of about {size(len(first.blob) + first.remaining_bytes)}")
+
+
+def check_alarms(source: ClusterClient, *, once: bool) -> Iterator[Finding]:
+    raised, status = active_alarms(source), source.status()
+    if "CORRUPT" in raised:
+        text = "the source has a CORRUPT alarm, so its members have different data; repair the source first"
+        yield Finding("alarms", BLOCKER, text)
+    elif not raised and not 0 < status.dbSizeQuota <= status.dbSize:
+        yield Finding("alarms", OK, "none")
+    elif once:
+        yield Finding("alarms", WARNING, "NOSPACE: the source is full. The alarm is not copied")
+    else:
+        text = (
+            "NOSPACE: the source is full. The alarm is not copied, but a cutover must write to the source. Free some "
+            f"space or raise the source's quota, and run 'etcdctl alarm disarm'. {ONCE_ADVICE}"
+        )
+        yield Finding("alarms", BLOCKER, text)
+
+
+def check_auth(source: ClusterClient, fence: str) -> Iterator[Finding]:
+    """Check the credentials, and that the fence can be used. ``fence`` is "" if there will be no cutover."""
+    if not source.has_quorum:  # The check of the snapshot has tested the credentials.
+        return
+    status = read_auth_status(source)
+    enabled, user = status[0] if status else is_auth_enabled(source), source.access.user
+    if not enabled:
+        yield Finding("auth", OK, "disabled")
+    elif not user:
+        level = OK if not fence and has_root_role(source) else BLOCKER
+        yield Finding("auth", level, "enabled" if level == OK else f"enabled; {AUTH_ADVICE}")
+    elif has_root_role(source):
+        yield Finding("auth", OK, f"enabled; the user {user} has the root role")
+    else:
+        yield Finding("auth", BLOCKER, f"enabled; the user {user} needs the root role")
+    if enabled and status is None:
+        text = "the source does not report changes to users and roles, so they are replicated only by 'verify'"
+        yield Finding("auth", WARNING, text)
+    if fence == "auth" and (problem := _auth_fence_problem(source, enabled, status[1] if status else 0)):
+        advice = "Pass another fence, such as --fence nospace, to 'plan' and 'cutover'"
+        yield Finding("fence", BLOCKER, f"cannot use the auth fence, because {problem}. {advice}")
+
+
+def _auth_fence_problem(source: ClusterClient, enabled: bool | None, auth_revision: int) -> str:
+    if enabled is None:
+        return "the source does not support authentication"
+    if enabled or auth_revision == 1:  # A cluster at auth revision 1 has never had a user.
+        return ""
+    users = source.call(AUTH + "UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse.FromString).users
+    return "the source has authentication disabled but already has a root user" if ROOT in users else ""
+
+
+def check_migration_lock(source: ClusterClient) -> Iterator[Finding]:
+    key = PREFIX + b"%x" % source.status().header.cluster_id
+    for claim in source.range(rpc.RangeRequest(key=key)).kvs:
+        yield Finding("migration lock", BLOCKER, lock_held_message(claim))
+
+
+def check_leases(source: ClusterClient) -> Iterator[Finding]:
+    ids = lease_ids(source)
+    sample = describe_leases(source, ids[:MAX_LEASES]) if source.has_quorum else []
+    shortest = min((each.grantedTTL for each in sample), default=0)
+    text = f"{len(ids)} active" + (f"; the shortest TTL is {shortest} s" if shortest else "")
+    if 0 < shortest < SHORT_TTL:
+        text += ", so clients must reconnect to the new member within that time after the cutover"
+    yield Finding("leases", WARNING if 0 < shortest < SHORT_TTL else OK, text)

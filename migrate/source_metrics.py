@@ -1,0 +1,101 @@
+"""Read the request counters from the Prometheus metrics of each member of the source cluster."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field
+from math import inf
+
+import grpc
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.metrics import samples
+
+from .errors import MigrateError
+
+MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
+STARTED, HANDLED = "grpc_server_started_total", "grpc_server_handled_total"
+REQUESTS, SERVER_ID = "etcd_server_client_requests_total", "etcd_server_id"
+
+
+@dataclass(slots=True)
+class Counters:
+    """The counters of one member since the member started.
+
+    ``started`` and ``handled`` count RPCs by method. ``requests`` counts RPCs by the client's API version.
+    """
+
+    member: str = ""  # The member ID in hexadecimal.
+    started: Counter[str] = field(default_factory=Counter)
+    handled: Counter[str] = field(default_factory=Counter)
+    requests: Counter[str] = field(default_factory=Counter)
+
+
+def parse_counters(page: bytes | None) -> Counters | None:
+    """Return the counters in a /metrics page, or None if the page does not come from an etcd member."""
+    ids = [each.labels.get("server_id", "") for each in samples(page, SERVER_ID) if each.value]
+    if not ids:
+        return None
+    started, handled = _sums(page, STARTED, "grpc_method"), _sums(page, HANDLED, "grpc_method")
+    return Counters(ids[0], started, handled, _sums(page, REQUESTS, "client_api_version"))
+
+
+def _sums(page: bytes | None, metric: str, label: str) -> Counter[str]:
+    sums: Counter[str] = Counter()
+    for sample in samples(page, metric):
+        if label in sample.labels and 0 < sample.value < inf:
+            sums[sample.labels[label]] += int(sample.value)
+    return sums
+
+
+class MemberMetrics:
+    """Reads the counters of every reachable member, because each member counts only its own clients.
+
+    A member that ``source`` has no endpoint for is reached through its advertised client URLs. ``member_count`` is the
+    size of the cluster. Raises SourceLost if the source does not respond.
+    """
+
+    def __init__(self, source: ClusterClient) -> None:
+        members = _members(source)
+        self.member_count = max(len(members), 1)
+        self._member_ids = {f"{each.ID:x}" for each in members}
+        self._targets = [(source, endpoint) for endpoint in source.endpoints]
+        self._opened: list[ClusterClient] = []
+        if len(members) > 1:
+            covered = self.read()
+            self._opened = list(_clients(source, [each for each in members if f"{each.ID:x}" not in covered]))
+            self._targets += [(client, client.endpoint) for client in self._opened]
+
+    def read(self) -> dict[str, Counters]:
+        """Return the current counters by member ID. An endpoint that has no metrics is not asked again."""
+        with ThreadPoolExecutor() as pool:
+            results = list(pool.map(self._read_one, self._targets))
+        self._targets = [target for target, counters in zip(self._targets, results, strict=True) if counters]
+        return {counters.member: counters for counters in results if counters}
+
+    def _read_one(self, target: tuple[ClusterClient, str]) -> Counters | None:
+        client, endpoint = target
+        counters = parse_counters(client.http_get("/metrics", endpoint))
+        # An advertised URL such as localhost:2379 can lead to an unrelated server.
+        is_unrelated = counters is not None and client in self._opened and counters.member not in self._member_ids
+        return None if is_unrelated else counters
+
+    def close(self) -> None:
+        for client in self._opened:
+            client.close()
+
+
+def _members(source: ClusterClient) -> list[rpc.Member]:
+    try:
+        return list(source.call(MEMBER_LIST, rpc.MemberListRequest(), rpc.MemberListResponse.FromString).members)
+    except grpc.RpcError:
+        return []
+
+
+def _clients(source: ClusterClient, members: list[rpc.Member]) -> Iterator[ClusterClient]:
+    for url in (url for member in members for url in member.clientURLs):
+        with suppress(MigrateError):  # The URL is not a valid endpoint.
+            yield ClusterClient([url], source.access)

@@ -1,0 +1,225 @@
+"""Find out who uses the source cluster, by observing its metrics and its leases for a few seconds.
+
+etcd counts requests by the API version that the client declares. pyetcd's tools declare CLIENT_VERSION, also for the
+requests that a mirror forwards. Every request with another version therefore comes from a directly connected client.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from contextlib import closing
+from dataclasses import asdict, dataclass, field
+from typing import Any
+
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.client import CLIENT_VERSION, ClusterClient
+from pyetcd.remote_cluster.leases import describe_leases, lease_ids
+
+from .compare.diff import format_key
+from .source_metrics import Counters, MemberMetrics
+from .ui.formatting import count, listing
+
+MIN_SECONDS, MAX_SECONDS = 2.0, 6.0  # The length of an observation.
+POLL_SECONDS = 1.0
+RENEWALS_PER_TTL = 3  # etcd's client libraries renew a lease after a third of its TTL.
+MAX_LEASES = 200
+MAX_KEYS = 10  # The maximum number of keys that are reported for one lease.
+STREAMS = {"Watch": "watch stream", "LeaseKeepAlive": "lease renewal stream", "Observe": "election observer"}
+LOSE_LOCKS = "They lose their leases, locks and leadership unless they move to the new member"
+FENCE_EFFECTS = {
+    "auth": f"The auth fence revokes their write permissions, so their writes fail. {LOSE_LOCKS}",
+    "nospace": "The nospace fence rejects their puts only during the cutover. Afterward, their writes succeed on the "
+    f"old cluster but never reach the new member. {LOSE_LOCKS}",
+    "corrupt": "The corrupt fence rejects their requests only during the cutover. Afterward, their writes succeed on "
+    f"the old cluster but never reach the new member. {LOSE_LOCKS}",
+    "command": f"The effect of the command fence on them depends on --fence-command. {LOSE_LOCKS}",
+    "none": "The fence 'none' does not block them. After the cutover, their writes succeed on the old cluster but "
+    f"never reach the new member. {LOSE_LOCKS}",
+}
+ENABLES_AUTH = (
+    "The auth fence enables authentication on the source, so their reads and writes fail with 'user name is empty'. "
+    f"{LOSE_LOCKS}. Some clients, such as Patroni, must be restarted after that error, even if you roll back"
+)
+
+
+def fence_effect(fence: str, auth_enabled: bool) -> str:
+    """Describe what a cutover with this fence does to the clients that remain at the source."""
+    return ENABLES_AUTH if fence == "auth" and not auth_enabled else FENCE_EFFECTS[fence]
+
+
+@dataclass(frozen=True, slots=True)
+class Lease:
+    """A lease of the source. ``id`` is in hexadecimal, and ``ttl`` is the granted TTL in seconds."""
+
+    id: str
+    ttl: int
+    keys: list[str]
+
+    def __str__(self) -> str:
+        return f"{listing(self.keys, 3) or 'no keys'} (lease {self.id}, TTL {self.ttl} s)"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SourceUsage:
+    """The result of observing the source for ``seconds``. docs/reference/json-output.md describes the fields."""
+
+    seconds: float = 0.0
+    members: int = 1
+    observed_members: int = 0
+    calls: dict[str, int] = field(default_factory=dict)
+    client_versions: dict[str, int] = field(default_factory=dict)
+    direct_requests: dict[str, int] = field(default_factory=dict)
+    direct_streams: dict[str, int] = field(default_factory=dict)
+    renewed_leases: list[Lease] = field(default_factory=list)
+    possibly_renewed_leases: list[Lease] = field(default_factory=list)
+
+    @property
+    def has_clients(self) -> bool:
+        return bool(self.direct_requests or self.direct_streams or self.renewed_leases)
+
+    def as_dict(self) -> dict[str, Any]:
+        return asdict(self)
+
+    def describe(self) -> list[tuple[str, str]]:
+        """Return a subject and a sentence for each part of the observation."""
+        found = []
+        if self.observed_members:
+            found.append(("calls", f"since the members started: {_by_frequency(self.calls) or 'none'}"))
+            versions = _by_frequency(self.client_versions) or "none"
+            found.append(("client versions", f"requests by client API version: {versions}"))
+        found.append(("renewed leases", self._leases() or f"none within {self.seconds:.0f} s"))
+        quiet = f"none within {self.seconds:.0f} s" if self.observed_members else "unknown"
+        return [*found, ("direct clients", "; ".join(filter(None, (self._activity() or quiet, self._blind_spot()))))]
+
+    def cutover_warnings(self, fence: str, *, auth_enabled: bool, forwards: bool) -> list[str]:
+        """Return the warnings of a cutover. If the mirror ``forwards`` writes, it also renews leases for clients."""
+        activity, blind_spot = self._activity(), self._blind_spot()
+        if not activity and (forwards or not self.renewed_leases):
+            return [f"Check that no client still uses the source: {blind_spot}"] if blind_spot else []
+        warnings = [f"Clients still connect directly to the source{f': {activity}' if activity else ''}"]
+        if leases := self._leases():
+            warnings.append(f"Clients hold leases at the source{', or through the mirror' * forwards}: {leases}")
+        move = "Move" if forwards else "Restart the mirror with --forward-writes, and move"
+        if auth_enabled:  # A mirror cannot forward writes while authentication is enabled.
+            advice = "Point these clients at the new member immediately after the cutover"
+        else:
+            advice = f"{move} these clients to the mirror before you cut over"
+        return [*warnings, fence_effect(fence, auth_enabled), advice]
+
+    def _activity(self) -> str:
+        parts = [count(number, f"open {STREAMS[method]}") for method, number in self.direct_streams.items()]
+        if self.direct_requests:
+            requests, versions = count(sum(self.direct_requests.values()), "request"), listing(self.direct_requests)
+            parts.append(f"{requests} within {self.seconds:.0f} s (client API version {versions})")
+        return ", ".join(parts)
+
+    def _leases(self) -> str:
+        groups = ("being renewed", self.renewed_leases), ("possibly being renewed", self.possibly_renewed_leases)
+        return "; ".join(f"{len(leases)} {how}: {listing(map(str, leases))}" for how, leases in groups if leases)
+
+    def _blind_spot(self) -> str:
+        if not self.observed_members:
+            return "the source has no usable metrics at its client URLs, as is usual behind a proxy"
+        if self.observed_members < self.members:
+            return f"the metrics of only {self.observed_members} of {self.members} members are available"
+        return ""
+
+
+def _by_frequency(counts: dict[str, int]) -> str:
+    return ", ".join(f"{name} {number:,}" for name, number in Counter(counts).most_common())
+
+
+class RenewalDetector:
+    """Detects the renewal of leases from repeated readings of their remaining TTLs."""
+
+    def __init__(self) -> None:
+        self.renewed: set[int] = set()
+        self.undecided: dict[int, int] = {}  # The granted TTLs of the leases whose renewal is not due yet.
+        self._latest_expiry: dict[int, float] = {}
+
+    def add(self, leases: Iterable[rpc.LeaseTimeToLiveResponse], requested: float, received: float) -> None:
+        """Record one reading, which the source took at some time between ``requested`` and ``received``."""
+        self.undecided = {}
+        for lease in leases:
+            latest = received + lease.TTL + 1  # etcd rounds the remaining TTL down.
+            latest = self._latest_expiry[lease.ID] = min(latest, self._latest_expiry.get(lease.ID, latest))
+            if requested + lease.TTL > latest:
+                self.renewed.add(lease.ID)
+            elif lease.ID not in self.renewed and lease.grantedTTL - lease.TTL <= _interval(lease.grantedTTL) + 1:
+                self.undecided[lease.ID] = lease.grantedTTL
+
+    @property
+    def expects_renewal(self) -> bool:
+        """Whether an undecided lease would be renewed within the longest observation."""
+        return any(_interval(ttl) < MAX_SECONDS for ttl in self.undecided.values())
+
+
+def _interval(ttl: int) -> float:
+    return ttl / RENEWALS_PER_TTL
+
+
+def observe_usage(source: ClusterClient, own_watches: int = 0) -> SourceUsage:
+    """Observe the source without changing it. ``own_watches`` is the number of the caller's open watch streams.
+
+    Raises SourceLost or grpc.RpcError.
+    """
+    with closing(MemberMetrics(source)) as metrics:
+        ids, detector, readings = lease_ids(source)[:MAX_LEASES], RenewalDetector(), [metrics.read()]
+        began = time.monotonic()
+        while True:
+            requested = time.monotonic()
+            detector.add(describe_leases(source, ids), requested, time.monotonic())
+            if requested - began >= (MAX_SECONDS if detector.expects_renewal else MIN_SECONDS):
+                break
+            time.sleep(POLL_SECONDS)
+            readings.append(metrics.read())
+    counted = count_requests(readings, own_watches)
+    renewed = _with_keys(source, detector.renewed)
+    # A lease with a long TTL is rarely renewed during the observation. Report it if a renewal stream is unexplained.
+    streams, calls = counted["direct_streams"].get("LeaseKeepAlive", 0), counted["calls"].get("LeaseKeepAlive", 0)
+    is_unexplained = streams > len(renewed) or (calls and not renewed)
+    return SourceUsage(
+        seconds=round(time.monotonic() - began, 1),
+        members=metrics.member_count,
+        renewed_leases=renewed,
+        possibly_renewed_leases=_with_keys(source, detector.undecided) if is_unexplained else [],
+        **counted,
+    )
+
+
+def count_requests(readings: Sequence[dict[str, Counters]], own_watches: int) -> dict[str, Any]:
+    """Return the fields of SourceUsage that come from successive readings of the members' counters."""
+    members = [member for member in readings[-1] if all(member in reading for reading in readings)]
+    # A proxy replaces the declared version, and then the migration's own requests look like those of other clients.
+    if not any(readings[-1][member].requests[CLIENT_VERSION] for member in members):
+        members = []
+    totals = [_total(reading[member] for member in members) for reading in readings]
+    first, last = totals[0], totals[-1]
+    del last.requests[CLIENT_VERSION]
+    # The minimum excludes short streams, such as the renewals that a mirror forwards.
+    streams = Counter({name: min(each.started[name] - each.handled[name] for each in totals) for name in STREAMS})
+    return {
+        "observed_members": len(members),
+        "calls": dict(last.started),
+        "client_versions": dict(last.requests),
+        "direct_requests": dict(last.requests - first.requests),
+        "direct_streams": dict(streams - Counter(Watch=own_watches)),
+    }
+
+
+def _total(members: Iterable[Counters]) -> Counters:
+    total = Counters()
+    for each in members:
+        total.started += each.started
+        total.handled += each.handled
+        total.requests += each.requests
+    return total
+
+
+def _with_keys(source: ClusterClient, ids: Iterable[int]) -> list[Lease]:
+    return [
+        Lease(f"{each.ID:x}", each.grantedTTL, [format_key(key) for key in sorted(each.keys)[:MAX_KEYS]])
+        for each in describe_leases(source, sorted(ids), keys=True)
+    ]
