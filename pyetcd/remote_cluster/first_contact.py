@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from typing import TypeAlias
 
 import grpc
 
@@ -17,7 +18,7 @@ from .kine import is_kine
 PROBE_SECONDS = 5.0  # the timeout of one status request
 ELECTION_SECONDS = 5.0  # A cluster that has no leader for this long is considered to have lost its quorum.
 PAUSE_SECONDS = 0.2
-Probe = rpc.StatusResponse | grpc.RpcError
+Probe: TypeAlias = rpc.StatusResponse | grpc.RpcError
 """The status of an endpoint, or the error of the status request."""
 
 
