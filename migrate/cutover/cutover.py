@@ -22,7 +22,7 @@ from ..follow.compaction import follow_compaction
 from ..replication import Replication
 from ..reverse.leases import renew
 from ..states import State
-from .fences import Fence
+from .fences import Fence, HoldFence
 from .options import CutoverOptions
 
 POLL_SECONDS = 0.005
@@ -65,6 +65,8 @@ class Cutover:
             self.fence.prepare()
             self._began = time.monotonic()
             self._set_timeout(self.terms.max_pause / 4)  # one lost response must not use up the entire pause
+            if self.replication.forwards:  # forwarded writes use the migration's credentials, so they can pass a fence
+                HoldFence(self.member).raise_()
             self.fence.raise_()
             report, remaining = self._switch()
         except Exception as error:  # undo after any error, because clients are waiting

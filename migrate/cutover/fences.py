@@ -154,7 +154,8 @@ class AuthFence:
         before = auth_status(self.source)
         changes = self._revoke_write_permissions()
         after = auth_status(self.source)
-        if before is None or after is None or after[1] != before[1] + changes:
+        # etcd 3.4 does not report its auth revision, which is then 0.
+        if before is None or after is None or (before[1] and after[1] != before[1] + changes):
             raise MigrateError("the users or roles of the source changed during fencing; retry the cutover")
 
     # -- authentication is enabled: revoke write permissions --------------------------------------------------------

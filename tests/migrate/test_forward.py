@@ -61,6 +61,21 @@ def test_forwarded_writes_never_fail_during_cutover_and_rollback(source: Server,
 
 
 @pytest.mark.all
+def test_forwarded_writes_are_held_and_not_lost_during_a_cutover_with_the_auth_fence(mirror: Mirror) -> None:
+    """The fence does not block the forwarded writes, because the migration logs in as root."""
+    writers = [Writer(f"w{n}", mirror.endpoint, seed=n, ttl=600) for n in range(3)]
+    for writer in writers:
+        writer.start()
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    revision = run_subcommand("cutover", mirror.data_dir)["revision"]
+    here = Client(mirror.endpoint)
+    assert until(lambda: here.revision() > revision + 30)
+    for writer in writers:
+        writer.finish()
+    assert [(writer.refused, writer.lost(here.get_all())) for writer in writers] == [(0, [])] * 3
+
+
+@pytest.mark.all
 def test_mirror_reads_see_writes_acknowledged_by_the_source(source: Server, mirror: Mirror) -> None:
     """This also holds for reads at a revision, even though the mirror lags behind the source."""
     there, here = Client(source.endpoint), Client(mirror.endpoint)
