@@ -14,16 +14,15 @@ from typing import Any
 import grpc
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.varint import without_header
-from pyetcd.remote_cluster.client import RANGE, ClusterClient, details
+from pyetcd.remote_cluster.client import ClusterClient, details
 from pyetcd.remote_cluster.compaction import compact
 from pyetcd.remote_cluster.endpoint_check import AnyCluster
 from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, Log
 from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, Unanswered, WrongCluster
 from pyetcd.remote_cluster.identity import ClusterIdentity
-from pyetcd.remote_cluster.leases import granted_seconds
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
+from ..compare.diff import format_key
 from ..compare.hashes import HASH_KV, compare_hashes, equal_hashes
 from ..components import JOURNAL
 from ..errors import MigrateError
@@ -32,6 +31,7 @@ from ..follow.lag import Lag
 from ..follow.session import FollowSession
 from ..journal import Journal
 from .client_writes import IN_DOUBT_SECONDS, Changes, write_merged
+from .export_source import SourceMember, check_same_prefix, prefix_range
 from .leases import ReverseLeases
 from .reconcile import reconcile
 from .transaction_pipeline import LockstepWriter
@@ -48,32 +48,26 @@ NOT_EXPORTED = (
 REMEDY = "Check the URL, or pass --overwrite to accept that cluster and replace the keys in the target"
 
 
-class SourceMember:
-    """Adapts a source cluster to the ``ReplicationSource`` interface, which a member normally implements."""
-
-    def __init__(self, source: ClusterClient) -> None:
-        self.source = source
-
-    @property
-    def revision(self) -> int:
-        return self.source.revision()
-
-    def range(self, request: rpc.RangeRequest) -> bytes:
-        return without_header(self.source.call(RANGE, request, bytes, timeout=30.0))
-
-    def leases(self) -> dict[int, int]:
-        return granted_seconds(self.source)
-
-
 class Export:
     """Continuously replicates a source cluster to a target cluster through the target's client API.
 
     ``position`` is the source revision up to which the target has all changes. It is also saved in the state file.
+    With a ``prefix``, only the keys with that prefix and their leases are replicated, and the rest of the target is
+    left alone.
     """
 
     def __init__(
-        self, source: ClusterClient, target: ClusterClient, journal: Journal, log: Log, *, overwrite: bool
+        self,
+        source: ClusterClient,
+        target: ClusterClient,
+        journal: Journal,
+        log: Log,
+        *,
+        overwrite: bool,
+        prefix: bytes = b"",
     ) -> None:
+        check_same_prefix(journal, prefix)
+        self.prefix = prefix
         self.source = source
         self.target = target
         self.journal = journal
@@ -85,13 +79,16 @@ class Export:
         self.lockstep: bool = journal.get("lockstep", False)
         self.compact_revision = -1
         self.lag = Lag(self.position)
-        self.leases = ReverseLeases(target, self.truth, lambda revision: self.position >= revision, self.troubles)
+        self.leases = ReverseLeases(
+            target, self.truth, lambda revision: self.position >= revision, self.troubles, only_used=bool(prefix)
+        )
         self.foreign_keys = 0  # number of keys in the target that other clients wrote
         self._writer = LockstepWriter(target, self.leases)
         self._session: FollowSession | None = None
         self._work = Supervised("the export", self._follow, self.troubles, on_failure=self._handle_failure)
         self._repair: Callable[[], object] | None = None  # runs before replication resumes
         self._saved_at = 0.0
+        self._knows_leases = not prefix  # only a reconciliation finds the leases that the keys of a prefix use
 
     def run(self) -> None:
         """Replicate until ``stop`` is called. Raises MigrateError if the target must not be written to."""
@@ -151,6 +148,8 @@ class Export:
         }
         lockstep = self.lockstep and not self._work.stands_still
         result |= {"revision": self.position, "lockstep": lockstep, "transactions": self.lag.transactions}
+        if self.prefix:
+            result["prefix"] = format_key(self.prefix)
         result |= {"lag_revisions": self.lag.revisions, "lag_seconds": round(self.lag.seconds, 3)}
         if self.foreign_keys:
             result["foreign_keys"] = self.foreign_keys
@@ -202,7 +201,7 @@ class Export:
         if self.lockstep and target_revision == self.position:
             return
         fresh = isinstance(self.target.identity, AnyCluster)
-        if (self.lockstep or fresh) and self._is_copy_at(target_revision):
+        if (self.lockstep or fresh) and not self.prefix and self._is_copy_at(target_revision):
             if fresh:
                 self._target_identity().settle()
             self.target.identity.owns(target_revision)
@@ -210,12 +209,11 @@ class Export:
             self._save_position()
             return
         if fresh and not self.overwrite and self._holds_keys():
-            raise MigrateError(
-                "the target already contains keys and is not a copy of the source; pass --overwrite to replace its keys"
-            )
+            which = f"with the prefix {format_key(self.prefix)}" if self.prefix else "and is not a copy of the source"
+            raise MigrateError(f"the target already contains keys {which}; pass --overwrite to replace those keys")
         if fresh:
             self._target_identity().settle()
-        if self.lockstep or not self.position:
+        if self.lockstep or not self.position or not self._knows_leases:
             self._reconcile()
 
     def _is_copy_at(self, revision: int) -> bool:
@@ -223,13 +221,16 @@ class Export:
         return behind and compare_hashes(self.source, self, revision)["equal"] is True
 
     def _holds_keys(self) -> bool:
-        return self.target.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1)).count > 0
+        key, end = prefix_range(self.prefix)
+        return self.target.range(rpc.RangeRequest(key=key, range_end=end, limit=1)).count > 0
 
     def _reconcile(self) -> None:
         self.lockstep = False
         self.target.identity.doubt()  # verify the target again, because reconciling deletes keys
         self.foreign_keys = 0
-        self.position = reconcile(self.target, self.truth, self.leases, self._should_keep)
+        self.position = reconcile(self.target, self.truth, self.leases, self._should_keep, prefix_range(self.prefix))
+        self._knows_leases = True
+        self.lag.reached(self.position)
         self._save_position()
 
     def _should_keep(self, kv: Any, only_there: bool) -> bool:
@@ -251,14 +252,17 @@ class Export:
         batches.
         """
         decoded = [mirror.MirrorRequest.FromString(body) for body in requests]
-        changes: list[tuple[int, Changes]] = [
-            (r.revision, [(event.type == DELETE, event.kv.SerializeToString()) for event in r.events]) for r in decoded
-        ]
+        changes = [(each.revision, selected) for each in decoded if (selected := self._select(each))]
         if self.lockstep:
             changes = self._write_in_lockstep(changes)
         for revision in write_merged(self.target, self.leases, changes):
             self.position = revision
+        self.position = max([self.position, *(each.revision for each in decoded)])  # including skipped transactions
         return []
+
+    def _select(self, request: mirror.MirrorRequest) -> Changes:
+        events = (event for event in request.events if event.kv.key.startswith(self.prefix))
+        return [(event.type == DELETE, event.kv.SerializeToString()) for event in events]
 
     def hash_kv(self, revision: int) -> tuple[int, int]:
         request = rpc.HashKVRequest(revision=revision)
@@ -295,6 +299,6 @@ class Export:
         A failed write is harmless, because the target also shows that revision.
         """
         self._saved_at = time.monotonic()
-        values = {"position": self.position, "lockstep": self.lockstep}
+        values = {"position": self.position, "lockstep": self.lockstep, "prefix_hex": self.prefix.hex() or None}
         values |= {**self.source.identity.record(), **self.target.identity.record()}
         self.troubles.attempt(JOURNAL, lambda: self.journal.note(**values))

@@ -26,7 +26,8 @@ class ReverseLeases:
     """Replicates leases to the other cluster on its own thread. Another thread may call ``ensure_granted``.
 
     ``has`` returns whether the old cluster has all changes up to one of this member's revisions. ``spared`` is a lease
-    in the old cluster that is not a replica and must be left alone.
+    in the old cluster that is not a replica and must be left alone. With ``only_used``, the other cluster is shared
+    with other applications, so only the leases that were passed to ``ensure_granted`` are renewed and revoked.
     """
 
     def __init__(
@@ -36,12 +37,15 @@ class ReverseLeases:
         has: Callable[[int], bool],
         troubles: ErrorTracker,
         spared: int = 0,
+        *,
+        only_used: bool = False,
     ) -> None:
         self.source = source
         self.original = original
         self.has = has
         self.spared = spared
         self.known: set[int] | None = None  # lease IDs in the old cluster
+        self._used: set[int] | None = set() if only_used else None
         self._renewed: dict[int, float] = {}
         self._ttl: dict[int, int] = {}  # granted TTLs, including those of leases that have ended here
         self._lock = threading.Lock()
@@ -57,9 +61,12 @@ class ReverseLeases:
     def ensure_granted(self, ids: Iterable[int]) -> None:
         """Grant these leases in the old cluster if they are missing. Raises grpc.RpcError or SourceLost."""
         with self._lock:
+            needed = set(ids)
+            if self._used is not None:
+                self._used |= needed
             if self.known is None:
                 self.known = self._remote_lease_ids()
-            new = set(ids) - self.known
+            new = needed - self.known
             if new:
                 local = self.original.leases()
                 for lease in new:
@@ -91,7 +98,7 @@ class ReverseLeases:
         revision = self.original.revision  # covers every change that refers to a lease that has ended by now
         with self._lock:
             remote = self.known = self._remote_lease_ids()
-            for lease in local.keys() - remote:
+            for lease in self._managed(local) - remote:
                 self._grant(lease, local[lease])
             remote = set(remote)
         self._renew(local, remote)
@@ -99,7 +106,10 @@ class ReverseLeases:
             self._revoke_empty(sorted(remote - local.keys()))
 
     def _remote_lease_ids(self) -> set[int]:
-        return set(lease_ids(self.source)) - {self.spared}
+        return self._managed(lease_ids(self.source)) - {self.spared}
+
+    def _managed(self, ids: Iterable[int]) -> set[int]:
+        return set(ids) if self._used is None else self._used.intersection(ids)
 
     def _grant(self, lease: int, ttl: int) -> None:
         request = rpc.LeaseGrantRequest(ID=lease, TTL=ttl)
@@ -122,6 +132,8 @@ class ReverseLeases:
             except grpc.RpcError as error:
                 if "not found" not in details(error):
                     raise
+            if self._used is not None:
+                self._used.difference_update(empty)
 
     def _renew(self, here: dict[int, int], there: set[int]) -> None:
         """Renew all leases in the old cluster, so that only replication deletes their keys.

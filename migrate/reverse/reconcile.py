@@ -15,22 +15,26 @@ from .leases import ReverseLeases
 
 
 def reconcile(
-    cluster: ClusterClient, original: ReplicationSource, leases: ReverseLeases, spared: Callable[[Any, bool], bool]
+    cluster: ClusterClient,
+    original: ReplicationSource,
+    leases: ReverseLeases,
+    spared: Callable[[Any, bool], bool],
+    key_range: tuple[bytes, bytes] = (b"\0", b"\0"),
 ) -> int:
-    """Make the old cluster's keys match this member's current revision, and return that revision.
+    """Make the old cluster's keys in ``key_range`` match this member's current revision, and return that revision.
 
     ``spared`` is called before a differing key is replaced or deleted. It receives the KeyValue and whether the key
     exists only in the old cluster, and it returns whether to keep the key. Raises grpc.RpcError or SourceLost, or
     Compacted if this member compacts the revision during the comparison.
     """
     revision = original.revision
-    start: bytes | None = b"\0"
+    start: bytes | None = key_range[0]
     while start is not None:
         local = rpc.RangeResponse.FromString(
-            original.range(rpc.RangeRequest(key=start, range_end=b"\0", limit=PAGE, revision=revision))
+            original.range(rpc.RangeRequest(key=start, range_end=key_range[1], limit=PAGE, revision=revision))
         )
         end = local.kvs[-1].key + b"\0" if local.more else None
-        remote = cluster.range(rpc.RangeRequest(key=start, range_end=end or b"\0")).kvs
+        remote = cluster.range(rpc.RangeRequest(key=start, range_end=end or key_range[1])).kvs
         write(cluster, _differences(remote, local.kvs, leases, spared))
         start = end
     return revision

@@ -1,0 +1,45 @@
+"""The source of an export: a cluster, and the part of its keys that is exported."""
+
+from __future__ import annotations
+
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.pb.varint import without_header
+from pyetcd.remote_cluster.client import RANGE, ClusterClient
+from pyetcd.remote_cluster.leases import granted_seconds
+
+from ..compare.diff import format_key
+from ..errors import MigrateError
+from ..journal import Journal
+
+
+class SourceMember:
+    """Adapts a source cluster to the ``ReplicationSource`` interface, which a member normally implements."""
+
+    def __init__(self, source: ClusterClient) -> None:
+        self.source = source
+
+    @property
+    def revision(self) -> int:
+        return self.source.revision()
+
+    def range(self, request: rpc.RangeRequest) -> bytes:
+        return without_header(self.source.call(RANGE, request, bytes, timeout=30.0))
+
+    def leases(self) -> dict[int, int]:
+        return granted_seconds(self.source)
+
+
+def prefix_range(prefix: bytes) -> tuple[bytes, bytes]:
+    """Return the key and the range end that select all keys with this prefix. An empty prefix selects all keys."""
+    stem = prefix.rstrip(b"\xff")
+    return prefix or b"\0", stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"
+
+
+def check_same_prefix(journal: Journal, prefix: bytes) -> None:
+    """Raise MigrateError if a resumed export has a different prefix, for which its saved position is not valid."""
+    saved = bytes.fromhex(journal.get("prefix_hex", ""))
+    if "position" in journal.all() and saved != prefix:
+        was = f"with --prefix {format_key(saved)}" if saved else "without --prefix"
+        raise MigrateError(
+            f"the export in {journal.data_dir} was started {was}; resume it {was}, or choose another --data-dir"
+        )
