@@ -6,6 +6,7 @@ The directory DATA_DIR/migrate/ contains:
 - ``control``: the control socket of the running process.
 - ``base.db``: the snapshot that is being copied.
 - ``next/``: the data directory that is being built from the snapshot.
+- ``log.jsonl``: the log, if the migration was started on a terminal.
 - ``verify.json``: the last verification.
 - ``replaced.jsonl``: keys that other clients wrote to the old cluster after the cutover, saved before they were
   overwritten.

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Container
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -51,8 +52,17 @@ HEALTH, PRESENCE = "the look at how both clusters are", "the sign of life at the
 BEGINNING = "the beginning of the mirror"
 BEGIN_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
 FENCE_SECONDS = 1.0  # interval for lowering the fence of an aborted cutover
+SYNC_SAVE_SECONDS = 30.0  # interval for saving when the mirror was last in sync
 END_SECONDS = 14.0  # less than the shutdown timeout of the process
 WHILE_FOLLOWING = frozenset((State.FOLLOWING,))
+
+
+class _DiscardedLog:
+    """A log that writes nothing."""
+
+    def info(self, text: str, /, **fields: Any) -> None: ...
+
+    warn = error = info
 
 
 class Migration:
@@ -126,6 +136,7 @@ class Migration:
     def end(self) -> None:
         """Prepare for shutdown. A cutover or rollback in progress is aborted first, which can take END_SECONDS."""
         self._lock.end(self.source, END_SECONDS)
+        self.troubles.log = _DiscardedLog()  # work that is still in progress fails only because the member stops
         for task in self._tasks:
             task.stop()
         if self.verification is not None:
@@ -148,23 +159,29 @@ class Migration:
         if self.journal.state is State.CUTTING_OVER:
             self.troubles.record("undoing an interrupted cutover", "the previous process exited during the cutover")
             replication.undo_cutover()
-        if self.journal.state is State.FOLLOWING:
+        if self.journal.state is State.FOLLOWING and (self.source.has_quorum or not self.options.once):
             replication.follower.start()
         elif self.journal.state is State.REVERSING:
             replication.start_reverse()
-        self._start_tasks(replication)
+        if not self.options.once:  # the verification of a one-time copy replicates leases, users and compactions
+            self._start_tasks(replication)
         self._has_begun.set()
 
     def _replicate(self, member: FencedMember) -> Replication:
         leases, users = Leases(self.source, member), Users(self.source, member, self._auth.read)
         self.switches.verification = Verification(self.journal, leases, users, self.troubles)
-        renewal = Recopy(self.preparation.copy, partial(self._request_restart, member), self.troubles)
+        renewal = Recopy(self._copy_again, partial(self._request_restart, member), self.troubles)
         follower = Follower(leases, users, self.journal, renewal, self.troubles)
         return Replication(follower, self.fence, self._lock, forwards=self.options.forward_writes)
 
+    def _copy_again(self) -> None:
+        if self.journal.state is not State.DONE:  # a forced cutover can overtake a new copy
+            self.preparation.copy()
+
     def _request_restart(self, member: FencedMember) -> None:
-        self.restart_needed = True
-        member.stop()
+        if self.journal.state is not State.DONE:
+            self.restart_needed = True
+            member.stop()
 
     # -- periodic tasks ----------------------------------------------------------------------------------------------
 
@@ -195,7 +212,12 @@ class Migration:
 
     def _poll_health(self) -> None:
         if self.replication is not None and self.journal.state in (State.FOLLOWING, State.REVERSING):
-            self.replication.health.poll()
+            health = self.replication.health
+            health.poll()
+            is_due = health.synced_at > self.journal.get("synced_at", 0.0) + SYNC_SAVE_SECONDS
+            if is_due and self.journal.state is State.FOLLOWING:
+                with suppress(OSError):  # an earlier time only makes a forced cutover overstate the possible loss
+                    self.journal.note(synced_at=health.synced_at)
 
     def _run_task(self, task: Callable[[], object], states: Container[State]) -> None:
         """Run a periodic task if the migration is in one of ``states``, and never during a cutover or rollback."""
@@ -211,7 +233,7 @@ class Migration:
 
     # -- commands ----------------------------------------------------------------------------------------------------
 
-    def _wait_until_serving(self) -> None:
+    def wait_until_serving(self) -> None:
         """Wait for the member, which starts serving some time after the state file changes. Raises MigrateError."""
         serves_soon = self.journal.state in (State.FOLLOWING, State.CUTTING_OVER, State.REVERSING)
         if serves_soon and not self._has_begun.wait(BEGIN_SECONDS):
@@ -220,7 +242,7 @@ class Migration:
 
     def verify(self, request: dict[str, Any]) -> dict[str, Any]:
         """Compare the mirror with the source, and return the result. Raises MigrateError."""
-        self._wait_until_serving()
+        self.wait_until_serving()
         if self.verification is None or self.journal.state is not State.FOLLOWING:
             raise MigrateError(
                 f"a verification requires the state 'following', but the state is '{self.journal.state.value}'"
@@ -231,19 +253,30 @@ class Migration:
             raise MigrateError(f"the verification was interrupted ({details(error)}); run it again to resume") from None
 
     def cutover(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Cut over and return the report. With ``dry_run``, return only the steps and the blockers."""
+        """Cut over and return the report. With ``dry_run``, return only the steps, blockers and warnings."""
         options = CutoverOptions.from_json(
-            {name: value for name, value in request.items() if name not in ("verb", "dry_run")}
+            {name: value for name, value in request.items() if name not in ("verb", "dry_run", "force")}
         )
-        self._wait_until_serving()
+        self.wait_until_serving()
+        if request.get("force"):
+            return self.switches.plan_forced_cutover() if request.get("dry_run") else self._force_cutover()
         if request.get("dry_run"):
-            return self.switches.plan_cutover(options, poll=True)
+            return {**self.switches.plan_cutover(options, poll=True), **self.switches.find_clients(options.fence)}
         return self.switches.cutover(options)
+
+    def _force_cutover(self) -> dict[str, Any]:
+        """Promote the mirror. The tasks that needed the source then end, which must not be logged as a recovery."""
+        log, self.troubles.log = self.troubles.log, _DiscardedLog()
+        try:
+            return self.switches.forced_cutover()
+        except Exception:
+            self.troubles.log = log
+            raise
 
     def rollback(self, request: dict[str, Any]) -> dict[str, Any]:
         """Roll back and return the report. With ``dry_run``, return only the blockers."""
         limits = {name: request[name] for name in ("max_lag", "max_pause") if name in request}
-        self._wait_until_serving()
+        self.wait_until_serving()
         if request.get("dry_run"):
             return self.switches.plan_rollback(limits.get("max_lag", MAX_LAG), poll=True)
         return self.switches.rollback(**limits)
@@ -251,8 +284,8 @@ class Migration:
     def stop(self, request: dict[str, Any]) -> dict[str, Any]:
         """Stop the process, which can be resumed later. With ``complete``, finalize the migration and keep serving."""
         if request.get("complete"):
-            self._wait_until_serving()
-            return self.switches.complete(bool(request.get("unfence")))
+            self.wait_until_serving()
+            return {**self.switches.complete(bool(request.get("unfence"))), "start_command": self.options.afterwards}
         self.request_shutdown()
         if self.replication is None:
             self.abort_copy()

@@ -58,6 +58,10 @@ class FencedMember(Replica, ReplicationSource, Protocol):
     The methods raise the member's EtcdError, or TimeoutError if the member does not respond.
     """
 
+    @property
+    def lease_count(self) -> int:
+        """The number of leases that exist now."""
+
     def clear_alarms(self) -> None:
         """Clear the alarms that came with a snapshot, because they belong to members of the source cluster."""
 

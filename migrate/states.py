@@ -5,6 +5,8 @@ The normal sequence is planned, copying, following, cutting over, reversing and 
 - If the source compacts past the mirror, following returns to copying.
 - An aborted cutover returns to following.
 - A rollback returns from reversing to following, or to copying if the revision numbers have diverged.
+
+A forced cutover and a one-time copy go directly to done, because they cannot be rolled back.
 """
 
 from __future__ import annotations
@@ -26,12 +28,12 @@ class State(Enum):
 
 TRANSITIONS: dict[State, frozenset[State]] = {
     State.PLANNED: frozenset((State.COPYING, State.FAILED)),
-    State.COPYING: frozenset((State.FOLLOWING, State.COPYING, State.FAILED)),
-    State.FOLLOWING: frozenset((State.COPYING, State.CUTTING_OVER, State.FAILED)),
-    State.CUTTING_OVER: frozenset((State.FOLLOWING, State.REVERSING, State.FAILED)),
+    State.COPYING: frozenset((State.FOLLOWING, State.COPYING, State.DONE, State.FAILED)),
+    State.FOLLOWING: frozenset((State.COPYING, State.CUTTING_OVER, State.DONE, State.FAILED)),
+    State.CUTTING_OVER: frozenset((State.FOLLOWING, State.REVERSING, State.DONE, State.FAILED)),
     State.REVERSING: frozenset((State.FOLLOWING, State.COPYING, State.DONE, State.FAILED)),
     State.DONE: frozenset(),
-    State.FAILED: frozenset((State.COPYING, State.FOLLOWING)),
+    State.FAILED: frozenset((State.COPYING, State.FOLLOWING, State.DONE)),
 }
 PRIMARY_STATES = frozenset((State.REVERSING, State.DONE))
 """States in which clients write to the member, and not to the source."""

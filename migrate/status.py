@@ -6,12 +6,15 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from pyetcd.pb import rpc_pb2 as rpc
+
 from .errors import MigrateError
 from .journal import Journal
 from .states import PRIMARY_STATES, State
 
 if TYPE_CHECKING:
     from .migration import Migration
+    from .mirror_interface import FencedMember
     from .replication import Replication
 
 SAVED_FIELDS = ("cutover", "rollback", "failure")
@@ -47,8 +50,23 @@ def _replication_fields(replication: Replication, state: State) -> Iterator[tupl
         yield "lag_revisions", lag.revisions
         yield "lag_seconds", round(lag.seconds, 3)
         yield "transactions", lag.transactions
-    yield "leases", len(replication.follower.leases.known)
+        yield "synced_at", max(replication.health.synced_at, replication.journal.get("synced_at", 0.0)) or None
+    yield "leases", replication.member.lease_count
     yield "reverse", reverse.status() if reverse is not None and state is State.REVERSING else None
+
+
+def summarize_data(member: FencedMember) -> dict[str, Any]:
+    """Return the amount of data that the member has."""
+    everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
+    auth = member.auth()
+    return {
+        "keys": rpc.RangeResponse.FromString(member.range(everything)).count,
+        "bytes": member.status().dbSize,
+        "revision": member.revision,
+        "leases": member.lease_count,
+        "users": len(auth.users),
+        "auth_enabled": auth.enabled,
+    }
 
 
 def recorded_status(data_dir: Path) -> dict[str, Any]:

@@ -102,6 +102,8 @@ class ActiveFence:
 
     def describe_access(self) -> str:
         """Explain how a user can access the old cluster, to keep using it or to shut it down."""
+        if self.journal.state is State.DONE and "old_cluster" in self.journal.get("cutover", {}):  # after a promotion
+            return str(self.journal.get("cutover")["old_cluster"])
         record = self.journal.get("fence") or {}
         if record.get("kind") == "command":
             return (

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import until_done
 
 from ..compare.verify import Verification
@@ -16,19 +16,23 @@ from ..errors import MigrateError
 from ..journal import Journal
 from ..plan import cutover_steps
 from ..replication import Replication
+from ..source_usage import observe_usage
 from ..states import State
 from .active_fence import ActiveFence
 from .cutover import Cutover
 from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, make_fence
+from .health import is_unavailable
 from .operation_lock import OperationLock
 from .options import CutoverOptions
 from .preconditions import (
     Condition,
     all_blockers_transient,
+    conditions_as_json,
     cutover_preconditions,
-    list_blockers,
+    require_all,
     rollback_preconditions,
 )
+from .promotion import STEPS, current_loss, force, source_condition, state_condition
 from .rollback import Rollback
 
 SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear
@@ -57,16 +61,40 @@ class CutoverCoordinator:
         self._make_fence(options)
         if poll:
             self._wait_for_conditions(partial(self._before_cutover, options))
-        return {"steps": cutover_steps(options.fence), **_to_json(self._before_cutover(options))}
+        return {"steps": cutover_steps(options.fence), **conditions_as_json(self._before_cutover(options))}
+
+    def find_clients(self, fence: str) -> dict[str, Any]:
+        """Observe the source for a few seconds. Return ``warnings`` about its remaining clients, and its ``usage``."""
+        replication = self.replication
+        if replication is None or self._journal.state is not State.FOLLOWING:
+            return {"warnings": []}
+        if is_unavailable(replication.health.there):  # A precondition says so.
+            return {"warnings": []}
+        try:
+            usage = observe_usage(replication.source, own_watches=1)
+            auth_enabled = replication.member.auth().enabled
+        except EXPECTED_ERRORS as error:
+            return {"warnings": [f"Cannot determine whether clients still use the source: {describe_error(error)}"]}
+        warnings = usage.cutover_warnings(fence, auth_enabled=auth_enabled, forwards=replication.forwards)
+        return {"warnings": warnings, "usage": usage.as_dict()}
+
+    def plan_forced_cutover(self) -> dict[str, Any]:
+        """Return the steps and blockers of a forced cutover. If there is no blocker, also say what may be missing."""
+        plan = {"steps": list(STEPS), **conditions_as_json(self._before_forced_cutover()), "warnings": []}
+        return plan if plan["obstacles"] or self.replication is None else {**plan, **current_loss(self.replication)}
 
     def plan_rollback(self, max_lag: int = MAX_LAG, *, poll: bool = False) -> dict[str, Any]:
         """Return the blockers of a rollback. With ``poll``, refresh the clusters' health first."""
         if poll:
             self._wait_for_conditions(partial(self._before_rollback, max_lag))
-        return _to_json(self._before_rollback(max_lag))
+        return conditions_as_json(self._before_rollback(max_lag))
 
     def _before_cutover(self, options: CutoverOptions) -> list[Condition]:
         return cutover_preconditions(self._journal.state, self.replication, self.verification, options)
+
+    def _before_forced_cutover(self) -> list[Condition]:
+        ready = state_condition(self._journal.state, has_copy=self.replication is not None)
+        return [ready, source_condition(self._fence.source, self._journal)] if ready.met else [ready]
 
     def _before_rollback(self, max_lag: int) -> list[Condition]:
         return rollback_preconditions(self._journal.state, self.replication, max_lag)
@@ -88,10 +116,18 @@ class CutoverCoordinator:
         """Cut over and return the report. Raises MigrateError."""
         fence, conditions = self._make_fence(options), partial(self._before_cutover, options)
         self._wait_for_conditions(conditions)
+        if self.replication is not None and is_unavailable(self.replication.health.there):
+            require_all(conditions())  # the periodic tasks hold the lock while they wait for the source
         with self._lock.switching():
-            _require_all(conditions())
+            require_all(conditions())
             assert self.replication is not None  # otherwise a precondition would have failed
             return Cutover(self.replication, options, fence).run()
+
+    def forced_cutover(self) -> dict[str, Any]:
+        """Promote the mirror of a lost source, and return the report. Raises MigrateError."""
+        require_all(self._before_forced_cutover())
+        assert self.replication is not None  # otherwise a precondition would have failed
+        return force(self.replication)
 
     def _make_fence(self, options: CutoverOptions) -> Fence:
         """Return the fence (the method of blocking writes to the source) that ``options`` selects.
@@ -108,13 +144,15 @@ class CutoverCoordinator:
         conditions = partial(self._before_rollback, max_lag)
         self._wait_for_conditions(conditions)
         with self._lock.switching():
-            _require_all(conditions())
+            require_all(conditions())
             assert self.replication is not None and self.replication.reverse is not None
             return Rollback(self.replication, self.replication.reverse, max_lag, max_pause).run()
 
     def complete(self, unfence: bool) -> dict[str, Any]:
         """Finalize the migration. This member keeps serving. Raises MigrateError."""
         with self._lock.switching():
+            if self._journal.state is State.DONE and "old_cluster" in self._journal.get("cutover", {}):
+                return self._completion_report()  # a promotion has already completed the migration
             if self._journal.state is not State.REVERSING:
                 raise MigrateError(
                     f"cannot complete the migration in the state '{self._journal.state.value}'; completion is "
@@ -124,8 +162,11 @@ class CutoverCoordinator:
             if self.replication is not None:
                 self.replication.member.admit_others()
             self._lock.finish(partial(self._end_reverse, unfence))
-            fenced = self._journal.get("fence") is not None
-            return {"state": State.DONE.value, "source_fenced": fenced, "old_cluster": self._fence.describe_access()}
+            return self._completion_report()
+
+    def _completion_report(self) -> dict[str, Any]:
+        fenced = self._journal.get("fence") is not None
+        return {"state": State.DONE.value, "source_fenced": fenced, "old_cluster": self._fence.describe_access()}
 
     def _end_reverse(self, unfence: bool) -> None:
         if self.replication is not None:
@@ -138,12 +179,3 @@ class CutoverCoordinator:
         if unfence:
             self._fence.lower()
         until_done(JOURNAL, self._journal.note, self._errors)
-
-
-def _to_json(found: list[Condition]) -> dict[str, Any]:
-    return {"conditions": [{"met": each.met, "text": each.text} for each in found], "obstacles": list_blockers(found)}
-
-
-def _require_all(found: list[Condition]) -> None:
-    if reasons := list_blockers(found):
-        raise MigrateError("; ".join(reasons))

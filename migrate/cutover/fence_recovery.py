@@ -6,14 +6,13 @@ migration manages its own fence.
 
 from __future__ import annotations
 
-import time
-
 from pyetcd.remote_cluster.client import Access, ClusterClient
 from pyetcd.remote_cluster.error_tracker import ErrorTracker, Log, describe_error
 
 from ..journal import Journal
 from ..options import Options
 from ..states import PRIMARY_STATES, State
+from ..ui.formatting import format_time
 
 UNFENCE_TIMEOUT_SECONDS = 5.0  # short, because a user is waiting for the command
 
@@ -26,11 +25,6 @@ def leftover_fence_message(journal: Journal) -> str:
     source = ",".join(closed.get("endpoints") or journal.get("source") or ["of this migration"])
     since = f" at {format_time(closed['since'])}" if closed else ""
     return f"an interrupted cutover or rollback{since} may have left the source {source} fenced"
-
-
-def format_time(seconds: float) -> str:
-    """Format a Unix time in the local time zone."""
-    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(seconds))
 
 
 def unfence_source(journal: Journal, log: Log) -> str:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient, is_unimplemented
@@ -27,6 +29,9 @@ class Health:
     ``there`` has the problems of the other cluster, and ``here`` has the problems of this member.
 
     ``claimed`` names another migration that has claimed the source, or is empty.
+
+    The mirror has every write that the source had at the Unix time ``synced_at``. ``source_revision`` is the revision
+    that the source last reported. Both values are 0 until they are known.
     """
 
     def __init__(self, source: ClusterClient, member: FencedMember, claim: Claim) -> None:
@@ -35,6 +40,9 @@ class Health:
         self.there: list[str] = []
         self.here: list[str] = []
         self.claimed = ""
+        self.synced_at = 0.0
+        self.source_revision = 0
+        self._unreached: tuple[float, int] | None = None  # a time, and the revision of the source at that time
         self._claim = claim
 
     def poll(self) -> None:
@@ -42,12 +50,31 @@ class Health:
         self.here = find_problems(self.member.status())
         found = self._claim.find_other_holder(self.member)
         self.claimed = lock_held_message(found) if found else ""
+        endpoint, asked_at = self.source.endpoint, time.time()
         try:
-            self.there = find_problems(self.source.only(self.source.endpoint).status())
+            status = self.source.only(endpoint).status()
+            self.there = find_problems(status)
+            if status.leader and self.source.identity.is_verified(endpoint):
+                self._track_sync(asked_at, status.header.revision)
         except grpc.RpcError as error:
             self.there = [] if is_unimplemented(error) else [f"did not report its status: {describe_error(error)}"]
         except MigrateError as error:
             self.there = [f"does not respond: {error}"]
+
+    def _track_sync(self, now: float, revision: int) -> None:
+        """Advance ``synced_at``. A mirror of a busy source reaches the reported revision only by a later poll."""
+        self.source_revision, unreached = revision, self._unreached
+        if self.member.revision >= revision:
+            self.synced_at, self._unreached = now, None
+        elif unreached is None:
+            self._unreached = now, revision
+        elif self.member.revision >= unreached[1]:
+            self.synced_at, self._unreached = unreached[0], (now, revision)
+
+
+def is_unavailable(problems: list[str]) -> bool:
+    """Return whether the problems of a cluster include that it does not respond or has no leader."""
+    return any(each.startswith(TRANSIENT_PREFIXES) for each in problems)
 
 
 def find_problems(status: rpc.StatusResponse) -> list[str]:

@@ -23,6 +23,7 @@ from pyetcd.remote_cluster.errors import SourceLost, Unanswered
 from ..errors import MigrateError
 from ..journal import Journal
 from ..mirror_interface import FencedMember
+from ..ui.formatting import format_time
 
 PREFIX = b"pyetcd/migrate/claim/"
 IN_DOUBT_SECONDS = 8.0  # after this time, etcd has abandoned a request that got no response
@@ -140,7 +141,7 @@ def lock_held_message(claim: kvpb.KeyValue) -> str:
 def _holder(value: bytes) -> str:
     try:
         claim = json.loads(value)
-        since = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(claim["since"]))
+        since = format_time(claim["since"])
         return f"the member {claim['name']} at {claim['address']} since {since} (lock ID {claim['id']})"
     except (ValueError, KeyError, TypeError):
         return f"an unknown owner (lock value {value[:100]!r})"

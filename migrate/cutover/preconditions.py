@@ -5,13 +5,14 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
 from ..compare.verify import Verification
+from ..errors import MigrateError
 from ..states import State
-from .health import TRANSIENT_PREFIXES
+from .health import TRANSIENT_PREFIXES, is_unavailable
 from .options import CutoverOptions
 
 if TYPE_CHECKING:
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 
 
 VERIFY = "run 'pyetcd migrate verify'"
+IF_LOST = "if the source is permanently lost, run 'pyetcd migrate cutover --force'"
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,13 +52,14 @@ def cutover_preconditions(
         *_verification_conditions(verification, options),
     ]
     found.append(_lag_condition("the mirror", lag.revisions, lag.seconds, options.max_lag, options.max_lag_seconds))
-    found += _health_conditions("the source", replication.health.there)
+    found += _health_conditions("the source", replication.health.there, f" ({IF_LOST})")
     found += _health_conditions("this member", replication.health.here)
     claimed = replication.health.claimed
     # This can be transient, because the mirror briefly has a claim that the previous process has just released at the
     # source.
     found.append(Condition(not claimed, claimed or "no other migration holds the migration lock", passing=True))
-    return [*found, *_stall_conditions(replication.troubles)]
+    # Every component stalls while the source is unavailable, and listing them all would hide the cause.
+    return found if is_unavailable(replication.health.there) else [*found, *_stall_conditions(replication.troubles)]
 
 
 def rollback_preconditions(state: State, replication: Replication | None, max_lag: int) -> list[Condition]:
@@ -78,6 +81,17 @@ def rollback_preconditions(state: State, replication: Replication | None, max_la
 def list_blockers(found: Iterable[Condition]) -> list[str]:
     """Return the messages of the conditions that are not met."""
     return [each.text for each in found if not each.met]
+
+
+def conditions_as_json(found: list[Condition]) -> dict[str, Any]:
+    """Return the fields ``conditions`` and ``obstacles`` of a dry run."""
+    return {"conditions": [{"met": each.met, "text": each.text} for each in found], "obstacles": list_blockers(found)}
+
+
+def require_all(found: list[Condition]) -> None:
+    """Raise MigrateError if a condition is not met."""
+    if reasons := list_blockers(found):
+        raise MigrateError("; ".join(reasons))
 
 
 def all_blockers_transient(found: Iterable[Condition]) -> bool:
@@ -105,8 +119,13 @@ def _verification_conditions(verification: Verification, options: CutoverOptions
         yield Condition(True, f"the last verification is at most {options.verify_age:.0f} s old")
 
 
-def _health_conditions(who: str, problems: list[str]) -> list[Condition]:
-    found = [Condition(False, f"{who} {each}", passing=each.startswith(TRANSIENT_PREFIXES)) for each in problems]
+def _health_conditions(who: str, problems: list[str], if_unavailable: str = "") -> list[Condition]:
+    found = [
+        Condition(False, f"{who} {each}{if_unavailable}", passing=True)
+        if each.startswith(TRANSIENT_PREFIXES)
+        else Condition(False, f"{who} {each}")
+        for each in problems
+    ]
     return found or [Condition(True, f"{who} can accept writes")]
 
 

@@ -129,6 +129,7 @@ async function confirmed(head, text, button, fence) {
   $('confirm').textContent = button;
   const answer = fence && await fetch('/plan/' + fence, {headers: headers()}).then(each => each.json());
   $('plan-steps').replaceChildren(...(answer ? answer.steps : []).map(step => make('li', step)));
+  $('plan-warnings').replaceChildren(...(answer ? answer.warnings : []).map(warning => make('li', warning + '.', 'warn')));
   $('dialog').returnValue = '';
   $('dialog').showModal();
   await new Promise(done => { $('dialog').onclose = done; });

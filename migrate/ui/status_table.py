@@ -60,7 +60,7 @@ def drawn(status: dict[str, Any], lags: list[int]) -> RenderableType:
     if "copy" in status:
         _add_copy(rows, status["copy"])
     if "revision" in status:
-        rows.add_row("revision", f"{status['revision']:,} of {status['source_revision']:,}")
+        rows.add_row("revision", f"{status['revision']:,} of {status['revision'] + status['lag_revisions']:,}")
         _add_lag(rows, lags, f"{status['lag_revisions']:,} revisions, {status['lag_seconds']:.1f} s")
     elif "reverse" in status:
         _add_lag(rows, lags, f"the old cluster is {status['reverse']['lag_revisions']:,} revisions behind")

@@ -52,7 +52,7 @@ def build_view(migration: Migration, actions: Actions) -> dict[str, Any]:
 
 def plan(migration: Migration, fence: str) -> dict[str, Any]:
     """Return the output of ``cutover --dry-run``. Raises MigrateError."""
-    return migration.switches.plan_cutover(CutoverOptions(fence=fence))
+    return {**migration.switches.plan_cutover(CutoverOptions(fence=fence)), **migration.switches.find_clients(fence)}
 
 
 def conditions(migration: Migration) -> list[dict[str, Any]]:

@@ -25,17 +25,51 @@ def with_relaxed_limits(subcommand: str, script: str) -> str:
     return script.replace(f"migrate {subcommand}", " ".join(("migrate", subcommand, *RELAXED_LIMITS[subcommand])))
 
 
+PAGE = "guides/migration/replication.md"
+MIRROR_URLS = (
+    "export ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:4379 ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:4379\n"
+    "export ETCD_LISTEN_PEER_URLS=http://127.0.0.1:4380\n"
+)
+"""Keeps the mirror off the default ports, which other programs on this machine may need."""
+WRITE_AND_READ = (
+    "etcdctl --endpoints=127.0.0.1:4379 put a 1\netcdctl --endpoints=127.0.0.1:4379 get a --print-value-only\n"
+)
+
+
+@pytest.mark.all
+def test_one_time_copy_serves_writes_as_an_ordinary_data_directory(tmp_path: Path) -> None:
+    require_tool("etcd")
+    script = (
+        MIRROR_URLS + commands(PAGE, "Copy a cluster once") + "pyetcd --data-dir migrated.etcd &\n" + WRITE_AND_READ
+    )
+    with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
+        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
+    assert "The copy is complete and matches the source" in output and output.endswith("OK\n1\n")
+
+
+@pytest.mark.all
+def test_promoted_standby_accepts_writes(tmp_path: Path) -> None:
+    require_tool("etcd")
+    start, preview, promote = blocks("guides/disaster-recovery.md", "sh", "Promote a standby")
+    with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
+        assert old.process is not None
+        script = f"{MIRROR_URLS}{start}kill -9 {old.process.pid}\n{preview}{promote}{WRITE_AND_READ}"
+        output = run_on_free_ports(script, tmp_path, source=old.endpoint)
+    assert "The mirror has revision 1." in output and output.endswith("OK\n1\n")
+
+
 def test_replicated_member_accepts_writes_after_cutover_rollback_and_completion(tmp_path: Path) -> None:
     require_tool("etcd")
-    page = "guides/migration/replication.md"
-    plan, start, verify, cutover, complete = blocks(page, "sh", "Migrate a cluster")
-    check = "etcdctl --endpoints=127.0.0.1:4379 put a 1\netcdctl --endpoints=127.0.0.1:4379 get a --print-value-only\n"
+    plan, start, verify, dry_run, cutover, complete = blocks(PAGE, "sh", "Migrate a cluster")
+    dry_run = with_relaxed_limits("cutover", dry_run)
     cutover = with_relaxed_limits("cutover", cutover)
-    rollback = with_relaxed_limits("rollback", commands(page, "Roll back"))
-    script = plan + start + verify + cutover + rollback + cutover + complete + check
+    rollback = with_relaxed_limits("rollback", commands(PAGE, "Roll back"))
+    script = MIRROR_URLS + plan + start + verify + WRITE_AND_READ + dry_run + cutover + rollback + cutover + complete
+    script += WRITE_AND_READ
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
         output = run_on_free_ports(script, tmp_path, source=old.endpoint)
     assert "\npossible\n" in output and "\npassed: True\n" in output and output.endswith("OK\n1\n")
+    assert "The cutover is possible.\n" in output
 
 
 def kill_members(data_dir: Path) -> None:

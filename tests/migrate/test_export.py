@@ -7,6 +7,9 @@ from pathlib import Path
 
 import pytest
 from pyetcd.migrate.control_socket import NotRunning, ask
+from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.reverse.export_source import check_same_prefix, prefix_range
 
 from tests.migrate.workload import Client, Writer, until
 from tests.servers import ADVERTISED_PEER, UPSTREAM_ETCD, Server, command_under_test, etcdctl
@@ -78,6 +81,55 @@ def test_export_to_unrelated_cluster_requires_overwrite(tmp_path: Path) -> None:
         exporter.wait()
         official.kill()
         ours.kill()
+
+
+@pytest.mark.parametrize(
+    ("prefix", "expected"),
+    [(b"", (b"\0", b"\0")), (b"a/", (b"a/", b"a0")), (b"a\xff", (b"a\xff", b"b")), (b"\xff", (b"\xff", b"\0"))],
+)
+def test_prefix_range_covers_exactly_the_keys_with_the_prefix(prefix: bytes, expected: tuple[bytes, bytes]) -> None:
+    assert prefix_range(prefix) == expected
+
+
+def test_export_cannot_resume_with_a_different_prefix(tmp_path: Path) -> None:
+    journal = Journal(tmp_path)
+    check_same_prefix(journal, b"/a/")
+    journal.note(position=5, prefix_hex=b"/a/".hex())
+    check_same_prefix(journal, b"/a/")
+    with pytest.raises(MigrateError, match="was started with --prefix /a/"):
+        check_same_prefix(journal, b"")
+
+
+@pytest.mark.all
+def test_export_of_a_prefix_leaves_other_keys_and_leases_of_the_target_alone(source: Server, tmp_path: Path) -> None:
+    state = tmp_path / "state"
+    with Server(UPSTREAM_ETCD, tmp_path / "target") as target:
+        here, there = Client(source.endpoint), Client(target.endpoint)
+        exported, unrelated, unused = here.grant(600), here.grant(600), there.grant(600, 7)
+        here.put(b"/app/leased", b"1", exported)
+        here.put(b"/other", b"source", unrelated)
+        there.put(b"/other", b"target")
+        there.put(b"/expires", b"1", there.grant(2, 8))
+        command = [*command_under_test(), "migrate", "export", f"--from={source.endpoint}", f"--to={target.endpoint}"]
+        for value in (b"first run", b"resumed"):
+            with subprocess.Popen([*command, f"--data-dir={state}", "--prefix=/app/"]) as exporter:
+                try:
+                    assert until(lambda: running(state) and b"/app/leased" in values(there))
+                    here.txn({b"/app/k": value, b"/app0": value}, [])
+                    last = here.put(b"/skipped", value)
+                    expected = {b"/app/leased": b"1", b"/app/k": value, b"/other": b"target"}
+                    assert until(lambda: values(there) == expected and ask(state, "status")["revision"] == last)  # noqa: B023
+                    assert [there.time_to_live(each).grantedTTL for each in (exported, unrelated, unused)] == [
+                        600,
+                        0,
+                        600,
+                    ]
+                    if value == b"resumed":
+                        here.revoke(exported)
+                        assert until(lambda: there.time_to_live(exported).grantedTTL == 0)
+                finally:
+                    exporter.terminate()
+            assert exporter.returncode == 0
 
 
 def restored(ours: Server, folder: Path) -> Server:

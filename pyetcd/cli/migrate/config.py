@@ -5,48 +5,77 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from pyetcd.errors import ConfigError, sentence
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.config import Config
+from pyetcd.operations.config.config_file import read_config_file
+from pyetcd.operations.config.environment import apply_environment
 from pyetcd.operations.config.initial_cluster import parse_initial_cluster, verify_bootstrap
 from pyetcd.operations.config.load import load_config
-from pyetcd.operations.config.settings import FatalExit
+from pyetcd.operations.config.settings import FatalExit, Settings
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
 from pyetcd.server.datadir.contents import MIGRATED, DirKind, classify_directory
 from pyetcd.storage.directory import DirectoryInUse, lock_directory
 
 
-def member_config(verb: str, data_dir: str, flags: Sequence[str], *, quiet: bool = False) -> tuple[Config, Logger]:
+def member_config(
+    verb: str, data_dir: str, flags: Sequence[str], instead: Logger | None = None
+) -> tuple[Config, Logger]:
     """Load the configuration and the logger of the member from flags, environment variables or a configuration file.
 
-    If ``quiet`` is true, log lines are printed only if the configuration is invalid.
+    If ``instead`` is given, it replaces the configured logger.
 
     Raises FatalExit as ``load_config`` does, and MigrateError for settings that a migration does not support.
     """
-    argv = [*flags, f"--data-dir={data_dir}"]
-    try:
-        settings = parse_command_line(argv)
-    except (HelpRequested, UsageError) as error:
-        raise MigrateError(str(error) or "run 'pyetcd --help' for the server flags") from None
-    path = settings.text("config-file") or os.environ.get("ETCD_CONFIG_FILE", "")
+    argv, path = [*flags, f"--data-dir={data_dir}"], config_file(flags)
     environ = os.environ if path else _without_data_dir(os.environ, data_dir)
-    kept = _BufferedSink()
-    try:
-        config, log = load_config(
-            [sys.argv[0], "migrate", verb, *argv],
-            settings,
-            environ,
-            Logger(LogOutput((), sinks=[kept]), Level.WARN) if quiet else None,
-        )
-    except FatalExit:
-        sys.stderr.write(kept.text)
-        raise
+    config, log = load_config([sys.argv[0], "migrate", verb, *argv], _parse(argv), environ, instead)
     if path:
         _check_same_directory(data_dir, config.data_dir or f"{config.name}.etcd", f"the configuration file {path}")
     _check_supported(config)
     return config._replace(data_dir=data_dir), log
+
+
+def quiet_member_config(data_dir: str, flags: Sequence[str]) -> Config:
+    """Load the configuration as ``member_config`` does, but print log lines only if the configuration is invalid."""
+    kept = _BufferedSink()
+    try:
+        return member_config("plan", data_dir, flags, Logger(LogOutput((), sinks=[kept]), Level.WARN))[0]
+    except FatalExit:
+        sys.stderr.write(kept.text)
+        raise
+
+
+def without_ports(config: Config) -> Config:
+    """Return the configuration of a member that only this process uses, and that therefore listens nowhere."""
+    return config._replace(
+        listen_client_urls=(), listen_client_http_urls=(), listen_peer_urls=(), listen_metrics_urls=()
+    )
+
+
+def config_file(flags: Sequence[str]) -> str:
+    """Return the path of the member's configuration file, or "" if there is none."""
+    return _parse(flags).text("config-file") or os.environ.get("ETCD_CONFIG_FILE", "")
+
+
+def effective_settings(flags: Sequence[str]) -> Settings:
+    """Return the server settings that the user specified. ``member_config`` reports any invalid settings."""
+    settings = _parse(flags)
+    with suppress(ConfigError, FatalExit):
+        if path := config_file(flags):
+            return read_config_file(path)
+        apply_environment(settings, os.environ, Logger(LogOutput(())))
+    return settings
+
+
+def _parse(flags: Sequence[str]) -> Settings:
+    try:
+        return parse_command_line(flags)
+    except (HelpRequested, UsageError) as error:
+        raise MigrateError(str(error) or "run 'pyetcd --help' for the server flags") from None
 
 
 class _BufferedSink:

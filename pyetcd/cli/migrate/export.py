@@ -3,28 +3,47 @@
 from __future__ import annotations
 
 import argparse
+import os
+import sys
 from pathlib import Path
 
-from pyetcd.cli.migrate.flags import access_from_args, split_endpoints
+from pyetcd.cli.access_flags import access_from_args, split_endpoints
+
+FIRST_CONTACT_SECONDS = 8.0  # The wait for each of the two clusters.
 
 
-def export(given: argparse.Namespace, _: list[str]) -> int:
+def export(given: argparse.Namespace) -> int:
     """Run the export until the process receives SIGINT or SIGTERM."""
     import signal
 
+    import grpc
+
     from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.migrate.control_socket import ControlSocket
+    from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.journal import Journal
     from pyetcd.migrate.reverse.export import Export
     from pyetcd.operations.logs.logger import Logger
     from pyetcd.remote_cluster.client import ClusterClient
+    from pyetcd.remote_cluster.error_tracker import describe_error
+    from pyetcd.remote_cluster.first_contact import connect
     from pyetcd.server.datadir.contents import EXPORTED
 
     source = ClusterClient(split_endpoints(given.source), access_from_args(given))
     target = ClusterClient(split_endpoints(given.to), access_from_args(given, "to-"))
     data_dir = Path(given.data_dir)
     lock_data_dir(given.data_dir, EXPORTED)  # The directory stays locked until the process exits.
-    running = Export(source, target, Journal(data_dir), Logger(), overwrite=given.overwrite)
+    prefix = os.fsencode(given.prefix)
+    running = Export(source, target, Journal(data_dir), Logger(), overwrite=given.overwrite, prefix=prefix)
+    # Without a terminal, a resumed export waits for its source.
+    clusters = (
+        {"target": target} if running.position and not sys.stderr.isatty() else {"source": source, "target": target}
+    )
+    for name, cluster in clusters.items():
+        try:
+            connect(cluster, FIRST_CONTACT_SECONDS)
+        except (MigrateError, grpc.RpcError) as error:
+            raise MigrateError(f"cannot connect to the {name}: {describe_error(error)}") from None
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: running.stop())
     control = ControlSocket(data_dir, {"status": running.status}, running.troubles)

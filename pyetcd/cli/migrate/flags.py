@@ -1,18 +1,13 @@
-"""The subcommands and options of ``pyetcd migrate``, and the connection options that other commands share."""
+"""The subcommands and options of ``pyetcd migrate``."""
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
+from pyetcd.cli.access_flags import access_flags
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.command_line.passwords import CredentialsError, add_credential_flags, read_credentials
-from pyetcd.command_line.redact_args import without_url_passwords
 
-if TYPE_CHECKING:
-    from pyetcd.remote_cluster.client import Access
-
+FENCES = ("auth", "nospace", "corrupt", "command", "none")
 UI_HELP = "Serve a web UI and Prometheus metrics at this address (default: off). HOST defaults to localhost."
 
 
@@ -28,13 +23,17 @@ def build_migrate_parser() -> CommandParser:
 
         As an alternative, 'replace' replaces the members of the existing cluster one at a time.""",
         """
-        # Start the mirror on another machine, and leave it running.
-        pyetcd migrate start --from http://10.0.0.1:2379 --data-dir new.etcd
+        # Copy a cluster once, verify the copy, and exit.
+        pyetcd migrate start --from http://127.0.0.1:2379 --once
 
-        # In a second terminal, verify the copy and cut over.
-        pyetcd migrate verify --data-dir new.etcd
-        pyetcd migrate cutover --data-dir new.etcd
-        pyetcd migrate stop --complete --data-dir new.etcd
+        # Or start a mirror, and leave it running.
+        pyetcd migrate start --from http://127.0.0.1:2379 --forward-writes
+
+        # In a second terminal, verify the mirror. Then move the clients and cut over.
+        pyetcd migrate verify
+        pyetcd migrate cutover --fence none --dry-run
+        pyetcd migrate cutover --fence none
+        pyetcd migrate stop --complete
         """,
     )
     for add in (_add_plan, _add_start, _add_status, _add_verify, _add_cutover, _add_rollback, _add_stop, _add_export):
@@ -46,11 +45,18 @@ def _add_plan(group: CommandParser) -> None:
     parser = group.add_command(
         "plan",
         "Check that a migration is possible, without changing anything",
-        """Check the source cluster and the data directory, and report anything that would block a migration. Pass the
-        server flags that you intend to pass to 'start'. The exit status is 1 if the migration is not possible.""",
-        "pyetcd migrate plan --from http://10.0.0.1:2379 --data-dir new.etcd",
+        """Check the source cluster and the data directory, and report anything that would block a migration. The
+        plan also shows who uses the source. Pass the options that you intend to pass to 'start'. The exit status
+        is 1 if the migration is not possible.""",
+        "pyetcd migrate plan --from http://10.0.0.1:2379",
     )
     _source_flags(parser)
+    parser.add_argument(
+        "--fence",
+        choices=FENCES,
+        default="auth",
+        help="The fence that you intend to pass to 'cutover' (default: %(default)s).",
+    )
     parser.add_argument("--json", action="store_true", help="Print the plan as JSON.")
 
 
@@ -61,33 +67,24 @@ def _add_start(group: CommandParser) -> None:
         """Start the mirror: a pyetcd member that copies the source cluster and then replicates its changes. The mirror
         logs "mirror follows" when the copy is complete. Until the cutover, the mirror serves reads and rejects writes.
 
-        The command runs until you stop it. To resume, run the same command again. The command also accepts server flags
-        (see 'pyetcd --help').""",
-        """
-        pyetcd migrate start --from http://10.0.0.1:2379 --data-dir new.etcd --ui :8080
+        Without --once, the command runs until you stop it. To resume, run the same command again. The command also
+        accepts server flags (see 'pyetcd --help'). If you specify no URLs and etcd's default ports are in use, the
+        mirror listens on free ports of localhost.
 
-        # Use other ports, because the source runs on the same machine.
-        pyetcd migrate start --from http://127.0.0.1:2379 --data-dir new.etcd \\
-          --listen-client-urls http://127.0.0.1:4379 \\
-          --advertise-client-urls http://127.0.0.1:4379 \\
-          --listen-peer-urls http://127.0.0.1:4380
+        On a terminal, the command shows its progress and a summary, and writes its log to DIR/migrate/log.jsonl.""",
+        """
+        pyetcd migrate start --from http://127.0.0.1:2379 --ui :8080
+        pyetcd migrate start --from http://127.0.0.1:2379 --once
+
+        # Accept clients from other machines.
+        pyetcd migrate start --from http://10.0.0.1:2379 --data-dir new.etcd \\
+          --listen-client-urls http://10.0.0.2:2379 \\
+          --advertise-client-urls http://10.0.0.2:2379 \\
+          --listen-peer-urls http://10.0.0.2:2380
         """,
     )
     _source_flags(parser)
     add = parser.add_argument
-    add(
-        "--copy",
-        choices=("auto", "snapshot", "range"),
-        default="auto",
-        help="Method for the initial copy (default: %(default)s). 'range' copies the current keys without their "
-        "history, and does not copy password hashes. "
-        "'auto' uses a snapshot if the source supports snapshots.",
-    )
-    add(
-        "--forward-writes",
-        action="store_true",
-        help="Accept writes before the cutover, and forward them to the source.",
-    )
     add(
         "--overwrite",
         action="store_true",
@@ -96,6 +93,11 @@ def _add_start(group: CommandParser) -> None:
         "that cluster with the mirror's keys.",
     )
     add("--ui", default="", metavar="[HOST]:PORT", help=UI_HELP)
+    add(
+        "--json",
+        action="store_true",
+        help="Write the JSON log to standard error even on a terminal. With --once, also print the summary as JSON.",
+    )
 
 
 def _add_status(group: CommandParser) -> None:
@@ -104,7 +106,7 @@ def _add_status(group: CommandParser) -> None:
         "Show the progress of a migration",
         """Show the state of a migration or an export, including the replication lag and any stalled work. If the
         migration or export is not running, the command shows the last saved state.""",
-        "pyetcd migrate status --data-dir new.etcd --watch",
+        "pyetcd migrate status --watch",
     )
     _control_flags(parser)
     parser.add_argument("--watch", action="store_true", help="Update the status continuously until Ctrl-C.")
@@ -130,21 +132,31 @@ def _add_cutover(group: CommandParser) -> None:
         "Switch writes from the source cluster to the mirror",
         """Block writes to the source cluster (see --fence), wait for the mirror to catch up, and make the mirror the
         primary. The mirror then replicates its writes to the old cluster, so that you can roll back. If a step fails,
-        the cutover is undone. Run 'pyetcd migrate verify' first.""",
+        the cutover is undone. Run 'pyetcd migrate verify' first, and use --dry-run to find the clients that still
+        connect to the source.""",
         """
         pyetcd migrate cutover --data-dir new.etcd --dry-run
         pyetcd migrate cutover --data-dir new.etcd
 
         # Skip the fence, because all clients already write through the mirror.
         pyetcd migrate cutover --data-dir new.etcd --fence none
+
+        # Promote a standby after the source has been permanently lost.
+        pyetcd migrate cutover --data-dir new.etcd --force
         """,
     )
     _control_flags(parser)
     add = parser.add_argument
-    add("--dry-run", action="store_true", help="Show the steps and preconditions without making any changes.")
+    _dry_run_flags(parser, "Show the steps, the preconditions and the remaining clients of the source")
+    add(
+        "--force",
+        action="store_true",
+        help="Promote the mirror because the source is permanently lost. The last writes to the source may be missing, "
+        "and rollback is not possible. The command fails if the source still has a quorum.",
+    )
     add(
         "--fence",
-        choices=("auth", "nospace", "corrupt", "command", "none"),
+        choices=FENCES,
         default="auth",
         help="How to block writes to the source (default: %(default)s). 'auth' revokes write permissions, and enables "
         "authentication if necessary. 'nospace' and 'corrupt' raise etcd's NOSPACE or CORRUPT alarm. 'command' runs "
@@ -174,7 +186,7 @@ def _add_rollback(group: CommandParser) -> None:
         "pyetcd migrate rollback --data-dir new.etcd",
     )
     _control_flags(parser)
-    parser.add_argument("--dry-run", action="store_true", help="Check the preconditions without making any changes.")
+    _dry_run_flags(parser, "Check the preconditions")
     _switch_limits(parser)
 
 
@@ -216,6 +228,12 @@ def _add_export(group: CommandParser) -> None:
     add("--to", required=True, metavar="URL[,URL]", help="Client URLs of the target cluster.")
     add("--data-dir", required=True, metavar="DIR", help="Directory in which the export saves its progress.")
     add(
+        "--prefix",
+        default="",
+        metavar="PREFIX",
+        help="Export only the keys with this prefix, and leave all other keys of the target alone (default: all keys).",
+    )
+    add(
         "--overwrite",
         action="store_true",
         help="Export even if the target already contains other keys, and replace those keys.",
@@ -225,9 +243,42 @@ def _add_export(group: CommandParser) -> None:
 
 
 def _source_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the options that ``plan`` and ``start`` share."""
     add = parser.add_argument
     add("--from", dest="source", required=True, metavar="URL[,URL]", help="Client URLs of the source cluster.")
-    add("--data-dir", required=True, metavar="DIR", help="Data directory of the new member.")
+    add(
+        "--data-dir",
+        default="",
+        metavar="DIR",
+        help="Data directory of the new member (default: $ETCD_DATA_DIR, or ./migrated.etcd with a number if that name "
+        "is taken).",
+    )
+    mode = parser.add_mutually_exclusive_group().add_argument
+    mode(
+        "--once",
+        action="store_true",
+        help="Copy the source, verify the copy, and exit. The result is an ordinary data directory, and the source is "
+        "not modified.",
+    )
+    mode(
+        "--forward-writes",
+        action="store_true",
+        help="Accept writes before the cutover, and forward them to the source.",
+    )
+    add(
+        "--copy",
+        choices=("auto", "snapshot", "range"),
+        default="auto",
+        help="Method for the initial copy (default: %(default)s). 'range' copies the current keys without their "
+        "history, and does not copy password hashes. "
+        "'auto' uses a snapshot if the source supports snapshots.",
+    )
+    add(
+        "--accept-v2-loss",
+        action="store_true",
+        help="Migrate even if the source has keys or clients of the v2 API, which pyetcd does not support. The v2 keys "
+        "are not copied.",
+    )
     access_flags(parser, "", "the source")
     add(
         "--max-rate",
@@ -240,8 +291,20 @@ def _source_flags(parser: argparse.ArgumentParser) -> None:
 
 def _control_flags(parser: argparse.ArgumentParser) -> None:
     """Add the options of a subcommand that controls an existing migration."""
-    parser.add_argument("--data-dir", required=True, metavar="DIR", help="Data directory of the migration.")
+    parser.add_argument(
+        "--data-dir",
+        default="",
+        metavar="DIR",
+        help="Data directory of the migration (default: the only migration in the current directory).",
+    )
     parser.add_argument("--json", action="store_true", help="Print the output as JSON.")
+
+
+def _dry_run_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
+    parser.add_argument("--dry-run", action="store_true", help=f"{purpose}, without making any changes.")
+    parser.add_argument(
+        "--check", action="store_true", help="Do a dry run, and exit with status 1 if a precondition is not met."
+    )
 
 
 def _switch_limits(parser: argparse.ArgumentParser) -> None:
@@ -257,46 +320,3 @@ def _switch_limits(parser: argparse.ArgumentParser) -> None:
 
 def _limit(parser: argparse.ArgumentParser, flag: str, default: float, unit: str, text: str) -> None:
     parser.add_argument(flag, type=type(default), default=default, metavar=unit, help=f"{text} (default: {default:g}).")
-
-
-def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> None:
-    """Add the TLS and authentication options for a cluster.
-
-    Args:
-        parser: The parser of the command.
-        prefix: Text that is prepended to the option names, such as ``to-``.
-        cluster: What the help calls the cluster, such as "the source".
-    """
-    add_credential_flags(parser, prefix, f"User with the root role, if {cluster} requires authentication")
-    add = parser.add_argument
-    add(f"--{prefix}cacert", default="", metavar="FILE", help=f"CA bundle for verifying {cluster}'s TLS certificates.")
-    add(f"--{prefix}cert", default="", metavar="FILE", help=f"Client certificate for mutual TLS with {cluster}.")
-    add(f"--{prefix}key", default="", metavar="FILE", help=f"Private key for --{prefix}cert.")
-
-
-def access_from_args(given: argparse.Namespace, prefix: str = "") -> Access:
-    """Return the credentials and TLS files from the options of ``access_flags``. Raises MigrateError or OSError."""
-    from pyetcd.migrate.errors import MigrateError
-    from pyetcd.remote_cluster.client import Access
-
-    try:
-        user, password = read_credentials(given, prefix)
-    except CredentialsError as problem:
-        raise MigrateError(str(problem)) from None
-    ca, certificate, key = (getattr(given, f"{prefix}{name}".replace("-", "_")) for name in ("cacert", "cert", "key"))
-    return Access(user=user, password=password, ca=ca, certificate=certificate, key=key)
-
-
-def split_endpoints(text: str) -> list[str]:
-    """Split a comma-separated list of URLs. A password in a URL is redacted, so that the password is neither used nor
-    saved.
-    """
-    return [each for part in without_url_passwords(text).split(",") if (each := part.strip())]
-
-
-def with_credentials(words: Sequence[str], access: Access) -> list[str]:
-    """Return the arguments with the credentials appended, so that a restarted process does not prompt again."""
-    if not access.password:
-        return list(words)
-    login = [f"--user={access.user}", f"--password={access.password}", "--password-file="]
-    return [*(each for each in words if each not in login), *login]

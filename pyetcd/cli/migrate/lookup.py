@@ -1,4 +1,4 @@
-"""Contacts the migration process that belongs to a data directory.
+"""Finds the data directory of a migration, and contacts the migration process that belongs to the directory.
 
 The process may be running, may be restarting, or may have been killed.
 """
@@ -6,21 +6,66 @@ The process may be running, may be restarting, or may have been killed.
 from __future__ import annotations
 
 import os
+import shlex
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, ask
+from pyetcd.migrate.control_socket import NAME, NotRunning, RequestInterrupted, ask
 from pyetcd.migrate.cutover.fence_recovery import leftover_fence_message, unfence_source
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.journal import STATE_DIR, Journal
 from pyetcd.migrate.states import State
 
 START_SECONDS = 60.0  # The maximum wait for a response from the process that holds the directory.
 PAUSE_SECONDS = 0.05
 PendingRequest = Callable[[], dict[str, Any]]
+
+
+def find_migration() -> Path:
+    """Return the data directory of the only migration in the current directory, or the one that ETCD_DATA_DIR names.
+
+    A running migration takes precedence over a stopped migration, which takes precedence over a completed migration.
+    Raises MigrateError if there is no such migration, or if the choice is ambiguous.
+    """
+    named = os.environ.get("ETCD_DATA_DIR")
+    if named and _has_state(Path(named)):
+        return Path(named)
+    found = [path for path in (Path(), *sorted(Path().iterdir())) if _has_state(path)]
+    found = list(filter(_is_running, found)) or list(filter(_is_unfinished, found)) or found
+    if not found:
+        raise MigrateError(f"no migration found in {os.getcwd()} or its direct subdirectories; pass --data-dir")
+    if len(found) > 1:
+        raise MigrateError(f"found several migrations ({', '.join(map(str, found))}); select one with --data-dir")
+    return found[0]
+
+
+def command_for(words: str, data_dir: Path) -> str:
+    """Return the command line of a subcommand. It includes ``--data-dir`` only if that option is necessary."""
+    with suppress(MigrateError, OSError):
+        if find_migration().samefile(data_dir):
+            return f"pyetcd migrate {words}"
+    return f"pyetcd migrate {words} --data-dir {shlex.quote(str(data_dir))}"
+
+
+def _has_state(data_dir: Path) -> bool:
+    return os.path.isfile(data_dir / STATE_DIR / "state.json")
+
+
+def _is_running(data_dir: Path) -> bool:
+    from pyetcd.storage.directory import lock_holder
+
+    return os.path.exists(data_dir / STATE_DIR / NAME) and lock_holder(str(data_dir)) != 0
+
+
+def _is_unfinished(data_dir: Path) -> bool:
+    try:
+        return Journal(data_dir).state is not State.DONE
+    except MigrateError:  # The subcommand reports the unreadable state file.
+        return True
 
 
 def send_with_retry(data_dir: Path, verb: str, timeout: float | None = None, **arguments: Any) -> dict[str, Any]:

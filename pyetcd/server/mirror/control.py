@@ -5,12 +5,12 @@ Each call runs on the event loop and blocks until it has finished. Changes that 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from functools import partial
 from typing import Any, TypeVar
 
-from pyetcd.errors import EtcdError
+from pyetcd.errors import EtcdError, Stopped
 from pyetcd.event_loop import run_in_slices
 from pyetcd.member.member import MIRROR
 from pyetcd.pb import mirror_pb2 as mirrorpb
@@ -44,6 +44,15 @@ class MirrorControl:
         self._member = mirror.parts.member
         self._loop = mirror.parts.loop
         self._end = end
+        self._is_detached = False
+
+    def detach(self) -> None:
+        """Make all further calls raise Stopped, because the member is about to close its database."""
+        self._is_detached = True
+
+    def _check_attached(self) -> None:
+        if self._is_detached:
+            raise Stopped
 
     def _do(self, action: Callable[[], T]) -> T:
         """Run ``action`` on the event loop, wait for it, and return its result."""
@@ -51,10 +60,12 @@ class MirrorControl:
 
         def run() -> None:
             try:
+                self._check_attached()
                 future.set_result(action())
             except BaseException as error:
                 future.set_exception(error)
 
+        self._check_attached()
         self._loop.from_thread(run)
         return future.result(CALL_TIMEOUT)
 
@@ -94,7 +105,7 @@ class MirrorControl:
 
     def clear_alarms(self) -> None:
         for row in self._do(self._member.alarms.get):
-            alarm = rpc.AlarmRequest.FromString(row)
+            alarm = rpc.AlarmMember.FromString(row)
             request = rpc.AlarmRequest(action=DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm)  # type: ignore[arg-type]
             self._propose("alarm", request)
 
@@ -115,6 +126,10 @@ class MirrorControl:
         return future.result(CALL_TIMEOUT)
 
     # -- leases, users ----------------------------------------------------------------------------------------------
+
+    @property
+    def lease_count(self) -> int:
+        return len(self._member.lessor)
 
     def leases(self) -> dict[int, int]:
         lessor = self._member.lessor
@@ -164,7 +179,12 @@ class MirrorControl:
             else:
                 future.set_result((result.hash, result.compact_revision))
 
-        self._do(lambda: run_in_slices(self._member.store.hash_kv_steps(revision), self._loop.soon, hashed))
+        def steps() -> Iterator[HashResult | None]:
+            for step in self._member.store.hash_kv_steps(revision):
+                yield step
+                self._check_attached()
+
+        self._do(lambda: run_in_slices(steps(), self._loop.soon, hashed))
         return future.result(CALL_TIMEOUT)
 
     def changes(self, after: int, limit: int) -> list[tuple[int, list[tuple[bool, bytes]]]]:
@@ -236,7 +256,8 @@ class MirrorControl:
         self._do(lambda: setattr(self._mirror, "admits_others", True))
 
     def stop(self) -> None:
-        self._loop.from_thread(self._end)
+        if not self._is_detached:
+            self._loop.from_thread(self._end)
 
 
 def _settle(future: Future[ApplyResult], result: ApplyResult | EtcdError) -> None:

@@ -47,7 +47,7 @@ class MirrorServer:
         self._mirror = MirroredMember(server.parts, server.duties, takes_writes=takes_writes)
         self._serving = serving
         self._stopping = stopping
-        self._end = end
+        self._control = MirrorControl(self._mirror, end)
 
     def start(self) -> Deferred[None]:
         """Start the server. Raises StartError if the cluster has other members."""
@@ -57,7 +57,7 @@ class MirrorServer:
 
     def serve(self) -> None:
         self._server.serve(takes_writes=self._mirror.takes_writes)
-        self._serving(MirrorControl(self._mirror, self._end))
+        self._serving(self._control)
 
     def stop(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._stop())
@@ -68,4 +68,5 @@ class MirrorServer:
             await deferToThreadPool(reactor, reactor.getThreadPool(), self._stopping)
         except Exception as error:  # a bug in pyetcd; the server must still stop
             self._server.parts.log.error("failed to shut down cleanly", error=error)
+        self._control.detach()
         await self._server.stop()

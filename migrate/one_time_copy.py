@@ -1,0 +1,71 @@
+"""Finish ``migrate start --once``: catch up with the source, verify the copy, and detach the copy from the source."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from typing import Any
+
+from pyetcd.remote_cluster.first_contact import connect
+
+from .errors import MigrateError
+from .journal import Journal
+from .migration import Migration
+from .replication import Replication
+from .states import State
+from .status import summarize_data
+
+POLL_SECONDS = 0.02
+NO_PROGRESS_SECONDS = 20.0
+
+
+def verify_and_detach(migration: Migration) -> dict[str, Any]:
+    """Return a summary of the copy, whose ``verify`` field has the result of the verification.
+
+    The migration is complete only if the verification has passed. Raises MigrateError or grpc.RpcError.
+    """
+    migration.wait_until_serving()
+    replication = migration.replication
+    if replication is None:
+        raise MigrateError(f"cannot verify the copy in the state '{migration.journal.state.value}'")
+    if not migration.progress.carried:  # An earlier run made the copy, so the state of the source is unknown.
+        connect(migration.source, migration.options.first_contact_seconds or NO_PROGRESS_SECONDS, without_quorum=True)
+    if migration.source.has_quorum:
+        _catch_up(replication)
+    outcome = migration.verify({"restart": True})
+    with replication.lock.switching():
+        replication.follower.stop()
+        summary = {**summarize_data(replication.member), "has_quorum": migration.source.has_quorum, "verify": outcome}
+        if outcome["passed"]:
+            migration.journal.decide(State.DONE)
+    return summary
+
+
+def _catch_up(replication: Replication) -> None:
+    """Wait until the copy has the revision that the source has now. Raises MigrateError if replication stalls."""
+    member, wanted = replication.member, replication.source.revision()
+    reached, deadline = -1, 0.0
+    while member.revision < wanted:
+        replication.lock.go_on()
+        # If the source has compacted the next revision, a new copy is in progress, and the process then restarts.
+        if member.revision > reached or replication.journal.state is State.COPYING:
+            reached, deadline = member.revision, time.monotonic() + NO_PROGRESS_SECONDS
+        elif time.monotonic() > deadline:
+            why = replication.troubles.last or "the source sends no changes"
+            raise MigrateError(f"the copy is stalled at revision {reached} of {wanted}: {why}")
+        time.sleep(POLL_SECONDS)
+
+
+def check_can_copy_once(journal: Journal) -> None:
+    """Raise MigrateError if the migration has changed the source, which ``--once`` must neither do nor undo."""
+    if journal.state in (State.CUTTING_OVER, State.REVERSING) or journal.get("fence") or journal.get("claim"):
+        raise MigrateError(
+            f"cannot use --once, because the migration in {journal.data_dir} has begun a cutover. Resume that "
+            "migration without --once, or choose another --data-dir"
+        )
+
+
+def remove_migration_state(journal: Journal) -> None:
+    """Leave an ordinary data directory. The state of an earlier cutover is kept, because it can contain saved keys."""
+    if journal.get("cutover") is None:
+        shutil.rmtree(journal.folder, ignore_errors=True)

@@ -1,0 +1,221 @@
+"""The human-readable output of the ``pyetcd migrate`` commands.
+
+A terminal gets an aligned table. A pipe gets one ``name: value`` line for each field of the JSON output, so that
+``grep`` finds the same names. Both show nested values as sentences.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any
+
+from .formatting import count, duration, format_copy, format_past, format_time, format_verification, size
+
+Result = dict[str, Any]
+Fields = Mapping[str, tuple[str, Callable[[Any], str]]]
+"""The label and the formatter of each field that a table shows. A field whose text is empty is omitted."""
+TIMES = ("started", "finished", "synced_at", "last_error_at")
+STATES = {
+    "planned": "the initial copy has not started",
+    "copying": "copying the data of the source",
+    "following": "replicating from the source",
+    "cutting over": "making this member the primary",
+    "reversing": "this member is the primary and replicates to the old cluster",
+    "done": "this member is the primary, and the migration is complete",
+    "failed": "the initial copy failed",
+}
+DIFFERENCES = {"missing": "missing from the mirror", "extra": "only in the mirror", "different": "different"}
+
+
+def table(rows: Iterable[tuple[str, str]]) -> str:
+    """Align labels and values in two columns. Rows without a value are omitted."""
+    shown = [(label, text) for label, text in rows if text]
+    width = max((len(label) for label, _ in shown), default=0) + 2
+    return "\n".join(f"  {label:{width}}{text}".replace("\n", "\n  " + " " * width) for label, text in shown)
+
+
+def paragraphs(*parts: str) -> str:
+    return "\n\n".join(filter(None, parts))
+
+
+def format_fields(result: Result, fields: Fields, *, terminal: bool) -> str:
+    """Format a result as a table for a terminal, or as ``name: value`` lines."""
+    if terminal:
+        return table((label, text(result[name])) for name, (label, text) in fields.items() if name in result)
+    return "\n".join(f"{name}: {line}" for name in result for line in _plain(name, result[name], fields).splitlines())
+
+
+def _plain(name: str, value: Any, fields: Fields) -> str:
+    if name in TIMES:
+        return format_time(value)
+    if isinstance(value, (str, int, float)):
+        return str(value)
+    return fields[name][1](value) if name in fields else ""
+
+
+def _number(value: int) -> str:
+    return f"{value:,}"
+
+
+def _addresses(value: Any) -> str:
+    return ", ".join(value) if isinstance(value, list) else ""  # The state file of an export has other values here.
+
+
+def _hashes(found: Result) -> str:
+    if found["equal"] is None:
+        return f"not compared: {found['reason']}"
+    return f"{'equal' if found['equal'] else 'DIFFERENT'} at revision {found['revision']}"
+
+
+# -- status -----------------------------------------------------------------------------------------------------------
+
+
+def _reverse(reverse: Result) -> str:
+    parts = [f"the old cluster is {count(reverse['lag_revisions'], 'revision')} behind"]
+    if "last_error" not in reverse:
+        parts.append(f"its revision numbers {'are the same' if reverse['lockstep'] else 'have diverged'}")
+    if "foreign_writes" in reverse:
+        parts.append(f"other clients have made {count(reverse['foreign_writes'], 'write')} to it")
+    return "; ".join(parts)
+
+
+def _switch(report: Result) -> str:
+    pause = f", writes paused for {report['pause_ms']} ms" if "pause_ms" in report else ""
+    return f"{'forced ' * ('forced' in report)}at revision {report['revision']}, {format_past(report['at'])}{pause}"
+
+
+def _stalls(stalls: list[Result]) -> str:
+    return "\n".join(f"{each['what']}, since {format_past(each['since'])}: {each['why']}" for each in stalls)
+
+
+STATUS: Fields = {
+    "state": ("State", lambda state: f"{state} ({STATES[state]})"),
+    "running": ("Process", lambda _: "not running"),
+    "source": ("Source", _addresses),
+    "target": ("Target", _addresses),
+    "prefix": ("Prefix", str),
+    "serves": ("Client URLs", _addresses),
+    "copy": ("Copy", lambda copy: f"{copy['what']} {format_copy(copy)}"),
+    "revision": ("Revision", str),
+    "position": ("Revision", str),
+    "source_revision": ("Source revision", str),
+    "lag_revisions": ("Lag", lambda lag: count(lag, "revision")),
+    "lag_seconds": ("Lag in time", "{:.1f} s".format),
+    "synced_at": ("Last in sync", format_past),
+    "leases": ("Leases", _number),
+    "foreign_keys": ("Keys of other clients", _number),
+    "not_carried": ("Not exported", "\n".join),
+    "verify": ("Verification", format_verification),
+    "cutover": ("Last cutover", _switch),
+    "rollback": ("Last rollback", _switch),
+    "reverse": ("Replication", _reverse),
+    "old_cluster": ("Old cluster", str),
+    "stands_still": ("Stalled", _stalls),
+    "failure": ("Failure", str),
+    "last_error": ("Last error", str),
+    "last_error_at": ("Last error time", format_past),
+}
+
+
+def format_status(status: Result, *, terminal: bool) -> str:
+    is_stopped_export = "position" in status  # The state file of an export always has the state "planned".
+    fields = {name: each for name, each in STATUS.items() if not (is_stopped_export and name == "state")}
+    return format_fields(status, fields, terminal=terminal)
+
+
+# -- verification -----------------------------------------------------------------------------------------------------
+
+
+def _keys(keys: Result) -> str:
+    found = ", ".join(f"{keys[kind]:,} {text}" for kind, text in DIFFERENCES.items() if keys[kind])
+    return f"{keys['compared']:,} compared, {found or 'all equal'}"
+
+
+def _leases(leases: Result) -> str:
+    ids = {kind: ", ".join(f"{each:x}" for each in leases.get(kind, ())) for kind in ("missing", "extra")}
+    found = "; ".join(f"{DIFFERENCES[kind]}: {text}" for kind, text in ids.items() if text)
+    if "reason" in leases:
+        return f"not compared: {leases['reason']}"
+    return f"{leases['compared']:,} compared, {found or 'all equal'}"
+
+
+def _auth(auth: Result) -> str:
+    if "reason" in auth:
+        return f"not compared: {auth['reason']}"
+    return f"{count(auth['users'], 'user')}, {'equal' if auth['equal'] else 'DIFFERENT'}"
+
+
+VERIFICATION: Fields = {
+    "keys": ("Keys", _keys),
+    "hash": ("History hashes", _hashes),
+    "leases": ("Leases", _leases),
+    "auth": ("Users and roles", _auth),
+}
+
+
+def format_verification_result(outcome: Result, *, terminal: bool) -> str:
+    samples = table((DIFFERENCES[each["kind"]], _sample(each)) for each in outcome["keys"]["samples"])
+    verdict = (
+        "passed: the mirror matches the source" if outcome["passed"] else "FAILED: the mirror differs from the source"
+    )
+    return paragraphs(
+        format_fields(outcome, VERIFICATION, terminal=terminal),
+        samples and f"Examples of the differences:\n{samples}",
+        f"Verification {verdict}.",
+    )
+
+
+def _sample(sample: Result) -> str:
+    sides = (f"revision {sample[side]['mod_revision']} in the {side}" for side in ("source", "mirror") if sample[side])
+    return f"{sample['key']} ({', '.join(sides)})"
+
+
+# -- cutover, rollback and stop ---------------------------------------------------------------------------------------
+
+SWITCH: Fields = {
+    "revision": ("Revision", str),
+    "pause_ms": ("Write pause", "{} ms".format),
+    "hash": ("History hashes", _hashes),
+    "hash_after": ("Hashes afterward", _hashes),
+    "leases": ("Leases", _number),
+    "fence": ("Fence", str),
+    "old_cluster": ("Old cluster", str),
+}
+
+
+def format_dry_run(operation: str, plan: Result) -> str:
+    """Format the dry run of a cutover or a rollback. The last line says whether the operation is possible."""
+    steps = "\n".join(f"  {number}. {step}" for number, step in enumerate(plan.get("steps", ()), 1))
+    conditions = table(("ok" if each["met"] else "BLOCKED", each["text"]) for each in plan["conditions"])
+    if plan["obstacles"]:
+        verdict = f"The {operation} is blocked: {'; '.join(plan['obstacles'])}."
+    else:
+        verdict = f"The {operation} is possible{', but read the warnings first' * bool(plan.get('warnings'))}."
+    return paragraphs(
+        steps and f"Steps:\n{steps}",
+        f"Preconditions:\n{conditions}",
+        format_warnings(plan),
+        f"This dry run changed nothing. {verdict}",
+    )
+
+
+def format_warnings(result: Result) -> str:
+    listed = "\n".join(f"  - {warning}." for warning in result.get("warnings", ()))
+    return listed and f"Warnings:\n{listed}"
+
+
+# -- the copy ---------------------------------------------------------------------------------------------------------
+
+
+def format_summary(summary: Result) -> str:
+    """Format the result of ``status.summarize_data``, with the ``seconds`` that the copy took."""
+    return table(_summary_rows(summary))
+
+
+def _summary_rows(summary: Result) -> Iterator[tuple[str, str]]:
+    yield "Keys", _number(summary["keys"])
+    yield "Size", f"{size(summary['bytes'])} ({summary['bytes']:,} bytes)"
+    yield "Revision", str(summary["revision"])
+    yield "Leases", _number(summary["leases"])
+    yield "Users", f"{summary['users']:,} (authentication is {'enabled' if summary['auth_enabled'] else 'disabled'})"
+    yield "Time", f"{summary['seconds']:.1f} s" if summary["seconds"] < 60 else duration(summary["seconds"])

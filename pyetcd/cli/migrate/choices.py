@@ -1,0 +1,185 @@
+"""Chooses the data directory and the addresses that the user did not specify. ``plan`` and ``start`` choose alike."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import socket
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from itertools import count
+from pathlib import Path
+
+from pyetcd.cli.access_flags import split_endpoints
+from pyetcd.cli.migrate.config import config_file, effective_settings
+from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.states import PRIMARY_STATES, State
+from pyetcd.operations.config.initial_cluster import single_node_cluster
+from pyetcd.operations.config.settings import Settings
+from pyetcd.operations.config.urls import parse_url
+from pyetcd.remote_cluster.client import normalize_endpoint
+from pyetcd.server.datadir.contents import DirKind, classify_directory
+from pyetcd.storage.directory import lock_holder
+from pyetcd.transport.net.address import Address, CannotListen, bind
+
+DEFAULT_PORT = 2379
+CLIENT_PORTS = (DEFAULT_PORT, *range(4379, 32_000, 1000))
+"""The client ports to try, in order. The peer port is the client port plus one."""
+LOOPBACK = "127.0.0.1"
+WILDCARDS = ("", "0.0.0.0", "::")
+CLIENT_FLAGS = ("listen-client-urls", "advertise-client-urls")
+PEER_IDENTITY_FLAGS = ("initial-advertise-peer-urls", "initial-cluster")
+PEER_FLAGS = ("listen-peer-urls", *PEER_IDENTITY_FLAGS)
+
+
+@dataclass(frozen=True, slots=True)
+class Choices:
+    """The settings of the new member.
+
+    Attributes:
+        settings: The server settings that the user specified.
+        ports: The chosen ``client`` and ``peer`` ports. A port that the user specified is absent.
+        restart_flags: The server flags that every start of the member needs.
+        flags: ``restart_flags`` and the flags that only the creation of the member needs.
+    """
+
+    data_dir: str
+    settings: Settings
+    ports: dict[str, int]
+    restart_flags: list[str]
+    flags: list[str]
+
+
+def choose(given: argparse.Namespace, server_flags: Sequence[str]) -> Choices:
+    """Choose the missing settings without creating anything. Raises MigrateError."""
+    settings, endpoints = effective_settings(server_flags), split_endpoints(given.source)
+    data_dir = given.data_dir or settings.text("data-dir")
+    if config_file(server_flags):  # As in etcd, a configuration file replaces all server flags.
+        return Choices(data_dir or f"{settings.text('name')}.etcd", settings, {}, [*server_flags], [*server_flags])
+    data_dir = data_dir or choose_data_dir(endpoints, once=given.once)
+    ports = choose_ports(settings, _journal(data_dir), endpoints)
+    restart_flags = [*_port_flags(ports), *server_flags]
+    return Choices(data_dir, settings, ports, restart_flags, [*_identity_flags(settings, ports), *restart_flags])
+
+
+def _journal(data_dir: str) -> Journal | None:
+    try:
+        return Journal(Path(data_dir))
+    except (MigrateError, OSError):  # The check of the directory reports the problem.
+        return None
+
+
+# -- The data directory -----------------------------------------------------------------------------------------------
+
+
+def choose_data_dir(endpoints: Sequence[str], *, once: bool) -> str:
+    """Return the default directory of an unfinished migration of this source, or else the first unused name.
+
+    A one-time copy never takes over the directory of a mirror, which may be a standby.
+    """
+    targets = set(map(normalize_endpoint, endpoints))
+    for path in sorted(Path().glob("migrated*.etcd")):
+        journal = _journal(str(path))
+        if journal is not None and journal.state is not State.DONE and journal.get("once", False) == once:
+            saved = journal.get("source")
+            if isinstance(saved, list) and targets & set(map(normalize_endpoint, saved)):
+                return str(path)
+    names = ("migrated.etcd" if number == 1 else f"migrated-{number}.etcd" for number in count(1))
+    return next(filter(_is_unused, names))
+
+
+def _is_unused(name: str) -> bool:
+    """Return whether a directory is missing or empty, or has only a migration that never reached its source."""
+    if not os.path.lexists(name):
+        return True
+    try:
+        if lock_holder(name):
+            return False
+        contents, journal = classify_directory(name), _journal(name)
+        has_no_data = contents.kind is DirKind.MIRROR and not contents.has_member
+        return not os.listdir(name) or (has_no_data and journal is not None and journal.get("cluster") is None)
+    except OSError:
+        return False
+
+
+# -- The addresses ----------------------------------------------------------------------------------------------------
+
+
+def choose_ports(settings: Settings, journal: Journal | None, endpoints: Sequence[str]) -> dict[str, int]:
+    """Return the ports that the user did not specify. A resumed migration keeps its ports, because clients use them."""
+    offsets = {
+        kind: offset
+        for kind, offset, flags in (("client", 0, CLIENT_FLAGS), ("peer", 1, PEER_FLAGS))
+        if settings.given.isdisjoint(flags)
+    }
+    saved = {} if journal is None else journal.get("ports", {})
+    if journal is not None and journal.state in PRIMARY_STATES:
+        saved = {kind: DEFAULT_PORT + offset for kind, offset in offsets.items()} | saved
+    ports = {kind: saved[kind] for kind in offsets if kind in saved}
+    avoided = {*_source_ports(endpoints), *_specified_ports(settings), *ports.values()}
+    for first in CLIENT_PORTS:
+        missing = {kind: first + offset for kind, offset in offsets.items() if kind not in ports}
+        if all(port not in avoided and _is_free(port) for port in missing.values()):
+            return ports | missing
+    raise MigrateError(
+        "cannot find free ports; pass --listen-client-urls, --advertise-client-urls and --listen-peer-urls"
+    )
+
+
+def _source_ports(endpoints: Iterable[str]) -> Iterator[int]:
+    """Yield the client port and the usual peer port of a source on this machine, which may be down at the moment."""
+    for endpoint in endpoints:
+        host, _, port = normalize_endpoint(endpoint).rpartition(":")
+        if port.isdecimal() and (host in ("localhost", "[::1]", "0.0.0.0") or host.startswith("127.")):
+            yield from (int(port), int(port) + 1)
+
+
+def _specified_ports(settings: Settings) -> Iterator[int]:
+    for name in settings.given & {"listen-client-urls", "listen-client-http-urls", "listen-peer-urls"}:
+        with suppress(ValueError):  # The validation of the configuration reports an invalid port.
+            yield from (url.port for url in settings.urls(name) if not url.is_socket)
+
+
+def _is_free(port: int) -> bool:
+    """Return whether no process uses the port on any address, so that a client cannot confuse two servers."""
+    try:
+        bind(Address("http", "", port), listen=False).close()
+    except CannotListen:
+        return False
+    return True
+
+
+@contextmanager
+def reserved(ports: Iterable[int]) -> Iterator[None]:
+    """Keep other migrations from choosing these ports during the initial copy. Connections are still refused."""
+    with ExitStack() as sockets:
+        for port in ports:
+            with suppress(OSError):  # The member reports a port that is in use.
+                sockets.enter_context(socket.socket()).bind((LOOPBACK, port))
+        yield
+
+
+def _port_flags(ports: dict[str, int]) -> list[str]:
+    flags = []
+    if ports.get("client", DEFAULT_PORT) != DEFAULT_PORT:
+        flags += [f"--{name}=http://{LOOPBACK}:{ports['client']}" for name in CLIENT_FLAGS]
+    if ports.get("peer", DEFAULT_PORT + 1) != DEFAULT_PORT + 1:
+        flags.append(f"--listen-peer-urls=http://{LOOPBACK}:{ports['peer']}")
+    return flags
+
+
+def _identity_flags(settings: Settings, ports: dict[str, int]) -> list[str]:
+    """Return the flags that make the member advertise the peer URLs on which it listens."""
+    if "initial-cluster" in settings.given:
+        return []
+    flags, urls = [], settings.urls("initial-advertise-peer-urls")
+    if "initial-advertise-peer-urls" not in settings.given:
+        urls = settings.urls("listen-peer-urls")
+        if ports.get("peer", DEFAULT_PORT + 1) != DEFAULT_PORT + 1:
+            urls = (parse_url(f"http://{LOOPBACK}:{ports['peer']}"),)
+        if any(url.is_socket or url.hostname in WILDCARDS for url in urls):  # The server's own rules apply.
+            return []
+        flags.append(f"--initial-advertise-peer-urls={','.join(map(str, urls))}")
+    return [*flags, f"--initial-cluster={single_node_cluster(settings.text('name'), urls)}"] if urls else []

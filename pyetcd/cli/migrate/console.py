@@ -1,0 +1,139 @@
+"""What ``pyetcd migrate start`` tells a person, in place of the JSON log."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import signal
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from pyetcd.cli.migrate.lookup import command_for
+from pyetcd.command_line.redact_args import without_secrets
+from pyetcd.migrate.states import State
+from pyetcd.migrate.ui.reports import format_summary, paragraphs, table
+
+INTERRUPTED = 130  # The status that a shell reports after Ctrl-C.
+LOG_FILE = "log.jsonl"
+LOG_FLAGS = frozenset(("log-outputs", "log-level", "log-format", "logger", "enable-log-rotation"))
+"""The server flags with which a user asks for the usual log."""
+RESUME = "The migration has stopped. To resume it, run the same command again."
+SHOW_CURSOR = "\r\x1b[K\x1b[?25h"  # Clears the progress bar, which hides the cursor.
+
+
+def say(*parts: str) -> None:
+    """Print paragraphs. A closed terminal or pipe must not stop the member."""
+    with suppress(OSError):
+        print(f"{paragraphs(*parts)}\n", flush=True)
+
+
+def format_command(words: Sequence[str]) -> str:
+    """Format a shell command with its secrets redacted. A long command has one option per line."""
+    quoted = [shlex.quote(word) for word in without_secrets(words)]
+    if len(" ".join(quoted)) < 76:
+        return " ".join(quoted)
+    return quoted[0] + "".join(f" \\\n  {word}" if word.startswith("-") else f" {word}" for word in quoted[1:])
+
+
+def indented(command: str) -> str:
+    return "  " + command.replace("\n", "\n  ")
+
+
+class LogFile:
+    """A log sink that appends the JSON lines to a file, and prints warnings and errors as sentences.
+
+    The sink buffers its lines until ``open`` is called, because the data directory must be locked first.
+    """
+
+    def __init__(self) -> None:
+        self._buffered = b""
+        self._descriptor: int | None = None
+
+    def open(self, path: Path) -> None:
+        """Start writing to the file, which stays open until the process exits. Raises OSError."""
+        self._descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
+        os.write(self._descriptor, self._buffered)
+
+    def write(self, data: bytes) -> None:
+        if self._descriptor is None:
+            self._buffered += data
+            return
+        with suppress(OSError):
+            os.write(self._descriptor, data)
+        with suppress(OSError, ValueError):
+            if sentence := as_sentence(json.loads(data)):
+                print(sentence, file=sys.stderr, flush=True)
+
+
+def as_sentence(line: dict[str, Any]) -> str:
+    """Return the text that a person should see for a log line, or "" if the line belongs only in the log."""
+    is_about_migration, text = line["msg"].startswith("mirror: "), line["msg"].removeprefix("mirror: ")
+    cause = line.get("problem") or line.get("error")
+    detailed = f"{text}: {cause}" if cause else text
+    if line["level"] == "fatal":
+        return f"Error: {cause or text}" + (f"; choose another address with {line['flags']}" if "flags" in line else "")
+    if line["level"] == "error":
+        return f"Error: {detailed}"
+    if not is_about_migration:
+        return ""
+    return f"Warning: {detailed}" if line["level"] == "warn" else f"{text[:1].upper()}{text[1:]}."
+
+
+@contextmanager
+def exit_on_interrupt(message: str) -> Iterator[None]:
+    """Make Ctrl-C exit immediately until the member installs its own handler.
+
+    KeyboardInterrupt would wait for requests in other threads, and some libraries print its traceback. The files are
+    consistent at all times.
+    """
+
+    def leave(*_: object) -> None:
+        with suppress(OSError):
+            os.write(2, (SHOW_CURSOR * os.isatty(2) + (message and f"{message}\n")).encode())
+        os._exit(INTERRUPTED)
+
+    previous = signal.getsignal(signal.SIGINT)
+    if previous is signal.default_int_handler:  # An ignored signal stays ignored, as in a background job.
+        signal.signal(signal.SIGINT, leave)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGINT, previous)
+
+
+def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, serves: str, *, forwards: bool) -> str:
+    """Return the summary and the next commands of a member that has started to serve."""
+    if state is State.REVERSING:
+        headline = f"This member is the primary at {serves}. It replicates its writes to the old cluster."
+        steps = [("stop --complete", "Complete the migration."), ("rollback", "Or return to the old cluster.")]
+    else:
+        writes = "forwards writes to the source" if forwards else "rejects writes until the cutover"
+        headline = f"The mirror follows the source. It serves reads at {serves} and {writes}."
+        fence = " --fence none" if forwards else ""
+        steps = [
+            ("verify", "Compare the mirror with the source."),
+            (f"cutover{fence} --dry-run", "Find the remaining clients of the source."),
+            (f"cutover{fence}", "Make the mirror the primary."),
+        ]
+    commands = table((command_for(verb, data_dir), f"# {purpose}") for verb, purpose in steps)
+    return paragraphs(
+        headline,
+        format_summary(summary),
+        f"Leave this command running. Next, run these commands in another terminal in this directory:\n{commands}",
+    )
+
+
+def describe_copy(summary: dict[str, Any], start_command: str) -> str:
+    """Return the summary and the next command of a finished one-time copy."""
+    return paragraphs(
+        "The copy is complete and matches the source. The source was not modified.",
+        format_summary(summary),
+        ""
+        if summary["has_quorum"]
+        else "Warning: the source has no quorum. The surviving member that was copied may lack the last writes.",
+        f"Next, start a server on the copy:\n{indented(start_command)}",
+    )

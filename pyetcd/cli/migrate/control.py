@@ -1,0 +1,152 @@
+"""The subcommands of ``pyetcd migrate`` that control an existing migration."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import shlex
+import sys
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from pyetcd.cli.migrate.lookup import (
+    command_for,
+    find_migration,
+    remove_leftover_fence,
+    retry_while_starting,
+    send_with_retry,
+)
+from pyetcd.migrate.control_socket import NotRunning, RequestInterrupted, ask, stop_process
+from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.status import recorded_status
+from pyetcd.migrate.ui import reports
+from pyetcd.migrate.ui.progress_bar import bar, verify_progress
+
+FAILED = 1
+CUTOVER_OPTIONS = ("fence", "command", "undo", "max_lag", "max_lag_seconds", "verify_age", "max_pause")
+
+
+def control(given: argparse.Namespace) -> int:
+    """Run the subcommand ``given.verb``, and return the exit status. Raises MigrateError."""
+    data_dir = Path(given.data_dir) if given.data_dir else find_migration()
+    remove_leftover_fence(data_dir)
+    return SUBCOMMANDS[given.verb](given, data_dir)
+
+
+def _print(given: argparse.Namespace, result: dict[str, Any], text: Callable[[], str]) -> None:
+    print(json.dumps(result) if given.json else text(), flush=True)
+
+
+def _print_switch(given: argparse.Namespace, result: dict[str, Any], headline: str, advice: str = "") -> None:
+    """Print the result of a command that has changed the state of the migration."""
+    fields = partial(reports.format_fields, result, reports.SWITCH, terminal=sys.stdout.isatty())
+    _print(given, result, lambda: reports.paragraphs(headline, fields(), advice))
+
+
+def _print_dry_run(given: argparse.Namespace, plan: dict[str, Any]) -> int:
+    _print(given, plan, partial(reports.format_dry_run, given.verb, plan))
+    return FAILED if given.check and plan["obstacles"] else 0
+
+
+def _status(given: argparse.Namespace, data_dir: Path) -> int:
+    if given.watch:
+        from pyetcd.migrate.ui.status_table import MigrationRows
+        from pyetcd.migrate.ui.terminal import watch
+
+        watch(partial(_read_status, data_dir), MigrationRows(), given.json)
+    else:
+        status = _read_status(data_dir)
+        _print(given, status, partial(reports.format_status, status, terminal=sys.stdout.isatty()))
+    return 0
+
+
+def _read_status(data_dir: Path) -> dict[str, Any]:
+    """Return the status of the running migration, or the saved status if no process is running."""
+    try:
+        return send_with_retry(data_dir, "status", timeout=30)
+    except NotRunning:
+        return recorded_status(data_dir)
+
+
+def _verify(given: argparse.Namespace, data_dir: Path) -> int:
+    with bar(lambda: verify_progress(ask(data_dir, "status", timeout=30))):
+        outcome = send_with_retry(data_dir, "verify", restart=given.restart)
+    advice = f"\nNext, check the cutover: {command_for('cutover --dry-run', data_dir)}" if outcome["passed"] else ""
+    _print(given, outcome, lambda: reports.format_verification_result(outcome, terminal=sys.stdout.isatty()) + advice)
+    return 0 if outcome["passed"] else FAILED
+
+
+def _cutover(given: argparse.Namespace, data_dir: Path) -> int:
+    if given.force:
+        return _forced_cutover(given, data_dir)
+    options = {name: getattr(given, name) for name in CUTOVER_OPTIONS}
+    result = send_with_retry(data_dir, "cutover", dry_run=given.dry_run or given.check, **options)
+    if given.dry_run or given.check:
+        return _print_dry_run(given, result)
+    advice = (
+        f"If there is a problem, return to the old cluster: {command_for('rollback', data_dir)}\n"
+        f"Otherwise, complete the migration: {command_for('stop --complete', data_dir)}"
+    )
+    can_roll_back = recorded_status(data_dir)["state"] == "reversing"
+    _print_switch(given, result, "The cutover has finished. The new member is the primary.", advice * can_roll_back)
+    return 0
+
+
+def _forced_cutover(given: argparse.Namespace, data_dir: Path) -> int:
+    """Say what may be missing, and then promote the mirror. The migration does not have to be running."""
+    from pyetcd.cli.migrate.stopped_mirror import promote_stopped_mirror
+
+    def announce(plan: dict[str, Any]) -> None:
+        if not given.json:
+            print(f"{reports.format_warnings(plan)}\n", flush=True)
+
+    dry_run, advice = given.dry_run or given.check, "The member accepts writes. Point your clients at the member."
+    try:
+        result = send_with_retry(data_dir, "cutover", force=True, dry_run=True)
+    except RequestInterrupted:
+        raise
+    except NotRunning:
+        result = promote_stopped_mirror(data_dir, announce, dry_run=dry_run)
+        advice = f"Next, start the member with its server flags: pyetcd --data-dir {shlex.quote(str(data_dir))}"
+    else:
+        if not dry_run:
+            if result["obstacles"]:
+                raise MigrateError("; ".join(result["obstacles"]))
+            announce(result)
+            result = send_with_retry(data_dir, "cutover", force=True)
+    if dry_run:
+        return _print_dry_run(given, result)
+    _print_switch(given, result, "The forced cutover has finished, and the migration is complete.", advice)
+    return 0
+
+
+def _rollback(given: argparse.Namespace, data_dir: Path) -> int:
+    dry_run = given.dry_run or given.check
+    result = send_with_retry(data_dir, "rollback", dry_run=dry_run, max_lag=given.max_lag, max_pause=given.max_pause)
+    if dry_run:
+        return _print_dry_run(given, result)
+    _print_switch(given, result, "The rollback has finished. The old cluster is the primary again.")
+    return 0
+
+
+def _stop(given: argparse.Namespace, data_dir: Path) -> int:
+    if given.complete:
+        result = send_with_retry(data_dir, "stop", complete=True, unfence=given.unfence)
+        advice = f"From its next start, run the member as an ordinary server:\n{result.get('start_command', 'pyetcd')}"
+        _print_switch(given, result, "The migration is complete, and the member keeps running.", advice)
+    else:
+        result = retry_while_starting(data_dir, lambda: stop_process(data_dir))
+        advice = "" if result["state"] == "done" else "To resume, run the same 'pyetcd migrate start' command again."
+        _print_switch(given, result, "The migration process and its member have stopped.", advice)
+    return 0
+
+
+SUBCOMMANDS: dict[str, Callable[[argparse.Namespace, Path], int]] = {
+    "status": _status,
+    "verify": _verify,
+    "cutover": _cutover,
+    "rollback": _rollback,
+    "stop": _stop,
+}

@@ -1,0 +1,268 @@
+"""The ``pyetcd migrate start`` command, which copies the source cluster and then serves the copy as its mirror."""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import json
+import os
+import shutil
+import sys
+import threading
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pyetcd.cli.access_flags import access_from_args, split_endpoints, with_credentials
+from pyetcd.cli.argv_secrets import reexecute
+from pyetcd.cli.migrate import console
+from pyetcd.cli.migrate.choices import Choices, choose, reserved
+from pyetcd.cli.migrate.config import lock_data_dir, member_config, without_ports
+from pyetcd.cli.migrate.member import FinalTask, serve_mirror
+from pyetcd.cli.shutdown_signals import exit_on_next_signal, terminate_after_close
+from pyetcd.cli.startup_error import report_fatal_exit
+from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
+from pyetcd.migrate.cutover.fence_recovery import leftover_fence_message
+from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.migration import Migration
+from pyetcd.migrate.one_time_copy import check_can_copy_once, remove_migration_state, verify_and_detach
+from pyetcd.migrate.options import Options
+from pyetcd.migrate.states import PRIMARY_STATES, State
+from pyetcd.migrate.status import build_status, summarize_data
+from pyetcd.migrate.ui.progress_bar import bar, copy_progress, verify_progress
+from pyetcd.migrate.ui.reports import format_verification_result, table
+from pyetcd.operations.config.config import Config
+from pyetcd.operations.config.settings import FatalExit
+from pyetcd.operations.logs.logger import Logger, LogOutput
+from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS
+from pyetcd.server.datadir.contents import MIGRATED
+from pyetcd.server.datadir.import_snapshot import MirrorBuilder
+from pyetcd.server.process.signals import end_process
+from pyetcd.storage.directory import pass_on_lock
+
+if TYPE_CHECKING:
+    from pyetcd.server.mirror.control import MirrorControl
+
+FAILED = 1
+FIRST_CONTACT_SECONDS = 10.0  # How long a person waits for a source that has never responded.
+
+
+def start(given: argparse.Namespace, server_flags: Sequence[str]) -> int:
+    """Run the migration. Once the member has started, the process exits without returning from this function."""
+    for_person = not given.json and (given.once or sys.stderr.isatty())
+    with console.exit_on_interrupt(console.RESUME if for_person else ""):
+        gc.disable()  # As in serve.py, garbage collection is disabled until the database is loaded.
+        choices = choose(given, server_flags)
+        log_file = console.LogFile() if for_person and choices.settings.given.isdisjoint(console.LOG_FLAGS) else None
+        own_log = None if log_file is None else Logger(LogOutput((), sinks=[log_file]))
+        try:
+            config, log = member_config("start", choices.data_dir, choices.flags, own_log)
+        except FatalExit as ending:
+            if log_file is not None and ending.reason and not sys.stderr.isatty():
+                raise MigrateError(ending.reason) from None
+            return report_fatal_exit(ending)
+        return Start(given, choices, config, log, log_file, for_person=for_person).run()
+
+
+class Start:
+    """One run of ``pyetcd migrate start``. The constructor locks the data directory.
+
+    If ``for_person`` is true, the command prints its choices, a summary and the next commands.
+    """
+
+    def __init__(
+        self,
+        given: argparse.Namespace,
+        choices: Choices,
+        config: Config,
+        log: Logger,
+        log_file: console.LogFile | None,
+        *,
+        for_person: bool,
+    ) -> None:
+        self._given = given
+        self._choices = choices
+        self._config = without_ports(config) if given.once else config
+        self._log = log
+        self._log_file = log_file
+        self._for_person = for_person
+        self._options = _options(given, choices, config)
+        self._began = time.monotonic()
+        self._is_new_directory = not os.path.lexists(choices.data_dir)
+        self._lock_fd = lock_data_dir(choices.data_dir, MIGRATED)
+        self._journal = Journal(Path(choices.data_dir))
+        self._migration = Migration(self._options, self._journal, MirrorBuilder(config), log)
+        self._copy_once = FinalTask(self._verify)
+        self._ui_url = ""
+
+    def run(self) -> int:
+        migration = self._migration
+        with ExitStack() as closing:
+            self._prepare(closing)
+            status = serve_mirror(
+                self._config,
+                self._log,
+                self._serving,
+                takes_writes=self._journal.state in PRIMARY_STATES,
+                signaled=migration.request_shutdown,
+                stopping=migration.end,
+            )
+        exit_on_next_signal()
+        if migration.restart_needed and not migration.shutdown_requested and status == 0:
+            self._restart()
+        if closed := leftover_fence_message(self._journal):
+            self._log.error(f"mirror: {closed}; run 'pyetcd migrate status' on this data directory to remove the fence")
+        if self._options.once and status == 0:
+            status = self._report_copy()
+        elif self._for_person and status <= 0:
+            console.say(self._start_advice() if self._journal.state is State.DONE else console.RESUME)
+        end_process(status)
+
+    def _restart(self) -> None:
+        self._log.info("mirror: restarting to load the new copy")
+        pass_on_lock(self._lock_fd)
+        verb, *words = with_credentials(self._given.words, self._options.access)
+        chosen = [] if self._given.data_dir else [f"--data-dir={self._choices.data_dir}"]
+        reexecute(["migrate", verb, *chosen, *words])
+
+    def _start_advice(self) -> str:
+        return f"The member has stopped. To start it as an ordinary server, run:\n{console.indented(self._command())}"
+
+    def _command(self) -> str:
+        return console.format_command(["pyetcd", f"--data-dir={self._choices.data_dir}", *self._choices.restart_flags])
+
+    # -- Before the member starts -----------------------------------------------------------------------------------
+
+    def _prepare(self, closing: ExitStack) -> None:
+        """Open the control socket and the web UI, and copy the source. Raises MigrateError."""
+        migration = self._migration
+        if self._options.once:
+            check_can_copy_once(self._journal)
+        self._save_choices()
+        try:
+            self._open_controls(closing)
+            self._show_choices()
+            ports = () if self._options.once else self._choices.ports.values()
+            with reserved(ports), bar(lambda: copy_progress(migration.progress.as_dict())):
+                migration.prepare()
+        except MigrateError:
+            if self._is_new_directory and not self._given.data_dir and self._journal.get("cluster") is None:
+                closing.close()  # The source was never reached, so there is nothing to resume.
+                shutil.rmtree(self._journal.folder, ignore_errors=True)
+                with suppress(OSError):
+                    self._journal.data_dir.rmdir()
+            raise
+
+    def _save_choices(self) -> None:
+        """Save what a later run must choose again, and open the log file next to the state file."""
+        values = {"ports": {**self._journal.get("ports", {}), **self._choices.ports} or None}
+        values["once"] = self._options.once or None
+        is_changed = any(self._journal.get(name) != value for name, value in values.items())
+        if is_changed or (self._log_file is not None and not self._journal.path.exists()):
+            self._journal.note(**values)
+        if self._log_file is not None:
+            self._log_file.open(self._journal.folder / console.LOG_FILE)
+
+    def _open_controls(self, closing: ExitStack) -> None:
+        migration = self._migration
+        handlers: dict[str, CommandHandler] = {"status": lambda _: build_status(migration), "stop": migration.stop}
+        if not self._options.once:
+            handlers |= {"verify": migration.verify, "cutover": migration.cutover, "rollback": migration.rollback}
+        control = ControlSocket(self._options.data_dir, handlers, migration.troubles)
+        closing.callback(control.close)
+        migration.abort_copy = partial(terminate_after_close, control.close)
+        if self._options.ui:
+            from pyetcd.migrate.ui.server import WebServer
+            from pyetcd.migrate.ui.view_model import build_page_model
+
+            model = build_page_model(migration, handlers)
+            site = WebServer(self._options.ui, model, self._journal.folder, migration.troubles)
+            closing.callback(site.close)
+            self._ui_url = site.url
+
+    def _show_choices(self) -> None:
+        data_dir, serves = self._choices.data_dir, ", ".join(self._options.serves)
+        if not self._for_person:
+            self._log.info("mirror: starting the migration", data_dir=data_dir, client_urls=self._options.serves)
+        else:
+            rows = [("Data directory", data_dir)]
+            if not self._options.once:
+                rows += [("Client URL", serves), ("Peer URL", ", ".join(map(str, self._config.listen_peer_urls)))]
+                rows.append(("Log", "" if self._log_file is None else str(self._journal.folder / console.LOG_FILE)))
+            action = "Resuming the migration from" if self._journal.get("cluster") else "Copying"
+            console.say(f"{action} {', '.join(self._options.endpoints)}\n{table(rows)}")
+        self._show_ui_url()
+
+    def _show_ui_url(self) -> None:
+        if self._ui_url and sys.stdout.isatty():  # Scripts read the URL from the log instead.
+            console.say(f"Web UI of this migration:\n{self._ui_url}")
+
+    # -- While the member runs --------------------------------------------------------------------------------------
+
+    def _serving(self, member: MirrorControl) -> None:
+        self._migration.begin(member)
+        if self._options.once:
+            self._copy_once.start(member)
+        elif self._for_person or self._ui_url:
+            threading.Thread(target=self._show_summary, args=(member,), name="summary", daemon=True).start()
+
+    def _summary(self, data: dict[str, Any]) -> dict[str, Any]:
+        return {**data, "seconds": round(time.monotonic() - self._began, 3)}
+
+    def _show_summary(self, member: MirrorControl) -> None:
+        with suppress(*EXPECTED_ERRORS):  # The member is already stopping, or the log explains why it is not ready.
+            self._migration.wait_until_serving()
+            if self._for_person:
+                summary, serves = self._summary(summarize_data(member)), ", ".join(self._options.serves)
+                forwards = self._options.forward_writes and not summary["auth_enabled"]
+                state, data_dir = self._journal.state, self._options.data_dir
+                console.say(console.describe_mirror(summary, state, data_dir, serves, forwards=forwards))
+            if self._log_file is None:  # The startup log lines have pushed the URL off the screen.
+                self._show_ui_url()
+
+    def _verify(self, _: MirrorControl) -> dict[str, Any]:
+        with bar(lambda: verify_progress(build_status(self._migration))):
+            return verify_and_detach(self._migration)
+
+    def _report_copy(self) -> int:
+        """Print the result of ``--once``, and return the exit status."""
+        try:
+            summary = self._summary(self._copy_once.result())
+        except MigrateError as error:
+            print(f"Error: the copy in {self._choices.data_dir} is not complete: {error}", file=sys.stderr)
+            return FAILED
+        passed = summary["verify"]["passed"]
+        if passed:
+            remove_migration_state(self._journal)
+        if self._given.json:
+            print(json.dumps({"passed": passed, "data_dir": self._choices.data_dir, **summary}))
+        elif passed:
+            print(console.describe_copy(summary, self._command()))
+        else:
+            print(format_verification_result(summary["verify"], terminal=True))
+            print(f"Error: the copy is not usable; delete {self._choices.data_dir} and copy again", file=sys.stderr)
+        return 0 if passed else FAILED
+
+
+def _options(given: argparse.Namespace, choices: Choices, config: Config) -> Options:
+    data_dir = Path(choices.data_dir)
+    return Options(
+        endpoints=tuple(split_endpoints(given.source)),
+        name=config.name,
+        serves=tuple(map(str, config.advertise_client_urls)),
+        data_dir=data_dir,
+        access=access_from_args(given),
+        max_rate=given.max_rate,
+        first_contact_seconds=FIRST_CONTACT_SECONDS if given.once or sys.stderr.isatty() else None,
+        once=given.once,
+        accept_v2_loss=given.accept_v2_loss,
+        copy=given.copy,
+        overwrite=given.overwrite,
+        forward_writes=given.forward_writes,
+        ui=given.ui,
+        afterwards=console.format_command(["pyetcd", f"--data-dir={data_dir.absolute()}", *choices.restart_flags]),
+    )

@@ -1,0 +1,95 @@
+"""Runs ``pyetcd migrate cutover --force`` on the data directory of a mirror that is not running."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from pyetcd.cli.migrate.config import lock_data_dir, quiet_member_config, without_ports
+from pyetcd.cli.migrate.member import FinalTask, serve_mirror
+from pyetcd.migrate.cutover.preconditions import Condition, conditions_as_json, require_all
+from pyetcd.migrate.cutover.promotion import STEPS, loss_report, promote, state_condition
+from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.journal import Journal
+from pyetcd.migrate.mirror_interface import FencedMember
+from pyetcd.operations.config.settings import FatalExit
+from pyetcd.operations.logs.logger import Level, Logger
+from pyetcd.remote_cluster.client import normalize_endpoint
+from pyetcd.server.datadir.contents import MIGRATED, classify_directory
+
+CONNECT_SECONDS = 3.0
+
+
+def promote_stopped_mirror(
+    data_dir: Path, announce: Callable[[dict[str, Any]], object], *, dry_run: bool
+) -> dict[str, Any]:
+    """Return the report of the forced cutover, or its plan for a dry run. Raises MigrateError.
+
+    ``announce`` receives the plan before the promotion.
+    """
+    if not Journal(data_dir).path.exists():
+        raise MigrateError(f"no migration found in {data_dir}")
+    lock_fd = lock_data_dir(str(data_dir), MIGRATED)
+    try:
+        journal = Journal(data_dir)
+        conditions = [state_condition(journal.state, has_copy=classify_directory(str(data_dir)).has_member)]
+        if conditions[0].met:
+            conditions.append(_source_condition(journal.get("source", [])))
+        plan = {"steps": list(STEPS), **conditions_as_json(conditions), "warnings": []}
+        if dry_run and plan["obstacles"]:
+            return plan
+        require_all(conditions)
+
+        def work(member: FencedMember) -> dict[str, Any]:
+            report = loss_report(journal, member.revision)
+            if dry_run:
+                return plan | report
+            announce(plan | report)
+            promote(member, journal, report)
+            return report
+
+        return _with_member(data_dir, FinalTask(work))
+    finally:
+        os.close(lock_fd)
+
+
+def _with_member(data_dir: Path, task: FinalTask) -> dict[str, Any]:
+    """Start the member without ports, because its last revision is known only after it has replayed its WAL."""
+    try:
+        config = quiet_member_config(str(data_dir), [])
+    except FatalExit as ending:
+        raise MigrateError(ending.reason or ending.text.strip()) from None
+    serve_mirror(without_ports(config), Logger(level=Level.ERROR), task.start)
+    return task.result()
+
+
+def _source_condition(endpoints: list[str]) -> Condition:
+    """Return whether the source is lost. Without the source's credentials, only its ports can be checked."""
+    with ThreadPoolExecutor() as pool:
+        listening = [each for each, found in zip(endpoints, pool.map(_is_listening, endpoints), strict=True) if found]
+    if listening:
+        return Condition(
+            False,
+            f"a server is still listening at {listening[0]}; stop that server, or resume the mirror with 'pyetcd "
+            "migrate start' and repeat this command, which can then check whether the source has a quorum",
+        )
+    return Condition(True, f"the source is unavailable: no server accepts connections at {', '.join(endpoints)}")
+
+
+def _is_listening(endpoint: str) -> bool:
+    target = normalize_endpoint(endpoint)
+    try:
+        if target.startswith("unix:"):
+            with socket.socket(socket.AF_UNIX) as connection:
+                connection.settimeout(CONNECT_SECONDS)
+                connection.connect(target.removeprefix("unix:"))
+        else:
+            host, _, port = target.rpartition(":") if target.rpartition(":")[2].isdecimal() else (target, "", "443")
+            socket.create_connection((host.strip("[]"), int(port)), CONNECT_SECONDS).close()
+    except OSError:
+        return False
+    return True

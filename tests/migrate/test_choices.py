@@ -1,0 +1,137 @@
+"""The data directory and the ports that ``migrate start`` chooses, and how later commands find the migration."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import socket
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pyetcd.migrate.errors import MigrateError
+from pyetcd.migrate.journal import Journal
+
+from pyetcd.cli.migrate import choices
+from pyetcd.cli.migrate.config import quiet_member_config
+from pyetcd.cli.migrate.lookup import command_for, find_migration
+from pyetcd.launch.ports import free_port
+from pyetcd.storage.directory import lock_directory
+
+SOURCE = "http://192.0.2.1:2379"  # These tests never connect to the source.
+
+
+@pytest.fixture(autouse=True)
+def _empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in [name for name in os.environ if name.startswith("ETCD_")]:
+        monkeypatch.delenv(name)
+
+
+@pytest.fixture
+def taken(monkeypatch: pytest.MonkeyPatch) -> set[int]:
+    """Return the set of ports that count as being in use."""
+    ports: set[int] = set()
+    monkeypatch.setattr(choices, "_is_free", lambda port: port not in ports)
+    return ports
+
+
+def choose(*flags: str, source: str = SOURCE, data_dir: str = "", once: bool = False) -> choices.Choices:
+    return choices.choose(argparse.Namespace(source=source, data_dir=data_dir, once=once), flags)
+
+
+def migration(name: str, state: str = "following", **values: Any) -> None:
+    Journal(Path(name)).note(**{"state": state, "source": [SOURCE], "cluster": {"id": "1"}, **values})
+
+
+@pytest.mark.usefixtures("taken")
+class TestDataDirectory:
+    def test_first_unused_name_is_chosen_and_nothing_is_created(self) -> None:
+        assert choose().data_dir == "migrated.etcd" and not os.listdir()
+        Path("migrated.etcd").mkdir()
+        Path("migrated.etcd/notes.txt").touch()
+        Path("migrated-2.etcd").touch()
+        assert choose().data_dir == "migrated-3.etcd"
+
+    def test_unfinished_migration_is_resumed_only_for_the_same_source(self) -> None:
+        migration("migrated.etcd", "done")
+        migration("migrated-2.etcd")
+        assert choose(source="192.0.2.9:2379,192.0.2.1:2379").data_dir == "migrated-2.etcd"
+        assert choose(source="192.0.2.9:2379").data_dir == "migrated-3.etcd"
+
+    def test_one_time_copy_does_not_take_over_the_directory_of_a_standby(self) -> None:
+        migration("migrated.etcd")
+        assert choose(once=True).data_dir == "migrated-2.etcd"
+        migration("migrated-2.etcd", "copying", once=True)
+        assert choose(once=True).data_dir == "migrated-2.etcd"
+
+    def test_directory_of_a_migration_that_never_reached_its_source_is_reused(self) -> None:
+        migration("migrated.etcd", "copying", cluster=None)
+        assert choose(source="192.0.2.9:2379").data_dir == "migrated.etcd"
+
+    def test_environment_and_configuration_file_name_the_directory(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setenv("ETCD_DATA_DIR", "from-environment")
+        assert choose().data_dir == "from-environment"
+        Path("etcd.yaml").write_text("data-dir: from-file\n")
+        chosen = choose("--config-file=etcd.yaml")
+        assert (chosen.data_dir, chosen.flags) == ("from-file", ["--config-file=etcd.yaml"])
+
+
+def test_default_ports_need_no_flags_when_they_are_free(taken: set[int]) -> None:
+    chosen = choose()
+    assert (chosen.ports, chosen.restart_flags) == ({"client": 2379, "peer": 2380}, [])
+
+
+def test_member_listens_on_and_advertises_the_next_free_pair_of_ports(taken: set[int]) -> None:
+    taken |= {2379, 4380}
+    config = quiet_member_config("data", choose("--name=new").flags)
+    assert {str(url) for url in config.listen_client_urls + config.advertise_client_urls} == {"http://127.0.0.1:5379"}
+    assert config.listen_peer_urls == config.initial_advertise_peer_urls
+    assert config.initial_cluster == "new=http://127.0.0.1:5380"
+
+
+def test_ports_of_a_local_source_are_avoided_while_the_source_is_down(taken: set[int]) -> None:
+    assert choose(source="localhost:2379").ports == {"client": 4379, "peer": 4380}
+
+
+def test_resumed_migration_keeps_its_ports(taken: set[int]) -> None:
+    migration("migrated.etcd", ports={"client": 5379, "peer": 5380})
+    taken.add(5379)
+    assert choose().ports == {"client": 5379, "peer": 5380}
+
+
+def test_specified_urls_are_kept_and_the_peer_url_is_advertised(
+    taken: set[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("ETCD_LISTEN_PEER_URLS", "http://127.0.0.1:2379")
+    chosen = choose()
+    assert chosen.ports == {"client": 4379}
+    assert quiet_member_config("data", chosen.flags).initial_cluster == "default=http://127.0.0.1:2379"
+
+
+def test_port_is_not_free_while_it_is_reserved_or_in_use() -> None:
+    port = free_port()
+    with choices.reserved([port]):
+        assert not choices._is_free(port)
+    assert choices._is_free(port)
+    with socket.create_server(("127.0.0.1", port)):
+        assert not choices._is_free(port)
+
+
+def test_later_commands_prefer_a_running_migration_and_then_an_unfinished_migration() -> None:
+    with pytest.raises(MigrateError, match="no migration found"):
+        find_migration()
+    migration("complete", "done")
+    migration("first")
+    assert find_migration() == Path("first")
+    assert command_for("verify", Path("first")) == "pyetcd migrate verify"
+    migration("second one")
+    with pytest.raises(MigrateError, match=r"several migrations \(first, second one\)"):
+        find_migration()
+    assert command_for("verify", Path("second one")) == "pyetcd migrate verify --data-dir 'second one'"
+    Path("second one/migrate/control").touch()
+    lock = lock_directory("second one")
+    try:
+        assert find_migration() == Path("second one")
+    finally:
+        os.close(lock)

@@ -1,0 +1,67 @@
+"""The human-readable output has no JSON, no Unix times and no internal state, on a terminal or in a pipe."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+import pytest
+from pyetcd.migrate.ui import reports
+
+AT = 1_700_000_000.5
+RUNNING = {
+    "state": "reversing",
+    "source": ["a:1", "b:2"],
+    "leases": 1200,
+    "verify": {"running": False, "passed": True, "age_seconds": 3.0, "compared": 5},
+    "reverse": {"position": 9, "lag_revisions": 1, "lockstep": False, "foreign_writes": 2},
+    "stands_still": [{"what": "the journal", "why": "disk full", "since": AT}],
+    "cutover": {"revision": 7, "pause_ms": 31, "at": AT, "hash": {"equal": True}},
+    "last_error_at": AT,
+}
+STOPPED = {"running": False, "state": "following", "cluster": {"changes": [["6b6579", 2]]}, "home": ["boot", 1, 2]}
+STOPPED_EXPORT = {"running": False, "state": "planned", "position": 4, "source": {"id": "1"}, "target": {"id": "2"}}
+SAMPLE = {"kind": "missing", "key": "/config", "source": {"mod_revision": 4}, "mirror": None}
+FAILED = {
+    "passed": False,
+    "started": AT,
+    "hash": {"equal": None, "revision": 4, "reason": "compacted"},
+    "keys": {"next_key": "6b6579", "compared": 3, "missing": 1, "extra": 0, "different": 0, "samples": [SAMPLE]},
+    "leases": {"equal": False, "compared": 1, "missing": [], "extra": [255]},
+    "auth": {"equal": True, "users": 1},
+}
+RAW = re.compile(r"[{\[]|1700000000|6b6579")
+
+
+@pytest.mark.parametrize("terminal", [True, False])
+@pytest.mark.parametrize(
+    ("status", "text"),
+    [(RUNNING, "other clients have made 2 writes"), (STOPPED, "following"), (STOPPED_EXPORT, "4")],
+)
+def test_status_has_no_raw_values(status: dict[str, Any], text: str, terminal: bool) -> None:
+    printed = reports.format_status(status, terminal=terminal)
+    assert text in printed and not RAW.search(printed)
+
+
+def test_piped_status_keeps_the_names_and_values_of_simple_fields() -> None:
+    assert {"state: reversing", "leases: 1200"} <= set(reports.format_status(RUNNING, terminal=False).splitlines())
+
+
+@pytest.mark.parametrize("terminal", [True, False])
+def test_failed_verification_lists_the_differences(terminal: bool) -> None:
+    printed = reports.format_verification_result(FAILED, terminal=terminal)
+    assert "/config (revision 4 in the source)" in printed and "only in the mirror: ff" in printed
+    assert printed.splitlines()[-1].startswith("Verification FAILED") and not RAW.search(printed)
+
+
+@pytest.mark.parametrize(
+    ("obstacles", "warnings", "ending"),
+    [
+        ([], [], "is possible."),
+        ([], ["Clients remain"], "read the warnings first."),
+        (["full"], [], "is blocked: full."),
+    ],
+)
+def test_dry_run_ends_with_its_verdict(obstacles: list[str], warnings: list[str], ending: str) -> None:
+    plan = {"conditions": [{"met": not obstacles, "text": "space"}], "obstacles": obstacles, "warnings": warnings}
+    assert reports.format_dry_run("cutover", plan).endswith(ending)
