@@ -1,26 +1,34 @@
-"""Read the snapshots and change files of a backup archive."""
+"""Read and verify the snapshots and change files of a backup archive."""
 
 from __future__ import annotations
 
-import json
+import hashlib
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import TypeVar
 
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
-from .change_files import decode
+from .change_files import decode_file
+from .checked_json import CHECKSUM, decode_json
 from .errors import ArchiveFileMissing, CorruptArchive
-from .file_names import ChangeFile
+from .file_names import BaseSnapshot, ChangeFile
+from .manifest import MANIFEST, Manifest, decode_manifest
 from .storage.ownership import require_metadata
 from .storage.storage import Storage
 from .timeline import IdleMarker, Timeline
 
 T = TypeVar("T")
 LATEST = "latest.json"
+DIGEST_BYTES = 32
+CHUNK_BYTES = 1 << 20
 
 
 class Archive:
     """The files of an archive, as listed when this object is created.
+
+    ``problems`` describes damage to the idle marker or the manifest. A restore does not need these two files.
 
     Raises ArchiveMismatch, CorruptArchive or OSError.
     """
@@ -28,29 +36,95 @@ class Archive:
     def __init__(self, storage: Storage) -> None:
         require_metadata(storage)
         self.storage = storage
-        idle_marker = read_idle_marker(storage)  # read first, so that the listing includes the changes that precede it
-        self.sizes = storage.sizes()
-        self.timeline = Timeline(self.sizes, idle_marker)
+        self._list()
+        if any(self.timeline.losses):  # Retention may have deleted files after the manifest was read.
+            self._list()
+
+    def _list(self) -> None:
+        """Read the two JSON files first, so that the listing includes every file that they refer to."""
+        self.problems: list[str] = []
+        idle_marker, has_manifest = self._read_idle_marker()
+        manifest = self._read_manifest(has_manifest)
+        self.sizes = self.storage.sizes()
+        if manifest and LATEST in manifest.files and LATEST not in self.sizes and manifest.is_stopped:
+            self.problems.append(f"{self.path_of(LATEST)} is missing")
+        self.timeline = Timeline(self.sizes, idle_marker, manifest)
+
+    def _read_idle_marker(self) -> tuple[IdleMarker | None, bool]:
+        """Return the idle marker, and whether it comes from a version that also writes a manifest."""
+        try:
+            fields = decode_json(self.storage.read(LATEST), self.path_of(LATEST), set(IdleMarker._fields))
+            return IdleMarker(*(int(fields[name]) for name in IdleMarker._fields)), CHECKSUM in fields
+        except ArchiveFileMissing:
+            pass
+        except CorruptArchive as damage:
+            self.problems.append(str(damage))
+        except (KeyError, ValueError, TypeError):
+            self.problems.append(f"{self.path_of(LATEST)} is corrupt: a field is missing or is not a number")
+        return None, False
+
+    def _read_manifest(self, is_expected: bool) -> Manifest | None:
+        try:
+            return decode_manifest(self.storage.read(MANIFEST), self.path_of(MANIFEST))
+        except ArchiveFileMissing:
+            if is_expected:
+                self.problems.append(f"{self.path_of(MANIFEST)} is missing")
+        except CorruptArchive as damage:
+            self.problems.append(str(damage))
+        return None
+
+    def path_of(self, name: str) -> str:
+        """Return the location of a file, for use in messages."""
+        return f"{self.storage}/{name}"
 
     def blocks(self, changes: ChangeFile) -> Iterator[tuple[str, ArchiveBlock]]:
         """Yield each block of a change file, together with the file's path for error messages.
 
         Raises CorruptArchive, ArchiveFileMissing or OSError.
         """
-        path = f"{self.storage}/{changes.name}"
-        for block in decode(self.storage.read(changes.name), path):
+        path = self.path_of(changes.name)
+        for _, block in decode_file(self.storage.read(changes.name), changes, path):
             yield path, block
 
+    def read_verified(self, changes: ChangeFile) -> bytes:
+        """Return the contents of a change file after checking all its blocks. Raises like ``blocks``."""
+        data = self.storage.read(changes.name)
+        for _ in decode_file(data, changes, self.path_of(changes.name)):
+            pass
+        return data
 
-def read_idle_marker(storage: Storage) -> IdleMarker | None:
-    """Return the idle marker, which records until when the source cluster had no changes after the last file.
+    @contextmanager
+    def snapshot(self, base: BaseSnapshot) -> Iterator[Path]:
+        """Yield a local path of a snapshot after checking its SHA-256 checksum. Raises like ``blocks``."""
+        with self.storage.opened(base.name) as path:
+            if not _has_valid_digest(path):
+                raise CorruptArchive(
+                    f"{self.path_of(base.name)} is corrupt: truncated file or SHA-256 checksum mismatch"
+                )
+            yield path
 
-    Without a readable marker, return None, so the archive ends earlier.
-    """
-    try:
-        return IdleMarker(**{name: int(value) for name, value in json.loads(storage.read(LATEST)).items()})
-    except (ArchiveFileMissing, CorruptArchive, ValueError, TypeError, AttributeError):
-        return None
+    def verify(self, file: BaseSnapshot | ChangeFile) -> None:
+        """Read a file and check its checksums. Raises like ``blocks``."""
+        if isinstance(file, ChangeFile):
+            self.read_verified(file)
+        else:
+            with self.snapshot(file):
+                pass
+
+    def is_outdated(self) -> bool:
+        """Return whether a listed file has been deleted since the listing."""
+        return not self.storage.sizes().keys() >= self.sizes.keys()
+
+
+def _has_valid_digest(path: Path) -> bool:
+    digest = hashlib.sha256()
+    with suppress(FileNotFoundError), path.open("rb") as file:
+        left = path.stat().st_size - DIGEST_BYTES
+        while left > 0 and (chunk := file.read(min(left, CHUNK_BYTES))):
+            digest.update(chunk)
+            left -= len(chunk)
+        return file.read() == digest.digest()
+    raise ArchiveFileMissing(f"{path} no longer exists")
 
 
 def with_archive(storage: Storage, use: Callable[[Archive], T]) -> T:
@@ -63,5 +137,5 @@ def with_archive(storage: Storage, use: Callable[[Archive], T]) -> T:
         try:
             return use(archive)
         except ArchiveFileMissing:
-            if storage.sizes().keys() >= archive.sizes.keys():
+            if not archive.is_outdated():
                 raise

@@ -1,7 +1,7 @@
 # Long-running backup tests and the programs that they need.
 #+  Backup:
 #+  make backup-peers        Install SeaweedFS, Kubernetes and etcd 3.4 for the backup tests. Requires micromamba.
-#+  make backup-faults       Inject faults into the cluster, the bucket and the backup process.
+#+  make backup-faults       Inject faults into the cluster, the archive, the clock and the backup process.
 #+                             Example: BACKUP="--seeds 20"
 #+  make backup-bench        Run the backup benchmarks of docs/concepts/benchmarks.md.
 #+                             Example: BACKUP="--only burst"

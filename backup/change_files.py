@@ -15,6 +15,7 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.pb.kv_pb2 import Event
 
 from .errors import CorruptArchive
+from .file_names import ChangeFile
 
 FILE_HEADER = b"pyetcd backup 1\n"
 FRAME = struct.Struct(">II")
@@ -28,8 +29,13 @@ Change = tuple[int, list[Event]]
 
 def encode(block: ArchiveBlock) -> bytes:
     """Return the contents of a change file that holds one block."""
-    packed = zlib.compress(block.SerializeToString(), LEVEL)
-    return b"".join((FILE_HEADER, FRAME.pack(len(packed), zlib.crc32(packed)), packed))
+    return FILE_HEADER + frame(block.SerializeToString())
+
+
+def frame(data: bytes) -> bytes:
+    """Compress data, and put its size and its checksum in front of it."""
+    packed = zlib.compress(data, LEVEL)
+    return FRAME.pack(len(packed), zlib.crc32(packed)) + packed
 
 
 def join(files: Iterable[bytes]) -> bytes:
@@ -37,26 +43,66 @@ def join(files: Iterable[bytes]) -> bytes:
     return FILE_HEADER + b"".join(each[len(FILE_HEADER) :] for each in files)
 
 
-def decode(data: bytes, name: str) -> Iterator[ArchiveBlock]:
-    """Yield the blocks of a change file. Raises CorruptArchive with the file's name."""
-    if not data.startswith(FILE_HEADER):
-        raise CorruptArchive(f"cannot read {name}: it is not a change file, or a later version of pyetcd wrote it")
-    offset = len(FILE_HEADER)
+def iter_frames(data: bytes, header: bytes, name: str, start: int = 0) -> Iterator[tuple[int, bytes]]:
+    """Yield the end offset and the compressed data of each block. Raises CorruptArchive with the file's name.
+
+    ``start`` is the offset of ``data`` in the file.
+    """
+    if not data.startswith(header):
+        raise CorruptArchive(
+            f"{name} is corrupt, or a later version of pyetcd wrote it: the file has an unknown header"
+        )
+    offset = len(header)
     while offset < len(data):
         end = offset + FRAME.size
         size, checksum = FRAME.unpack(data[offset:end]) if end <= len(data) else (0, -1)
         packed = data[end : end + size]
-        if zlib.crc32(packed) != checksum:
-            raise CorruptArchive(f"{name} is corrupt at offset {offset}: truncated block or checksum mismatch")
-        yield _decode_block(packed, name, offset)
+        if not size or len(packed) != size or zlib.crc32(packed) != checksum:
+            raise CorruptArchive(f"{name} is corrupt at offset {start + offset}: truncated block or checksum mismatch")
         offset = end + size
+        yield offset, packed
 
 
-def _decode_block(packed: bytes, name: str, offset: int) -> ArchiveBlock:
+def decode_file(data: bytes, file: ChangeFile, name: str) -> Iterator[tuple[int, ArchiveBlock]]:
+    """Yield the end offset and the contents of each block of a change file. Raises CorruptArchive.
+
+    The blocks must have contiguous revisions, and must cover exactly the revisions and times in the file's name. This
+    check detects a file that was truncated between two blocks.
+    """
+    offset, reached, end_of_blocks = len(FILE_HEADER), file.first - 1, None
+    for end, packed in iter_frames(data, FILE_HEADER, name):
+        block = _parse_block(packed, name, offset)
+        if block.first > reached + 1 or (end_of_blocks is None and block.first != file.first):
+            raise CorruptArchive(f"{name} is corrupt: expected revision {reached + 1}, found revision {block.first}")
+        offset, reached, end_of_blocks = end, max(reached, block.last), (block.last, *block.marked_at[-1:])
+        yield end, block
+    if end_of_blocks != (file.last, file.until):
+        raise CorruptArchive(f"{name} is corrupt at offset {offset}: the file does not end where its name says")
+
+
+def decode_block(data: bytes, name: str, offset: int) -> ArchiveBlock:
+    """Decode the block that was read from a change file at ``offset``. Raises CorruptArchive."""
+    _, packed = next(iter_frames(data, b"", name, offset), (0, b""))
+    return _parse_block(packed, name, offset)
+
+
+def _parse_block(packed: bytes, name: str, offset: int) -> ArchiveBlock:
     try:
         return ArchiveBlock.FromString(zlib.decompress(packed))
     except (zlib.error, DecodeError) as problem:
         raise CorruptArchive(f"{name} is corrupt at offset {offset}: {problem}") from None
+
+
+def timestamped_changes(block: ArchiveBlock, name: str) -> Iterator[tuple[int, int, list[Event]]]:
+    """Yield each revision of a block with the time at which the backup received it, and with its events.
+
+    Raises CorruptArchive.
+    """
+    revisions, moments, arrived = list(block.arrived_revisions), list(block.arrived_at), 0
+    for revision, events in iter_changes(block, name):
+        while revisions[arrived] < revision:
+            arrived += 1
+        yield revision, moments[arrived], events
 
 
 def iter_changes(block: ArchiveBlock, name: str) -> Iterator[Change]:

@@ -10,7 +10,8 @@ times between which the changes arrived:
     changes_0001_000000001235_000000001300_20261223T093105.123Z_20261223T093106.140Z
 
 Every revision belongs to a numbered history. Restoring a cluster from an older backup starts a new history, because the
-cluster then reuses revision numbers for different changes.
+cluster then reuses revision numbers for different changes. A change of the clock also starts a new history, so that
+the times within a history never decrease. Messages and documentation call a history a timeline.
 """
 
 from __future__ import annotations
@@ -73,6 +74,13 @@ class ChangeFile(NamedTuple):
 
 def parse_name(name: str) -> BaseSnapshot | ChangeFile | None:
     """Parse a file name. Return None for a file that is neither a snapshot nor a change file."""
+    try:
+        return _parse_name(name)
+    except ValueError:  # The name has an invalid date.
+        return None
+
+
+def _parse_name(name: str) -> BaseSnapshot | ChangeFile | None:
     if found := _BASE.fullmatch(name):
         history, revision, compacted, auth = map(int, found.groups()[:4])
         return BaseSnapshot(history, revision, compacted, auth, parse_file_time(found[5]))
@@ -92,7 +100,9 @@ def read_names(names: Iterable[str]) -> tuple[list[BaseSnapshot], list[ChangeFil
     named = [parse_name(name) for name in names]
     changes = [each for each in named if isinstance(each, ChangeFile)]
     needed = _drop_merged(changes)
-    return sorted(each for each in named if isinstance(each, BaseSnapshot)), needed, sorted(set(changes) - set(needed))
+    bases = [each for each in named if isinstance(each, BaseSnapshot)]
+    bases.sort(key=lambda each: (each.history, each.revision, each.moment))
+    return bases, needed, sorted(set(changes) - set(needed))
 
 
 def _drop_merged(changes: list[ChangeFile]) -> list[ChangeFile]:

@@ -1,24 +1,25 @@
-"""List all archived changes to selected keys, including deleted keys and revisions that the source has compacted."""
+"""List the archived changes to selected keys, including deleted keys and revisions that the source has compacted."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
-from pathlib import Path
+import sys
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 
 from .archive import Archive
-from .change_files import iter_changes
-from .file_names import BaseSnapshot
+from .change_files import timestamped_changes
+from .file_names import BaseSnapshot, ChangeFile
+from .key_index import DELETED, KeyIndex, KeySelector, Rows, read_index
+from .segments import Segment, list_segments
 
-Rows = Callable[[Path], Iterable[tuple[bool, KeyValue]]]
-"""A function that reads the changes in a snapshot file, each as a deletion flag and a key-value pair."""
+FOREVER = sys.maxsize
 
 
 class KeyChange(NamedTuple):
-    """A change to a key. ``moment`` is the time of the change, or 0 if it happened before the archive began."""
+    """A change to a key. ``moment`` is the time of the change, or 0 if only a snapshot has the change."""
 
     history: int
     revision: int
@@ -27,48 +28,113 @@ class KeyChange(NamedTuple):
     kv: KeyValue
 
 
-def read_key_history(archive: Archive, wanted: Callable[[bytes], bool], rows: Rows) -> Iterator[KeyChange]:
-    """Yield all changes to the selected keys, oldest first. Raises CorruptArchive, ArchiveFileMissing or OSError."""
-    for history in sorted({base.history for base in archive.timeline.bases}):
-        found = list(_read_change_files(archive, history, wanted))
-        known = {(each.revision, each.kv.key) for each in found}
-        older = (each for base in archive.timeline.origins(history) for each in _read_base(archive, base, wanted, rows))
-        found += [each for each in older if (each.revision, each.kv.key) not in known]
-        yield from sorted(found, key=lambda each: each.revision)
+class HistoryQuery(NamedTuple):
+    """Selects changes by key, by time and by type."""
+
+    keys: KeySelector = KeySelector()
+    since: int = 0
+    until: int = FOREVER
+    only_deletions: bool = False
 
 
-def _read_base(
-    archive: Archive, base: BaseSnapshot, wanted: Callable[[bytes], bool], rows: Rows
-) -> Iterator[KeyChange]:
-    with archive.storage.opened(base.name) as path:
-        for is_delete, kv in rows(path):
-            if wanted(kv.key):
+class HistoryReader:
+    """Reads the changes that a query selects. The methods raise CorruptArchive, ArchiveFileMissing or OSError.
+
+    Files outside the query's time range are not read. If a file has an index, only its matching blocks are read.
+    """
+
+    def __init__(self, archive: Archive, rows: Rows) -> None:
+        self._archive = archive
+        self._rows = rows
+        self._segments = list_segments(archive.timeline)
+
+    def changes(self, query: HistoryQuery) -> Iterator[KeyChange]:
+        """Yield the selected changes, oldest first."""
+        for segment in self._in_time_range(query):
+            for change in self._read(segment, query):
+                if not change.moment or query.since <= change.moment <= query.until:
+                    yield change
+
+    def previous(self, change: KeyChange) -> KeyChange | None:
+        """Return the preceding change to the same key, or None if the archive does not have that change."""
+        query = HistoryQuery(KeySelector(change.kv.key, is_prefix=False))
+        for segment in reversed(self._segments):
+            if segment.file.history == change.history and segment.first < change.revision:
+                earlier = segment._replace(last=min(segment.last, change.revision - 1))
+                found = None
+                for found in self._read(earlier, query):  # noqa: B007  Only the last change is needed.
+                    pass
+                if found:
+                    return found
+        return None
+
+    def _in_time_range(self, query: HistoryQuery) -> list[Segment]:
+        """Return the segments that can have changes in the query's time range.
+
+        A change can arrive after the end time in its file's name. Therefore, the files just before the range are
+        read until a file ends with a change that is too old.
+        """
+        chosen: list[Segment] = []
+        history, is_too_old = 0, False
+        for segment in reversed(self._segments):
+            file = segment.file
+            if file.history != history:
+                history, is_too_old = file.history, False
+            if isinstance(file, BaseSnapshot):  # The changes happened at unknown times before the snapshot.
+                is_too_late = file.moment > query.until and segment is not self._segments[0]
+                if not is_too_late and query.since <= (0 if segment.first == 1 else file.moment):
+                    chosen.append(segment)
+            elif not is_too_old and file.since <= query.until:
+                is_too_old = file.until < query.since and self._last_arrival(file) < query.since
+                if not is_too_old:
+                    chosen.append(segment)
+        return chosen[::-1]
+
+    def _last_arrival(self, file: ChangeFile) -> int:
+        if index := read_index(self._archive, file):
+            return index.moments[-1]
+        return max(moment for _, block in self._archive.blocks(file) for moment in block.arrived_at)
+
+    def _read(self, segment: Segment, query: HistoryQuery) -> Iterator[KeyChange]:
+        file, index = segment.file, read_index(self._archive, segment.file)
+        revisions = _matching_revisions(index, segment, query) if index else []
+        if index and not revisions:
+            return
+        if isinstance(file, BaseSnapshot):
+            changes = self._read_snapshot(file)
+        elif index:
+            changes = self._read_blocks(file, index.blocks(self._archive, revisions), query.keys)
+        else:
+            changes = self._read_blocks(file, (block for _, block in self._archive.blocks(file)), query.keys)
+        for change in changes:
+            is_selected = query.keys.matches(change.kv.key) and (change.is_delete or not query.only_deletions)
+            if is_selected and segment.first <= change.revision <= segment.last:
+                yield change
+
+    def _read_snapshot(self, base: BaseSnapshot) -> Iterator[KeyChange]:
+        with self._archive.snapshot(base) as path:
+            for is_delete, kv in self._rows(path):
                 yield KeyChange(base.history, kv.mod_revision, 0, is_delete, kv)
 
-
-def _read_change_files(archive: Archive, history: int, wanted: Callable[[bytes], bool]) -> Iterator[KeyChange]:
-    known = 0  # files may overlap
-    for changes in archive.timeline.changes:
-        if changes.history == history:
-            for path, block in archive.blocks(changes):
-                yield from (each for each in _read_block(history, path, block, wanted) if each.revision > known)
-                known = max(known, block.last)
-
-
-def _read_block(history: int, path: str, block: ArchiveBlock, wanted: Callable[[bytes], bool]) -> Iterator[KeyChange]:
-    for revision, timestamp, events in timestamped_changes(block, path):
-        for event in events:
-            if wanted(event.kv.key):
-                yield KeyChange(history, revision, timestamp, event.type == Event.DELETE, event.kv)
+    def _read_blocks(self, file: ChangeFile, blocks: Iterable[ArchiveBlock], keys: KeySelector) -> Iterator[KeyChange]:
+        path, known = self._archive.path_of(file.name), 0  # The blocks of a merged file can overlap.
+        for block in blocks:
+            if keys.key in block.changes:
+                for revision, moment, events in timestamped_changes(block, path):
+                    for event in events if revision > known else ():
+                        if keys.matches(event.kv.key):
+                            yield KeyChange(file.history, revision, moment, event.type == Event.DELETE, event.kv)
+            known = max(known, block.last)
 
 
-def timestamped_changes(block: ArchiveBlock, path: str) -> Iterator[tuple[int, int, list[Event]]]:
-    """Yield each revision of a block with its events and the time at which the backup received it.
-
-    Raises CorruptArchive.
-    """
-    arrived = 0  # index of the arrival that contains the current revision
-    for revision, events in iter_changes(block, path):
-        while block.arrived_revisions[arrived] < revision:
-            arrived += 1
-        yield revision, block.arrived_at[arrived], events
+def _matching_revisions(index: KeyIndex, segment: Segment, query: HistoryQuery) -> list[int]:
+    if not (positions := index.find(query.keys)):
+        return []
+    revisions, moments, sizes = index.revisions, index.moments, index.sizes
+    return [
+        revisions[at]
+        for at in positions
+        if segment.first <= revisions[at] <= segment.last
+        and (not moments[at] or query.since <= moments[at] <= query.until)
+        and (sizes[at] == DELETED or not query.only_deletions)
+    ]

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Set
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Set
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -11,7 +11,11 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .archive import Archive
 from .change_files import Change, iter_changes
+from .errors import CorruptArchive
+from .manifest import MANIFEST
+from .time_to_revision import ResolvedRevision
 from .timeline import RestorePlan
+from .times import format_time
 
 
 @dataclass
@@ -68,23 +72,69 @@ class RestorePoint:
         for path, block in _blocks(self.archive, self.way):
             if block.last > known and block.first <= self.revision:
                 for revision, events in iter_changes(block, path):
-                    if known < revision <= self.revision:
+                    if revision == known + 1 <= self.revision:
                         known = revision
                         yield revision, events
+        if known < self.revision:
+            raise CorruptArchive(f"the archive {self.archive.storage} is corrupt: revision {known + 1} is missing")
 
 
 @contextmanager
-def open_restore_point(archive: Archive, plan: RestorePlan) -> Iterator[RestorePoint]:
-    """Open the restore point that ``plan`` describes. Raises CorruptArchive, ArchiveFileMissing or OSError."""
+def open_with_fallback(
+    archive: Archive, wanted: ResolvedRevision, warn: Callable[[str], object]
+) -> Iterator[RestorePoint]:
+    """Open a restore point, and use another snapshot if a file of the best plan is corrupt.
+
+    ``warn`` receives a message if the best snapshot is not used. Raises NotRestorable, and like ``open_restore_point``.
+    """
+    timeline = archive.timeline
+    best, damage = timeline.plan_restore(*wanted), list[CorruptArchive]()
+    with ExitStack() as opened:
+        for plan in timeline.plans(best.revision, best.base.history, wanted.moment):
+            try:
+                found = opened.enter_context(open_restore_point(archive, plan, wanted.moment))
+                break
+            except CorruptArchive as problem:
+                damage.append(problem)
+        else:
+            raise damage[0]
+        missing = [
+            f"{archive.path_of(each.name)} is missing"
+            for each in timeline.losses.snapshots
+            if each.history == plan.base.history
+            and each.revision <= plan.revision
+            and (not wanted.moment or each.moment <= wanted.moment)
+            and (each.moment > plan.base.moment or plan.base.revision > plan.revision)
+        ]
+        if reasons := [*map(str, damage), *missing]:
+            warn(
+                f"{reasons[0]}. The snapshot from {format_time(plan.base.moment)} is used instead. The keys are exact, "
+                "but the users, roles and storage version are those of that snapshot"
+            )
+        yield found
+
+
+@contextmanager
+def open_restore_point(archive: Archive, plan: RestorePlan, moment: int = 0) -> Iterator[RestorePoint]:
+    """Verify the files of a plan, and open its restore point. Raises CorruptArchive, ArchiveFileMissing or OSError.
+
+    If ``moment`` is set, compactions after that time are ignored.
+    """
+    if lost := next(filter(plan.needs, archive.timeline.losses.empty_files), None):
+        raise CorruptArchive(
+            f"{archive.path_of(lost.name)} is missing. The file had no changes to keys, but it may have had leases. "
+            f"To restore without the file, move {MANIFEST} out of the archive"
+        )
     compacted, leases = plan.base.compacted, Leases()
     for _, block in _blocks(archive, plan):
-        if min(block.first, block.last) <= plan.revision:
+        is_reached = min(block.first, block.last) <= plan.revision
+        if is_reached:
             leases.take(block)
         else:  # a later block may have the TTL of a lease that had just been granted
             leases.seconds = {each.ID: each.TTL for each in block.leases} | leases.seconds
-        if block.first <= plan.revision and block.compacted <= plan.revision:
+        if is_reached and block.compacted <= plan.revision and (not moment or block.marked_at[0] <= moment):
             compacted = max(compacted, block.compacted)
-    with archive.storage.opened(plan.base.name) as base:
+    with archive.snapshot(plan.base) as base:
         yield RestorePoint(archive, plan, base, compacted, leases)
 
 
@@ -92,9 +142,13 @@ def _blocks(archive: Archive, plan: RestorePlan) -> Iterator[tuple[str, ArchiveB
     """Yield the blocks from the base snapshot up to the revision, plus one more block."""
     has_reached_revision = False
     for changes in plan.changes:
-        for path, block in archive.blocks(changes):
-            if block.last >= plan.base.revision:
-                yield path, block
-            if has_reached_revision:
-                return
-            has_reached_revision = block.last > plan.revision
+        try:
+            for path, block in archive.blocks(changes):
+                if block.last >= plan.base.revision:
+                    yield path, block
+                if has_reached_revision:
+                    return
+                has_reached_revision = block.last > plan.revision
+        except CorruptArchive:
+            if plan.needs(changes):
+                raise

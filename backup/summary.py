@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from .archive import Archive
-from .timeline import Gap, RestorableRange
+from .gaps import Gap, find_gaps
+from .timeline import RestorableRange
 from .times import format_time, format_utc_time, next_second
 
 
@@ -17,7 +18,7 @@ def as_dict(archive: Archive) -> dict[str, Any]:
         "bytes": sum(archive.sizes.values()),
         "safe_until": format_utc_time(ranges[-1].until) if ranges else None,
         "restorable": [_as_dict(each) for each in ranges],
-        "gaps": [_as_dict(each) | {"cause": each.cause} for each in timeline.gaps()],
+        "gaps": [_as_dict(each) | {"cause": each.cause, "kind": each.kind.value} for each in find_gaps(timeline)],
         "snapshots": [
             {"revision": base.revision, "at": format_utc_time(base.moment), "bytes": archive.sizes[base.name]}
             for base in timeline.bases
@@ -26,20 +27,31 @@ def as_dict(archive: Archive) -> dict[str, Any]:
 
 
 def _as_dict(span: RestorableRange | Gap) -> dict[str, Any]:
-    times = {"since": format_utc_time(next_second(span.since)), "until": format_utc_time(span.until)}
-    return {**times, "first_revision": span.first, "last_revision": span.last} if span.last >= span.first else times
+    revisions = {"first_revision": span.first, "last_revision": span.last} if span.last >= span.first else {}
+    since, until = format_utc_time(next_second(span.since)), format_utc_time(span.until)
+    return {"since": since, "until": until, **revisions, "timeline": span.history}
 
 
 def as_text(archive: Archive) -> str:
     """Return a table of the restorable ranges and the gaps, in time order."""
     timeline = archive.timeline
-    spans: list[RestorableRange | Gap] = [*timeline.restorable_ranges(), *timeline.gaps()]
-    rows = [_row(span) for span in sorted(spans, key=lambda span: (span.since, isinstance(span, Gap)))]
+    spans: list[RestorableRange | Gap] = [*timeline.restorable_ranges(), *find_gaps(timeline)]
+    has_timelines = len({span.history for span in spans}) > 1
+    rows = [_row(span, has_timelines) for span in sorted(spans, key=_position)]
     return "\n".join([_line("FROM", "UNTIL", ""), *rows])
 
 
-def _row(span: RestorableRange | Gap) -> str:
-    what = f"gap: {span.cause}" if isinstance(span, Gap) else f"revisions {span.first} to {span.last}"
+def _position(span: RestorableRange | Gap) -> tuple[int, int, bool]:
+    """Return a sort key that puts the gap at the start of a timeline first, even if the clock was set back."""
+    is_gap = isinstance(span, Gap)
+    return span.history, 0 if is_gap and span.until <= span.since and span.last < span.first else span.since, is_gap
+
+
+def _row(span: RestorableRange | Gap, has_timelines: bool) -> str:
+    if isinstance(span, Gap):
+        what = f"gap: {span.cause}"
+    else:
+        what = f"revisions {span.first} to {span.last}" + (f" of timeline {span.history}" if has_timelines else "")
     return _line(format_time(next_second(span.since)), format_time(span.until), what)
 
 

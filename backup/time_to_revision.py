@@ -8,13 +8,16 @@ apart, the state between them is unknown.
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
+from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .archive import Archive
 from .errors import NotRestorable
+from .file_names import ChangeFile
 from .times import format_time, next_second
 
 MAX_ARRIVAL_DELAY_MILLISECONDS = 10_000
@@ -34,8 +37,7 @@ class RevisionTimestamp(NamedTuple):
 class ResolvedRevision(NamedTuple):
     """A revision to restore, with the number of its history and a time at which the revision was current.
 
-    A new history starts whenever the source is restored from an older backup. A history of 0 means the newest history,
-    and a time of 0 means any time.
+    A history of 0 means the newest history that has the revision, and a time of 0 means any time.
     """
 
     revision: int
@@ -76,25 +78,107 @@ class TimeIndex:
         )
 
 
+class _History(NamedTuple):
+    """The change files of one history, and the period that they cover."""
+
+    files: list[ChangeFile]
+    since: int
+    until: int
+
+
 def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
     """Return the revision that was current at ``timestamp``. Raises NotRestorable with the nearest restorable times."""
-    found, files = archive.timeline.around(timestamp)
-    blocks = [block for each in files for _, block in archive.blocks(each)]
+    files = _history_at(archive, timestamp).files
+    at = bisect_right(files, timestamp, key=lambda each: each.since) - 1
+    found = files[at]
+    if timestamp > found.until and files[at + 1 : at + 2] and files[at + 1].first > found.last + 1:
+        raise _in_gap(timestamp, found.until // 1000 * 1000, next_second(files[at + 1].since))
+    blocks = _blocks_around(archive, files, timestamp)
     marks = read_marks(blocks)
     if (idle_marker := archive.timeline.idle_marker) and idle_marker.history == found.history:
         marks.append(RevisionTimestamp(idle_marker.until, idle_marker.revision))
-    index = TimeIndex(marks, read_arrivals(blocks), found.first - 1 if archive.timeline.follows_gap(found) else 0)
+    follows_gap = any(run[0] is found for run in archive.timeline.runs[1:])
+    index = TimeIndex(marks, read_arrivals(blocks), found.first - 1 if follows_gap else 0)
     revision = index.revision_at(timestamp)
     if revision is None:
-        before, after = index.nearest(timestamp)
-        raise NotRestorable(
-            f"cannot restore to {format_time(timestamp)}: "
-            f"the archive has a gap from {format_time(before)} to {format_time(after)}. "
-            "Use --at with one of those times, or use --revision",
-            before,
-            after,
-        )
+        raise _in_gap(timestamp, *index.nearest(timestamp))
     return ResolvedRevision(revision, found.history, timestamp)
+
+
+def _history_at(archive: Archive, timestamp: int) -> _History:
+    """Return the history that was recorded at a time. Raises NotRestorable.
+
+    After the clock was set back, several histories can cover the time. The newest history is used only if the earlier
+    histories did not observe the source at that time.
+    """
+    timeline = archive.timeline
+    groups = [list(files) for _, files in groupby(timeline.changes, key=lambda each: each.history)]
+    histories = [
+        _History(each, each[0].since, timeline.until if each is groups[-1] else each[-1].until) for each in groups
+    ]
+    covering = [each for each in histories if each.since <= timestamp <= each.until]
+    if not covering:
+        raise _outside(histories, timestamp)
+    if len(covering) > 1 and covering[-1].since == timestamp == covering[-2].until:
+        covering.pop()
+    *earlier, chosen = covering
+    is_superseded = any(each.since < chosen.until for each in histories[histories.index(chosen) + 1 :])
+    if any(_is_observed(archive, each, timestamp) for each in earlier) or (
+        is_superseded and not _is_observed(archive, chosen, timestamp)
+    ):
+        raise NotRestorable(
+            f"cannot restore to {format_time(timestamp)}: the clock of the backup machine was set back, so this time "
+            "is ambiguous. Use --revision instead of --at"
+        )
+    return chosen
+
+
+def _is_observed(archive: Archive, history: _History, timestamp: int) -> bool:
+    """Return whether the backup process was polling the source when its clock showed this time."""
+    return not any(
+        before < timestamp < after and after - before > MAX_ARRIVAL_DELAY_MILLISECONDS
+        for block in _blocks_around(archive, history.files, timestamp)
+        for before, after in pairwise(block.marked_at)
+    )
+
+
+def _blocks_around(archive: Archive, files: list[ChangeFile], timestamp: int) -> list[ArchiveBlock]:
+    """Return the blocks that are needed to find the revision at a time, without their changes."""
+    at = bisect_right(files, timestamp, key=lambda each: each.since) - 1
+    begin = bisect_left(files, files[at].since, key=lambda each: each.since) - 1
+    return [
+        ArchiveBlock(
+            marked_at=block.marked_at,
+            marked_revisions=block.marked_revisions,
+            arrived_at=block.arrived_at,
+            arrived_revisions=block.arrived_revisions,
+        )
+        for each in files[max(begin, 0) : at + 2]
+        for _, block in archive.blocks(each)
+    ]
+
+
+def _outside(histories: list[_History], timestamp: int) -> NotRestorable:
+    prefix = f"cannot restore to {format_time(timestamp)}: the archive"
+    before = [each.until for each in histories if each.until < timestamp]
+    after = [each.since for each in histories if each.since > timestamp]
+    if not histories:
+        return NotRestorable(f"{prefix} is empty")
+    if timestamp > histories[-1].until:
+        return NotRestorable(f"{prefix} ends at {format_time(histories[-1].until)}. Use an earlier time or --at latest")
+    if not before:
+        return NotRestorable(f"{prefix} begins at {format_time(next_second(min(after)))}")
+    return _in_gap(timestamp, max(before) // 1000 * 1000, next_second(min(after)))
+
+
+def _in_gap(timestamp: int, before: int, after: int) -> NotRestorable:
+    return NotRestorable(
+        f"cannot restore to {format_time(timestamp)}: "
+        f"the archive has a gap from {format_time(before)} to {format_time(after)}. "
+        "Use --at with one of those times, or use --revision. 'pyetcd backup list' shows the cause of the gap",
+        before,
+        after,
+    )
 
 
 def read_marks(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:

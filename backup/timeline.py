@@ -1,15 +1,15 @@
-"""Derive an archive's restorable ranges and gaps from the names of its files."""
+"""Derive an archive's restorable ranges and restore plans from the names of its files."""
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator
-from itertools import pairwise
+from functools import cached_property
 from typing import NamedTuple
 
 from .errors import NotRestorable
-from .file_names import BaseSnapshot, ChangeFile, read_names
-from .times import format_time, next_second
+from .file_names import BaseSnapshot, ChangeFile, parse_name, read_names
+from .manifest import Manifest, RevisionSpan, difference
 
 
 class IdleMarker(NamedTuple):
@@ -21,11 +21,18 @@ class IdleMarker(NamedTuple):
 
 
 class RestorePlan(NamedTuple):
-    """The plan for restoring a revision: a base snapshot, and the change files to apply."""
+    """The plan for restoring a revision: a base snapshot, and the change files to read."""
 
     base: BaseSnapshot
     changes: list[ChangeFile]
     revision: int
+
+    def needs(self, file: ChangeFile) -> bool:
+        """Return whether a change file has changes or leases from between the snapshot and the revision."""
+        base = self.base
+        is_before = file.last < base.revision or (file.last == base.revision and file.until <= base.moment)
+        is_after = min(file.first, file.last) > self.revision or self.revision < base.revision
+        return file.history == base.history and not is_before and not is_after
 
 
 class RestorableRange(NamedTuple):
@@ -38,45 +45,39 @@ class RestorableRange(NamedTuple):
     until: int
 
 
-class Gap(NamedTuple):
-    """A period for which the archive cannot restore a point in time.
+class Losses(NamedTuple):
+    """The revisions and files that the manifest lists, but that the archive does not have."""
 
-    Revisions ``first`` to ``last`` are lost. If ``last`` is less than ``first``, only the times are unknown.
-    """
-
-    since: int
-    until: int
-    first: int = 1
-    last: int = 0
-
-    @property
-    def cause(self) -> str:
-        """A human-readable reason for the gap."""
-        if self.last >= self.first:
-            return (
-                f"revisions {self.first} to {self.last} are lost: they were compacted before the backup received them"
-            )
-        return "the changes in this period arrived late, so their times are unknown; restore with --revision"
+    revisions: list[RevisionSpan]
+    snapshots: list[BaseSnapshot]
+    empty_files: list[ChangeFile]
 
 
 class Timeline:
     """The snapshots and change files of an archive, and the revisions and times that they can restore.
 
-    ``idle_marker`` extends the timeline if nothing has changed since the last file.
+    ``idle_marker`` extends the timeline if nothing has changed since the last file. ``runs`` are the sequences of
+    change files without missing revisions.
     """
 
-    def __init__(self, names: Iterable[str], idle_marker: IdleMarker | None = None) -> None:
+    def __init__(
+        self, names: Iterable[str], idle_marker: IdleMarker | None = None, manifest: Manifest | None = None
+    ) -> None:
         self.bases, self.changes, self.redundant = read_names(names)
-        self.idle_marker = idle_marker
         self.runs = _runs(self.changes)
+        self.manifest = manifest or Manifest()
+        last = self.last
+        # In a copy of the archive, the marker can be newer than the last change file.
+        is_current = idle_marker and last and idle_marker[:2] == (last.history, last.last)
+        self.idle_marker = idle_marker if is_current else None
 
     @property
     def history(self) -> int:
         """The number of the newest revision history, or 0 if the archive is empty.
 
-        A new history starts whenever the source cluster is restored from an older backup.
+        A new history starts whenever the source cluster is restored from an older backup or the clock is changed.
         """
-        return max([each.history for each in self.bases[-1:]] + [each.history for each in self.changes[-1:]], default=0)
+        return max((each.history for each in self._extents), default=0)
 
     @property
     def last(self) -> ChangeFile | None:
@@ -85,33 +86,101 @@ class Timeline:
 
     @property
     def until(self) -> int:
-        """The latest restorable time, or 0 if there is none."""
+        """The time at which the newest change file or the idle marker ends, or 0 if there is no change file."""
         return max(self.changes[-1].until if self.changes else 0, self.idle_marker.until if self.idle_marker else 0)
+
+    @property
+    def newest(self) -> tuple[int, int]:
+        """The history and the revision of the newest data, whether or not the data can be restored."""
+        return max(((each.history, each.last) for each in self._extents), default=(0, 0))
+
+    @property
+    def stored_revisions(self) -> list[RevisionSpan]:
+        """The revisions in the change files."""
+        return [RevisionSpan(run[0].history, run[0].first, run[-1].last) for run in self.runs]
+
+    @cached_property
+    def _extents(self) -> list[RevisionSpan]:
+        """The revisions of all snapshots and change files, including those of lost files."""
+        bases = [RevisionSpan(each.history, each.oldest, each.revision) for each in self.bases + self.losses.snapshots]
+        return [*bases, *self.stored_revisions, *self.losses.revisions]
+
+    # -- lost files --------------------------------------------------------------------------------------------------
+
+    @cached_property
+    def absent(self) -> Losses:
+        """Everything that the manifest lists and the archive lacks."""
+        listed = [parse_name(name) for name in sorted(self.manifest.files)]
+        return Losses(
+            list(difference(self.manifest.revisions, self.stored_revisions)),
+            [each for each in listed if isinstance(each, BaseSnapshot) and each not in self.bases],
+            [each for each in listed if isinstance(each, ChangeFile) and not self.container_of(each)],
+        )
+
+    @cached_property
+    def losses(self) -> Losses:
+        """The absent files, except those that a copy of a running backup can lack because they are new."""
+        absent, last = self.absent, self.last
+        if self.manifest.is_stopped or last is None:
+            return absent
+        end = last.history, last.last, last.until
+        return Losses(
+            [each for each in absent.revisions if (each.history, each.first) <= end[:2]],
+            [
+                each
+                for each in absent.snapshots
+                if (each.history, each.revision, each.moment) <= end and not self._can_rebuild(each)
+            ],
+            [each for each in absent.empty_files if (each.history, each.last, each.until) <= end],
+        )
+
+    def _can_rebuild(self, base: BaseSnapshot) -> bool:
+        plans = self.plans(base.revision, base.history, base.moment)
+        return any(plan.base.auth == base.auth and plan.base.revision < base.revision for plan in plans)
+
+    def container_of(self, file: ChangeFile) -> ChangeFile | None:
+        """Return the change file that has the blocks of ``file``. This is the file itself or a merged file."""
+        start = bisect_left(self.changes, (file.history, file.last), key=lambda each: (each.history, each.last))
+        for at in range(start, len(self.changes)):
+            each = self.changes[at]
+            if (each.history, each.first) > (file.history, file.first):
+                break
+            if each.since <= file.since and file.until <= each.until:
+                return each
+        return None
 
     # -- restoring a revision ----------------------------------------------------------------------------------------
 
-    def plan_restore(self, revision: int, history: int = 0, moment: int = 0) -> RestorePlan:
-        """Return the snapshot and the change files that restore a revision.
+    def history_of(self, revision: int) -> int:
+        """Return the newest history that reached a revision, even if that history cannot restore the revision."""
+        for history in sorted({each.history for each in self._extents}, reverse=True):
+            spans = [each for each in self._extents if each.history == history]
+            if min(each.first for each in spans) <= revision <= max(each.last for each in spans):
+                return history
+        return self.history
 
-        The revision is taken from the given history, or else from the newest history that has the revision.
+    def plan_restore(self, revision: int, history: int = 0, moment: int = 0) -> RestorePlan:
+        """Return the best plan for restoring a revision of the given history, or else of ``history_of(revision)``.
 
         If ``moment`` is set, users and roles are restored as of that time. Raises NotRestorable.
         """
-        histories = [history] if history else sorted({each.history for each in self.bases}, reverse=True)
-        for each in histories:
-            if plan := self._plan_in_timeline(each, revision, moment):
-                return plan
-        raise NotRestorable(f"revision {revision} is not in the archive: {self._describe_nearest(revision)}")
+        history = history or self.history_of(revision)
+        if plan := next(self.plans(revision, history, moment), None):
+            return plan
+        raise NotRestorable(f"revision {revision} is not in the archive: {self._describe_nearest(revision, history)}")
 
-    def _plan_in_timeline(self, history: int, revision: int, timestamp: int) -> RestorePlan | None:
+    def plans(self, revision: int, history: int, moment: int = 0) -> Iterator[RestorePlan]:
+        """Yield every way to restore a revision, best first.
+
+        Earlier snapshots come first, and then the later snapshots that still contain the revision.
+        """
         bases = [base for base in self.bases if base.history == history]
         before = [base for base in bases if base.revision <= revision]
-        for base in sorted(before, key=lambda base: (not timestamp or base.moment <= timestamp, base), reverse=True):
+        before.sort(key=lambda base: (not moment or base.moment <= moment, base.revision, base.moment), reverse=True)
+        for base in before:
             if (changes := self._changes_between(base, revision)) is not None:
-                return RestorePlan(base, changes, revision)
-        return next(
-            (RestorePlan(base, [], revision) for base in bases if base.oldest <= revision < base.revision), None
-        )
+                yield RestorePlan(base, changes, revision)
+        yield from (RestorePlan(base, [], revision) for base in bases if base.oldest <= revision < base.revision)
 
     def _changes_between(self, base: BaseSnapshot, revision: int) -> list[ChangeFile] | None:
         """Return the files from a base snapshot to a revision, plus the next file. Return None if there is a gap."""
@@ -119,38 +188,36 @@ class Timeline:
             if run[0].history == base.history and run[0].first - 1 <= base.revision <= run[-1].last:
                 if revision > run[-1].last:
                     return None
-                begin = next(at for at, each in enumerate(run) if each.last >= base.revision)
-                end = next((at for at, each in enumerate(run) if each.first > revision + 1), len(run))
+                begin = bisect_left(run, base.revision, key=lambda each: each.last)
+                end = bisect_left(run, revision + 2, key=lambda each: each.first)
                 return run[begin : end + 1]
         return [] if revision == base.revision else None
 
-    def _describe_nearest(self, revision: int) -> str:
-        known = [(each.first, each.last) for each in self.restorable_ranges() if each.history == self.history]
+    def _describe_nearest(self, revision: int, history: int) -> str:
+        known = [(each.first, each.last) for each in self.restorable_ranges() if each.history == history]
         if not known:
-            return "the archive has no snapshot yet"
+            return f"timeline {history} has no snapshot" if self.bases else "the archive has no snapshot"
         nearest = min((end for each in known for end in each), key=lambda end: abs(end - revision))
-        return f"the nearest restorable revision is {nearest}"
+        cause = "files are missing, and " if any(self.losses) else ""
+        return f"{cause}the nearest restorable revision is {nearest}"
 
-    def origins(self, history: int) -> list[BaseSnapshot]:
-        """Return the snapshots that cannot be reached by applying changes to an earlier snapshot."""
-        found: list[BaseSnapshot] = []
-        for base in self.bases:
-            if base.history == history and not any(
-                self._changes_between(each, base.revision) is not None for each in found
-            ):
-                found.append(base)
-        return found
-
-    # -- restorable ranges and gaps ----------------------------------------------------------------------------------
+    # -- restorable ranges -------------------------------------------------------------------------------------------
 
     def restorable_ranges(self) -> list[RestorableRange]:
         """Return the restorable ranges, oldest first."""
         found: list[RestorableRange] = []
-        for each in sorted([*self._ranges_with_changes(), *self._snapshot_only_ranges()]):
+        ranges = list(self._ranges_with_changes())
+        for base in self.bases:
+            if not any(
+                each.history == base.history and each.first <= base.oldest and base.revision <= each.last
+                for each in ranges
+            ):
+                ranges.append(RestorableRange(base.history, base.oldest, base.revision, base.moment, base.moment))
+        for each in sorted(ranges):
             if found and found[-1].history == each.history and each.first <= found[-1].last + 1:
                 before = found.pop()
-                last, until = max(before.last, each.last), max(before.until, each.until)
-                each = RestorableRange(each.history, before.first, last, before.since, until)
+                since, until = min(before.since, each.since), max(before.until, each.until)
+                each = RestorableRange(each.history, before.first, max(before.last, each.last), since, until)
             found.append(each)
         return found
 
@@ -160,57 +227,19 @@ class Timeline:
         A range starts at its oldest snapshot.
         """
         for run in self.runs:
-            history, last = run[0].history, run[-1].last
-            bases = [
-                base for base in self.bases if base.history == history and run[0].first - 1 <= base.revision <= last
-            ]
-            if bases:
-                since = run[0].since if run is self.runs[0] else run[0].until  # after a gap, ``since`` predates the gap
-                until = self.until if run is self.runs[-1] else run[-1].until
-                yield RestorableRange(history, min(base.oldest for base in bases), last, since, until)
-
-    def _snapshot_only_ranges(self) -> Iterator[RestorableRange]:
-        """Yield the range that each snapshot can restore without any change files."""
-        for base in self.bases:
-            yield RestorableRange(base.history, base.oldest, base.revision, base.moment, base.moment)
-
-    def gaps(self) -> list[Gap]:
-        """Return the gaps, oldest first."""
-        late = {Gap(each.since, self._mark_after(each.since)) for each in self.changes if each.late}
-        ranges = self.restorable_ranges()
-        return sorted([*late, *(gap for pair in pairwise(ranges) if (gap := _gap_between(*pair)))])
-
-    def _mark_after(self, timestamp: int) -> int:
-        """Return the next time at which a change file ends.
-
-        A long backlog spans several files with the same start time.
-        """
-        at = bisect_right(self.changes, timestamp, key=lambda each: each.until)
-        return self.changes[at].until if at < len(self.changes) else self.until
-
-    # -- restoring a point in time -----------------------------------------------------------------------------------
-
-    def around(self, timestamp: int) -> tuple[ChangeFile, list[ChangeFile]]:
-        """Return the change file that covers ``timestamp``, and all files needed to find the revision at that time.
-
-        Raises NotRestorable.
-        """
-        at = bisect_right(self.changes, timestamp, key=lambda each: each.since) - 1
-        if at < 0:
-            beginning = f"begins at {format_time(next_second(self.changes[0].since))}" if self.changes else "is empty"
-            raise NotRestorable(f"cannot restore to {format_time(timestamp)}: the archive {beginning}")
-        if timestamp > self.until:
-            raise NotRestorable(
-                f"cannot restore to {format_time(timestamp)}: the archive ends at {format_time(self.until)}. "
-                "Use an earlier time or --at latest"
-            )
-        found = self.changes[at]
-        begin = bisect_left(self.changes, found.since, key=lambda each: each.since) - 1
-        return found, [each for each in self.changes[max(begin, 0) : at + 2] if each.history == found.history]
-
-    def follows_gap(self, changes: ChangeFile) -> bool:
-        """Return whether revisions are missing directly before this change file."""
-        return any(run[0] is changes for run in self.runs[1:])
+            history, start, last = run[0].history, run[0].first - 1, run[-1].last
+            bases = [base for base in self.bases if base.history == history and start <= base.revision <= last]
+            if not bases:
+                continue
+            oldest = min(base.oldest for base in bases)
+            if oldest > start:
+                since = next(each.until for each in run if each.last >= oldest)
+            elif run is self.runs[0]:
+                since = run[0].since
+            else:  # After a gap, the start time of the first file predates the gap.
+                since = next((each.until for each in run if each.until > run[0].since), bases[0].moment)
+            until = self.until if run is self.runs[-1] else run[-1].until
+            yield RestorableRange(history, oldest, last, since, max(since, until))
 
 
 def _runs(changes: list[ChangeFile]) -> list[list[ChangeFile]]:
@@ -225,9 +254,3 @@ def _runs(changes: list[ChangeFile]) -> list[list[ChangeFile]]:
         else:
             runs.append([each])
     return runs
-
-
-def _gap_between(before: RestorableRange, after: RestorableRange) -> Gap | None:
-    if before.history != after.history:
-        return Gap(before.until, after.since)
-    return Gap(before.until, after.since, before.last + 1, after.first - 1)

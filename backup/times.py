@@ -1,19 +1,21 @@
-"""Parse and format times and durations. Inside the archive, every time is Unix time in milliseconds."""
+"""Read the clocks, format times, and parse and format durations.
+
+Inside the archive, every time is Unix time in milliseconds.
+"""
 
 from __future__ import annotations
 
 import re
 import time
-from datetime import UTC, datetime, timedelta, timezone
+from datetime import UTC, datetime
 from itertools import pairwise
 
 from .errors import BackupError
 
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
-_DURATION = re.compile(r"(\d+(?:\.\d+)?)\s*((?i:(?:second|sec|minute|min|hour|day|week)s?|[shdw])|m)\s*")
+_DURATION = re.compile(r"(\d{1,12}(?:\.\d+)?)\s*((?i:(?:second|sec|minute|min|hour|day|week)s?|[shdw])|m)\s*")
 """Matches one number and its unit. A capital M is not accepted, because it sometimes means months."""
 _MINUTES_OR_MONTHS = re.compile(r"(\d+)\s*[mM]")
-_CLOCK = re.compile(r"(?:(today|yesterday)\s+)?(\d{1,2}):(\d{2})(?::(\d{2}(?:\.\d+)?))?", re.IGNORECASE)
 _STAMP = "%Y%m%dT%H%M%S"
 
 
@@ -23,50 +25,8 @@ def now() -> int:
 
 
 def monotonic_now() -> int:
-    """Return the monotonic time in milliseconds."""
-    return time.monotonic_ns() // 1_000_000
-
-
-def parse_time(text: str, current_time: int) -> int:
-    """Parse a point in time. Raises BackupError.
-
-    Examples are "2026-12-23 10:31:05" (local time, unless followed by Z, UTC or +01:00), "10:31", "10 minutes ago" and
-    "now". A time of day means its latest occurrence before ``current_time``.
-    """
-    if text.strip().lower() == "now":
-        return current_time
-    if (length := _parse_duration(re.sub(r"(?i)\sago\s*$", "", text))) is not None:
-        return current_time - length
-    try:
-        return _parse_absolute_time(*_split_zone(text), current_time)
-    except (ValueError, OverflowError, OSError):
-        raise BackupError(_invalid_time_message(text)) from None
-
-
-def _split_zone(text: str) -> tuple[str, timezone | None]:
-    """Split off a trailing UTC or local time zone name. The name distinguishes 02:30 CEST from 02:30 CET."""
-    offsets = {time.tzname[1]: -time.altzone, time.tzname[0]: -time.timezone, "UTC": 0, "GMT": 0}
-    before, _, last = text.strip().rpartition(" ")
-    if last.upper() not in offsets:
-        return text.strip(), None
-    return before.strip(), timezone(timedelta(seconds=offsets[last.upper()]))
-
-
-def _parse_absolute_time(text: str, zone: timezone | None, current_time: int) -> int:
-    if clock := _CLOCK.fullmatch(text):
-        return _time_of_day(clock, datetime.fromtimestamp(current_time / 1000, zone))
-    found = datetime.fromisoformat(text)
-    return _milliseconds(found.replace(tzinfo=found.tzinfo or zone))
-
-
-def _time_of_day(clock: re.Match[str], current_time: datetime) -> int:
-    seconds = float(clock[4] or 0)
-    found = current_time.replace(hour=int(clock[2]), minute=int(clock[3]), second=int(seconds), microsecond=0)
-    found += timedelta(seconds=seconds % 1)
-    is_yesterday = (clock[1] or "").lower() == "yesterday"
-    if is_yesterday or (not clock[1] and _milliseconds(found) > _milliseconds(current_time)):
-        found -= timedelta(days=1)
-    return _milliseconds(found)
+    """Return the monotonic time in milliseconds. On Linux, this includes the time that the machine was suspended."""
+    return time.clock_gettime_ns(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)) // 1_000_000
 
 
 def parse_retention(text: str) -> int:
@@ -79,29 +39,17 @@ def parse_retention(text: str) -> int:
             f"ambiguous retention period {text!r}: it could mean minutes or months. "
             f"Use {ambiguous[1]}min or {int(ambiguous[1]) * 31}d"
         )
-    if (length := _parse_duration(text)) is None:
+    if (length := parse_duration(text)) is None:
         raise BackupError(f"invalid retention period {text!r}: expected a duration such as 30d, 12h or 90min")
     return length
 
 
-def _parse_duration(text: str) -> int | None:
+def parse_duration(text: str) -> int | None:
     """Parse "90 minutes" or "1h30m", with the largest unit first, into milliseconds. Return None for other input."""
     parts = [(float(number), UNITS[unit[0].lower()]) for number, unit in _DURATION.findall(text)]
     if not parts or _DURATION.sub("", text).strip() or any(one[1] <= other[1] for one, other in pairwise(parts)):
         return None
     return round(1000 * sum(number * seconds for number, seconds in parts))
-
-
-def _invalid_time_message(text: str) -> str:
-    return (
-        f'invalid time "{text}": expected a time such as "2026-12-23 10:31:05", "2026-12-23T09:31:05Z", "10:31" or '
-        '"10 minutes ago"'
-    )
-
-
-def _milliseconds(timestamp: datetime) -> int:
-    """Return Unix time in milliseconds. A naive datetime is treated as local time."""
-    return round(timestamp.timestamp() * 1000)
 
 
 def next_second(timestamp: int) -> int:
@@ -135,4 +83,4 @@ def format_file_time(timestamp: int) -> str:
 
 def parse_file_time(text: str) -> int:
     """Parse the output of ``format_file_time``. Raises ValueError."""
-    return _milliseconds(datetime.fromisoformat(text))
+    return round(datetime.fromisoformat(text).timestamp() * 1000)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from errno import EINVAL, ENOSYS, ENOTSUP
 from pathlib import Path
 
 from .errors import naming
@@ -41,9 +42,12 @@ def append_line(path: Path, text: str) -> None:
 
 
 def sync_directory(path: Path) -> None:
-    """Sync a directory, so that renames in it are durable."""
+    """Sync a directory, so that renames in it are durable. Some network and FUSE file systems cannot do this."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)
+    except OSError as problem:
+        if problem.errno not in (EINVAL, ENOSYS, ENOTSUP):
+            raise
     finally:
         os.close(descriptor)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import sys
+from collections import deque
 from collections.abc import Iterable
 from threading import Condition
 from typing import Any
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import ArchiveBlock, ArchivedLease, SourceHash
+from pyetcd.pb.kv_pb2 import Event
 
 from ..file_names import ChangeFile
 from ..time_to_revision import RevisionTimestamp, is_late
@@ -17,6 +20,8 @@ FULL_BYTES = 2 << 20
 
 At twice this size, the watch blocks and the source retains the rest.
 """
+RECENT_BYTES, RECENT_CHANGES = 1 << 18, 32
+"""The limits for the recent changes that are kept to recognize the source."""
 
 
 class ChangeBuffer:
@@ -24,17 +29,20 @@ class ChangeBuffer:
 
     A mark records the source cluster's revision at a point in time. Only complete revisions are buffered.
 
-    ``last`` is the newest revision received. ``newest`` is empty, or is a serialized WatchResponse that ends with that
+    ``last`` is the newest revision received. ``recent`` is empty, or has serialized WatchResponses that end with that
     revision. ``opening`` is the newest mark that has been written.
     """
 
-    def __init__(self, history: int, last: int, opening: RevisionTimestamp, newest: bytes = b"") -> None:
+    def __init__(self, history: int, last: int, opening: RevisionTimestamp, recent: Iterable[bytes] = ()) -> None:
         self.history = history
         self.last = last
         self.opening = opening
         self.changed = Condition()
         self.closed = False
-        self._newest = newest
+        self._recent = deque(recent)
+        self._recent_bytes = sum(map(len, self._recent))
+        self._earlier: list[Event] = []
+        self._has_all_recent = not self._recent
         self._marks: list[RevisionTimestamp] = []
         self._clear()
 
@@ -58,19 +66,40 @@ class ChangeBuffer:
             if self.closed:
                 return
             self._bodies.append(body)
-            self._newest = body
+            self._remember(body)
             self._arrivals.append(RevisionTimestamp(timestamp, last))
             self.last = last
             self.bytes += len(body)
             if self.bytes >= FULL_BYTES:
                 self.changed.notify_all()
 
+    def _remember(self, body: bytes) -> None:
+        self._recent.append(body)
+        self._recent_bytes += len(body)
+        while self._recent_bytes > RECENT_BYTES and len(self._recent) > 1:
+            self._recent_bytes -= len(self._recent.popleft())
+            self._earlier, self._has_all_recent = [], False
+
+    def remember_earlier(self, events: Iterable[Event], last: int) -> None:
+        """Remember the newest changes of a snapshot up to revision ``last``, which this buffer has already reached."""
+        with self.changed:
+            if self._has_all_recent:
+                self._earlier = [each for each in events if each.kv.mod_revision <= last]
+
+    def recent_changes(self) -> list[Event]:
+        """Return the last few changes that are known, oldest first."""
+        with self.changed:
+            earlier, bodies = self._earlier, b"".join(self._recent)
+        events = list(rpc.WatchResponse.FromString(bodies).events[-RECENT_CHANGES:])
+        first = events[0].kv.mod_revision if events else sys.maxsize
+        return [*(each for each in earlier if each.kv.mod_revision < first), *events][-RECENT_CHANGES:]
+
     def ends_with(self, events: Iterable[Any]) -> bool:
         """Return whether ``events`` match the buffered events of the last revision, as far as both are known.
 
         ``events`` may be a subsequence, because a compaction at that revision can drop events at the source.
         """
-        known = rpc.WatchResponse.FromString(self._newest).events
+        known = rpc.WatchResponse.FromString(self._recent[-1] if self._recent else b"").events
         buffered = [event for event in known if event.kv.mod_revision == self.last]
         rest = iter(buffered)
         return not buffered or all(event in rest for event in events if event.kv.mod_revision == self.last)

@@ -11,9 +11,10 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RANGE, WATCH, ClusterClient, details, is_compacted
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError, SourceLost, WrongCluster
-from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
+from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from .buffer import ChangeBuffer
+from .source_guard import SourceGuard, TimelineChanged
 
 EVERYTHING = b"\0"
 
@@ -26,30 +27,34 @@ class WatchCompacted(Exception):
         self.compacted = compacted
 
 
-class TimelineChanged(Exception):
-    """The source was restored from an older backup, so it now reuses revision numbers for different changes."""
-
-
 class ChangeStream:
     """Watches the source cluster on a background thread, and adds every change to ``buffer``.
 
     The thread runs until ``stop`` is called, or until ``ending`` shows that a new base snapshot is needed.
 
-    ``cluster`` is the cluster ID that every response must have. ``clock`` returns the current time.
+    ``cluster`` is the cluster ID that every response must have. ``clock`` returns the current time. ``guard`` checks
+    the source before each watch.
     """
 
     def __init__(
-        self, source: ClusterClient, cluster: int, buffer: ChangeBuffer, clock: Callable[[], int], errors: ErrorTracker
+        self,
+        source: ClusterClient,
+        cluster: int,
+        buffer: ChangeBuffer,
+        clock: Callable[[], int],
+        errors: ErrorTracker,
+        guard: SourceGuard,
     ) -> None:
         self.source = source
         self.cluster = cluster
         self.buffer = buffer
         self.clock = clock
+        self.guard = guard
         self.ending: WatchCompacted | TimelineChanged | None = None
         self._call: BulkCall | None = None
         self._is_known_complete = True
         self._partial_events: list[Any] = []
-        self._work = Supervised("watching the source cluster", self._run_watch, errors, on_failure=self._prepare_retry)
+        self._work = Supervised("watching the source cluster", self._run_watch, errors)
         self._work.start()
 
     def stop(self) -> None:
@@ -58,11 +63,14 @@ class ChangeStream:
         self.buffer.close()
         if self._call is not None:
             self._call.cancel()
-        self._work.has_ended(10)
+        self._work.has_ended(1)  # A request to an unreachable source is abandoned.
 
     def _run_watch(self) -> None:
         endpoint = self.source.endpoint
         try:
+            self.guard.check()
+            self.guard.is_confirmed.set()
+            endpoint = self.source.endpoint  # The check may have switched to an endpoint that responds.
             self._watch(endpoint)
         except (WatchCompacted, TimelineChanged) as ending:
             self.ending = ending
@@ -72,12 +80,9 @@ class ChangeStream:
                 self.source.next_endpoint(endpoint)
                 raise _with_endpoint(problem, endpoint) from None
         finally:
+            self.guard.is_confirmed.clear()
             if self._call is not None:
                 self._call.cancel()
-
-    def _prepare_retry(self, problem: Exception) -> float:
-        self.source.discard_tokens()  # the auth token may be the cause
-        return RETRY_INTERVAL_SECONDS
 
     def _watch(self, endpoint: str) -> None:
         """Process the responses of one watch.

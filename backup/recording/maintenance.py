@@ -1,15 +1,15 @@
-"""Background maintenance of an archive: merging small files, adding snapshots and applying retention."""
+"""Background maintenance of an archive: merging small files, adding snapshots and indexes, and applying retention."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
+from ..key_index import Rows
 from ..storage.storage import Storage
 from ..times import monotonic_now, now
+from .indexing import add_indexes
 from .merge import merge_small_files
+from .recorder import ARCHIVE, Recorder
 from .retention import MakeBase, add_base, apply_retention
 from .retention_cutoff import RetentionCutoff
 
@@ -21,26 +21,35 @@ SETTLED_MILLISECONDS = 60_000
 
 
 def create_maintenance_thread(
-    storage: Storage, retention: int, make_base: MakeBase, auth: Callable[[], int | None], errors: ErrorTracker
+    storage: Storage, retention: int, make_base: MakeBase, rows: Rows, recorder: Recorder
 ) -> Supervised:
     """Return the maintenance thread without starting it.
 
-    ``retention`` is the retention period in milliseconds, or 0 to keep everything. ``auth`` returns the auth state for
-    ``add_base``.
+    ``retention`` is the retention period in milliseconds, or 0 to keep everything.
     """
-    leeway, cutoff = retention // SLACK_DIVISOR, RetentionCutoff(retention)
+    leeway, cutoff, errors = retention // SLACK_DIVISOR, RetentionCutoff(retention), recorder.errors
+
+    def delete_old_data() -> None:
+        oldest = cutoff.at(now(), monotonic_now())
+        apply_retention(
+            storage,
+            oldest,
+            0 if errors.why(ARCHIVE) else leeway,  # If writes fail, the disk may be full.
+            make_base,
+            inventory=recorder.inventory,
+            pause_writes=recorder.writer.lock,
+            current_time=max(now(), oldest + retention) + SETTLED_MILLISECONDS,
+        )
 
     def one_round() -> None:
         errors.attempt("merging small change files", lambda: merge_small_files(storage))
         errors.attempt(
-            "building a new base snapshot", lambda: add_base(storage, now() - SETTLED_MILLISECONDS, auth(), make_base)
+            "building a new base snapshot",
+            lambda: add_base(storage, now() - SETTLED_MILLISECONDS, recorder.session.settled_auth, make_base),
         )
         if retention:
-            oldest = cutoff.at(now(), monotonic_now())
-            errors.attempt(
-                "deleting data older than the retention period",
-                lambda: apply_retention(storage, oldest, leeway, make_base),
-            )
+            errors.attempt("deleting data older than the retention period", delete_old_data)
+        errors.attempt("indexing the archive", lambda: add_indexes(storage, rows))
 
     return Supervised(
         "archive maintenance", one_round, errors, every=min(leeway / 2000 or INTERVAL_SECONDS, INTERVAL_SECONDS)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from ..archive import Archive
 from ..change_files import join
+from ..errors import CorruptArchive
 from ..file_names import ChangeFile
+from ..manifest import RevisionSpan, union
 from ..storage.storage import Storage
-from ..timeline import Timeline
 
 COUNT = 100
 MIN_FILES = 10
@@ -23,16 +25,43 @@ def merge_small_files(storage: Storage) -> None:
     """Merge groups of small files. Raises BackupError or OSError, in which case no data is lost.
 
     The original files are deleted by the next call, so a reader whose listing missed the merged file still finds them.
+    A corrupt file is never merged. It is reported after the other files have been merged.
     """
-    sizes = storage.sizes()
-    timeline = Timeline(sizes)
+    archive, damage = Archive(storage), list[CorruptArchive]()
+    timeline, sizes = archive.timeline, archive.sizes
+    originals: dict[ChangeFile | None, list[ChangeFile]] = {}
     for each in timeline.redundant:
-        storage.remove(each.name)
-    for run in timeline.runs:
-        for small in _groups(run, sizes):
-            if _is_full(small, sizes) or (len(small) >= MIN_FILES and small[-1] is not timeline.last):
-                merged = small[0]._replace(last=small[-1].last, until=small[-1].until)
-                storage.write(merged.name, join(storage.read(each.name) for each in small))
+        originals.setdefault(timeline.container_of(each), []).append(each)
+    for merged, parts in originals.items():
+        try:
+            _delete_originals(archive, merged, parts)
+        except CorruptArchive as problem:
+            damage.append(problem)
+    for small in (group for run in timeline.runs for group in _groups(run, sizes)):
+        if _is_full(small, sizes) or (len(small) >= MIN_FILES and small[-1] is not timeline.last):
+            merged = small[0]._replace(last=small[-1].last, until=small[-1].until)
+            try:
+                storage.write(merged.name, join(map(archive.read_verified, small)))
+            except CorruptArchive as problem:
+                damage.append(problem)
+    if damage:
+        raise damage[0]
+
+
+def _delete_originals(archive: Archive, merged: ChangeFile | None, parts: list[ChangeFile]) -> None:
+    """Delete the files that a merged file replaces.
+
+    Raises CorruptArchive if the merged file is corrupt. If the original files are complete, the merged file is deleted.
+    """
+    if merged:
+        try:
+            archive.verify(merged)
+        except CorruptArchive:
+            if union(RevisionSpan(*each[:3]) for each in parts) == union([RevisionSpan(*merged[:3])]):
+                archive.storage.remove(merged.name)
+            raise
+    for each in parts:
+        archive.storage.remove(each.name)
 
 
 def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[ChangeFile]]:
@@ -52,9 +81,13 @@ def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[Chang
     yield group
 
 
+def is_unmerged(changes: ChangeFile, size: int) -> bool:
+    """Return whether a file is as the backup process wrote it, and will be merged."""
+    return changes.until - changes.since <= SECOND_MILLISECONDS and size <= SECOND_BYTES and not changes.late
+
+
 def _is_small(changes: ChangeFile, size: int) -> bool:
-    max_bytes = SECOND_BYTES if changes.until - changes.since <= SECOND_MILLISECONDS else SMALL_BYTES
-    return size <= max_bytes and not changes.late
+    return is_unmerged(changes, size) or (size <= SMALL_BYTES and not changes.late)
 
 
 def _is_full(group: list[ChangeFile], sizes: dict[str, int]) -> bool:

@@ -1,4 +1,4 @@
-"""Poll every second for what a watch does not report: the current revision, compactions, leases and auth changes."""
+"""Poll every second for what a watch does not report: the revision, compactions, leases and the storage version."""
 
 from __future__ import annotations
 
@@ -7,14 +7,13 @@ from collections.abc import Callable
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import SourceHash
-from pyetcd.remote_cluster.auth import auth_status
-from pyetcd.remote_cluster.client import WATCH, ClusterClient, details, is_compacted
+from pyetcd.remote_cluster.client import WATCH, details, is_compacted
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 
 from ..time_to_revision import RevisionTimestamp
 from .buffer import ChangeBuffer
-from .change_stream import TimelineChanged
 from .pinned_client import PinnedClient
+from .source_guard import SourceGuard, TimelineChanged
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"
 FAST_RESPONSE_MILLISECONDS = 1000
@@ -23,24 +22,35 @@ HASH_SECONDS = 15.0
 
 
 class SourcePoller:
-    """Polls the source cluster for its revision, compactions, leases and auth changes, and records them in ``buffer``.
+    """Polls the source cluster for its revision, compactions and leases, and records them in ``buffer``.
 
-    ``compacted`` is the source's last known compact revision. ``clock`` returns the current time.
+    ``clock`` returns the current time. ``compacted`` and ``storage_version`` are the source's last known values.
     """
 
-    def __init__(self, source: PinnedClient, buffer: ChangeBuffer, clock: Callable[[], int], compacted: int) -> None:
+    def __init__(
+        self, source: PinnedClient, buffer: ChangeBuffer, clock: Callable[[], int], guard: SourceGuard
+    ) -> None:
         self.source = source
         self.buffer = buffer
         self.clock = clock
-        self.compacted = compacted
-        self._leases: set[int] | None = None
+        self.guard = guard
+        self.compacted = 0
+        self.storage_version: str | None = None
+        self._leases: set[int] = set()
+        self._has_all_leases = False
 
     def poll(self) -> None:
-        """Poll everything except the auth state. Raises TimelineChanged, SourceError or grpc.RpcError."""
-        self._mark()
+        """Send the requests, none of which adds a Raft entry. Raises TimelineChanged, SourceError or grpc.RpcError."""
+        status = self.source.status()
+        self._mark(status.raftIndex)
+        self.storage_version = minor_version(status.storageVersion)
         self._poll_leases()
 
-    def _mark(self) -> None:
+    def record_all_leases(self) -> None:
+        """Make the next poll record all leases instead of only the changes."""
+        self._has_all_leases = False
+
+    def _mark(self, raft_index: int) -> None:
         """Record a mark, which is the source cluster's revision at the current time.
 
         A slow response is ignored if it may include changes from long after the request.
@@ -49,6 +59,9 @@ class SourcePoller:
         revision = self._revision()
         if revision < reached:
             raise TimelineChanged
+        if not self.guard.is_confirmed.is_set():  # The watch has ended, so the source may have been restored.
+            return
+        self.guard.record(raft_index, revision)
         if revision == reached or self.clock() - timestamp <= FAST_RESPONSE_MILLISECONDS:
             self.buffer.mark(RevisionTimestamp(timestamp, revision))
 
@@ -93,18 +106,16 @@ class SourcePoller:
 
     def _poll_leases(self) -> None:
         ids = set(lease_ids(self.source))
-        known = self._leases or set()
+        are_all = not self._has_all_leases
+        known = set() if are_all else self._leases
         new = describe_leases(self.source, sorted(ids - known))
-        if self._leases is None or ids != known:
+        if are_all or ids != known:
             granted = {each.ID: each.grantedTTL for each in new}
-            self.buffer.leases(granted, known - ids, are_all=self._leases is None)
+            self.buffer.leases(granted, known - ids, are_all=are_all)
             self._leases = ids
+            self._has_all_leases |= are_all
 
 
-def auth_state(source: ClusterClient) -> int:
-    """Return a number that changes whenever users or roles change, or 0 if the source is older than 3.5.
-
-    Raises SourceError or grpc.RpcError.
-    """
-    status = auth_status(source)
-    return 0 if status is None else 2 * status[1] + status[0]
+def minor_version(storage_version: str) -> str:
+    """Return a storage version without its patch level. Before 3.6, etcd did not store a version."""
+    return ".".join(storage_version.split(".")[:2]) or "3.5"

@@ -13,13 +13,19 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
 from .. import times
 from ..archive import Archive
+from ..errors import CorruptArchive
 from ..file_names import ChangeFile
+from ..gaps import CAUSES, Gap, GapKind, find_gaps
+from ..manifest import SourcePosition
 from ..storage.storage import Storage
-from ..time_to_revision import RevisionTimestamp, read_marks
+from ..time_to_revision import RevisionTimestamp
 from .buffer import FULL_BYTES, ChangeBuffer
 from .change_stream import WatchCompacted
+from .clock import RecordingClock
+from .inventory import Inventory
 from .pinned_client import PinnedClient
-from .session import Revisions, Session
+from .resume import repair_end, resume_point
+from .session import Session, SessionContext, SnapshotInfo
 from .writer import Writer
 
 WRITE_SECONDS = 1.0
@@ -29,12 +35,13 @@ ARCHIVE = "writing to the archive"
 class Recorder:
     """Continuously backs up one cluster to an archive.
 
-    ``cluster`` is the cluster's ID. The caller must have locked ``storage`` for writing.
+    ``cluster`` is the cluster's ID. The caller must have locked ``storage`` for writing. ``describe`` reads a snapshot
+    file. Raises BackupError or OSError if the archive cannot be read, and SourceError if the source is unreachable.
 
-    ``revisions_of`` reads a snapshot file. ``gaps`` counts the archive's gaps, including those that existed at startup.
-    ``safe_until`` is the latest time that can be restored from ``storage``, as Unix time in milliseconds.
-
-    Raises CorruptArchive or OSError if the archive cannot be read, and SourceError if the source is unreachable.
+    Attributes:
+        gaps: The number of the archive's gaps, including those that existed at startup.
+        safe_until: The latest time that can be restored from ``storage``, as Unix time in milliseconds.
+        is_readable: False while the archive cannot be opened, in which case no time can be restored.
     """
 
     def __init__(
@@ -42,20 +49,23 @@ class Recorder:
         source: PinnedClient,
         cluster: int,
         storage: Storage,
-        revisions_of: Callable[[Path], Revisions],
+        inventory: Inventory,
+        describe: Callable[[Path], SnapshotInfo],
         errors: ErrorTracker,
         stopped: Event,
     ) -> None:
-        self.source = source
-        self.cluster = cluster
         self.storage = storage
-        self.revisions_of = revisions_of
+        self.inventory = inventory
         self.errors = errors
+        self.stopped = stopped
+        self.clock = RecordingClock(self._report_jump)
         self.writer = Writer(storage, self._report_late)
         self.gaps = 0
         self.safe_until = 0
-        self.stopped = stopped
-        self._latest = self._late_since = 0
+        self.is_readable = True
+        self._context = SessionContext(source, cluster, storage, self.clock, describe, errors)
+        self._is_clock_changed = False
+        self._late_since = 0
         self.session = self._resume_session()
 
     def run(self, on_progress: Callable[[], object]) -> None:
@@ -63,40 +73,43 @@ class Recorder:
         while not self.stopped.is_set():
             self._wait()
             self.errors.attempt(ARCHIVE, self._write)
-            if self.session.ending:
+            self._is_clock_changed |= self.clock.was_changed
+            if self.session.ending or self._is_clock_changed:
                 self.errors.attempt("resuming the backup after a gap", self._start_next_session)
             on_progress()
         self.session.stop()
         self._write()
         on_progress()
 
-    def clock(self) -> int:
-        """Return the current time. If the system clock is set back, the result stays constant until it catches up."""
-        self._latest = max(self._latest, times.now())
-        return self._latest
+    def report_gap(self, cause: str) -> None:
+        """Count and log a new gap."""
+        self.gaps += 1
+        self.errors.record("the archive has a new gap", cause)
 
     # -- sessions ----------------------------------------------------------------------------------------------------
 
     def _resume_session(self) -> Session:
         """Return a backup session that resumes after the archive's last file, or that starts a new backup."""
-        archive = Archive(self.storage)
-        timeline, newest = archive.timeline, archive.timeline.last
-        if newest is None:
-            mark = RevisionTimestamp(self.clock(), self.source.revision())
-            return self._session(ChangeBuffer(timeline.history + 1, mark.revision, mark), None)
-        self._latest, self.gaps = timeline.until, len(timeline.gaps())
-        blocks = [block for _, block in archive.blocks(newest)]
-        opening = read_marks(blocks)[-1]
-        if (idle_marker := timeline.idle_marker) and idle_marker[:2] == (newest.history, newest.last):
-            opening = max(opening, RevisionTimestamp(idle_marker.until, newest.last))
-        has_base = any(span.last == newest.last for span in timeline.restorable_ranges()[-1:])
-        auth = timeline.bases[-1].auth if has_base else None
-        return self._session(ChangeBuffer(newest.history, newest.last, opening, _last_changes(archive)), auth)
+        archive = repair_end(Archive(self.storage), self._report_corrupt_end)
+        timeline, resumed = archive.timeline, resume_point(archive)
+        self.gaps = len(find_gaps(timeline))
+        if resumed is None:
+            return self._new_history(timeline.history + 1)
+        buffer, base = resumed
+        if not self.clock.continue_from(buffer.opening.moment):
+            session = self._new_history(buffer.history + 1)
+            self.report_gap(f"{CAUSES[GapKind.CLOCK]}. The archive ends at {times.format_time(buffer.opening.moment)}")
+            return session
+        return Session(self._context, buffer, base, timeline.manifest.source)
 
-    def _session(self, buffer: ChangeBuffer, auth: int | None) -> Session:
-        return Session(
-            self.source, self.cluster, buffer, self.storage, auth, self.clock, self.revisions_of, self.errors
-        )
+    def _new_history(self, history: int, previous_end: int = 0) -> Session:
+        """Return a session that starts at the source's current revision.
+
+        After a restore of the source, the first file starts at ``previous_end``, which tells readers the cause.
+        """
+        mark = RevisionTimestamp(self.clock(), self._context.source.revision())
+        opening = RevisionTimestamp(previous_end, 0) if previous_end else mark
+        return Session(self._context, ChangeBuffer(history, mark.revision, opening), None, SourcePosition())
 
     def _start_next_session(self) -> None:
         """Write the remaining data of the ended session, and start the next session.
@@ -106,38 +119,42 @@ class Recorder:
         ended, ending = self.session, self.session.ending
         ended.stop()
         self.writer.write(ended.buffer, ends=True)
-        last, opening = ended.buffer.last, ended.buffer.opening
-        if isinstance(ending, WatchCompacted):
-            buffer = ChangeBuffer(ended.buffer.history, ending.compacted, opening)
-            cause = (
-                f"revisions {last + 1} to {ending.compacted - 1} are lost: "
-                "they were compacted before the backup received them"
-            )
+        history, last, opening = ended.buffer.history, ended.buffer.last, ended.buffer.opening
+        if self._is_clock_changed:
+            self.clock.reset()
+            self.safe_until = min(self.safe_until, self.clock())
+            self.session, self._is_clock_changed = self._new_history(history + 1), False
+            self.report_gap(CAUSES[GapKind.CLOCK])
+        elif isinstance(ending, WatchCompacted):
+            buffer = ChangeBuffer(history, ending.compacted, opening)
+            self.session = Session(self._context, buffer, None, ended.guard.position)
+            if buffer.last > last + 1:  # If only one revision was missed, the new snapshot contains it.
+                self.report_gap(Gap(0, 0, GapKind.COMPACTED, history, last + 1, buffer.last - 1).cause)
         else:
-            buffer = ChangeBuffer(
-                ended.buffer.history + 1, self.source.revision(), RevisionTimestamp(opening.moment, 0)
-            )
-            cause = (
-                "the source cluster was restored from an older backup, so the archive starts a new timeline at "
-                f"revision {buffer.last}"
-            )
-        self.session = self._session(buffer, None)
-        # If only one revision was missed, the new snapshot contains it.
-        if (buffer.history, buffer.last) != (ended.buffer.history, last + 1):
-            self._report_gap(cause)
+            self.session = self._new_history(history + 1, opening.moment)
+            self.report_gap(f"{CAUSES[GapKind.RESTORED]} at revision {self.session.buffer.last}")
+        if ending:
+            self._late_since = opening.moment  # The first changes after a gap always count as late.
 
     def _report_late(self, changes: ChangeFile) -> None:
         if changes.since != self._late_since:  # a long backlog spans several files
             self._late_since = changes.since
             since = times.format_time(changes.since)
-            self._report_gap(
+            self.report_gap(
                 f"the changes since {since} arrived late, so their times are unknown. "
                 "To restore this period, use --revision instead of --at"
             )
 
-    def _report_gap(self, cause: str) -> None:
-        self.gaps += 1
-        self.errors.record("the archive has a new gap", cause)
+    def _report_jump(self, milliseconds: int) -> None:
+        self.errors.record(
+            f"the system clock jumped {'forward' if milliseconds > 0 else 'back'} by "
+            f"{times.format_duration(abs(milliseconds))}",
+            "changes are dated with the previous time for now. If the new time lasts, a new timeline starts",
+        )
+
+    def _report_corrupt_end(self, file: ChangeFile, damage: CorruptArchive) -> None:
+        self.inventory.forget_file(file.name)
+        self.errors.record("removing the corrupt end of the archive, to read those changes from the cluster", damage)
 
     # -- writing -----------------------------------------------------------------------------------------------------
 
@@ -151,14 +168,16 @@ class Recorder:
             buffer.changed.wait_for(lambda: buffer.bytes >= FULL_BYTES or self.stopped.is_set(), WRITE_SECONDS)
 
     def _write(self) -> None:
-        self.writer.write(self.session.buffer)
-        if self.session.has_base:
-            self.safe_until = self.writer.safe_until
+        try:
+            self.writer.write(self.session.buffer)
+        finally:
+            self._update_safe_until()
 
-
-def _last_changes(archive: Archive) -> bytes:
-    """Return the last archived changes as a WatchResponse, which is used to recognize the source's history."""
-    for changes in reversed(archive.timeline.runs[-1]):
-        if changes.last >= changes.first:
-            return [block.changes for _, block in archive.blocks(changes) if block.changes][-1]
-    return b""
+    def _update_safe_until(self) -> None:
+        base, limit, written = self.session.base, self.session.restorable_until, self.writer.newest_mark
+        if not self.is_readable:
+            self.safe_until = 0
+        elif base and written.history == base.history and written.revision >= base.oldest:
+            self.safe_until = written.until
+        elif limit is not None:
+            self.safe_until = min(self.safe_until, limit)

@@ -5,20 +5,30 @@ The new snapshot is built from an older snapshot and the changes after it, witho
 
 from __future__ import annotations
 
+import os
+import shutil
+import sys
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from errno import EDQUOT, ENOSPC
 from itertools import pairwise
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from ..archive import Archive
-from ..errors import NotRestorable
-from ..file_names import BaseSnapshot
+from ..errors import CorruptArchive
+from ..file_names import BaseSnapshot, ChangeFile
 from ..storage.storage import Storage
-from ..timeline import Timeline
+from ..timeline import RestorePlan, Timeline
+from .inventory import Inventory, is_expired
 
 MakeBase = Callable[[BaseSnapshot, Path], int]
 """A function that writes the snapshot file for a new base and returns its compact revision."""
 BASE_REVISIONS = 500_000
 """A new snapshot is built after this many revisions, which limits how much a restore has to read."""
+DISK_FULL = (ENOSPC, EDQUOT)
+SPARE_BYTES = 64 << 10
+"""The space that a full disk must have left after the new snapshot, for the manifest and for encryption."""
 
 
 def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBase) -> None:
@@ -27,64 +37,143 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
     ``auth`` is the source's current auth state. No snapshot is built with a different auth state, because it would hide
     a snapshot that is being downloaded. Raises BackupError or OSError.
     """
-    archive = Archive(storage)
-    base = _newest_before(archive.timeline, before)
-    if base is not None and base.auth == auth:
-        newest = archive.timeline.bases[-1]
-        if base.history == newest.history and base.revision >= newest.revision + BASE_REVISIONS:
-            _build_base(archive, base, make_base)
+    timeline = Archive(storage).timeline
+    files = [
+        file for file, following in pairwise(timeline.runs[-1] if timeline.runs else ()) if following.since <= before
+    ]
+    if files and (plan := _plan_for(timeline, files[-1])) and plan.base.auth == auth:
+        newest = timeline.bases[-1]
+        if plan.base.history == newest.history and plan.revision >= newest.revision + BASE_REVISIONS:
+            _build_base(storage, _start_after(files[-1], plan), make_base)
 
 
-def apply_retention(storage: Storage, oldest: int, leeway: int, make_base: MakeBase) -> None:
+def apply_retention(
+    storage: Storage,
+    oldest: int,
+    leeway: int,
+    make_base: MakeBase,
+    *,
+    inventory: Inventory | None = None,
+    pause_writes: AbstractContextManager[object] | None = None,
+    current_time: int = sys.maxsize,
+) -> None:
     """Delete the files that are needed only to restore times before ``oldest``.
 
-    Nothing is deleted until those files span more than ``leeway`` milliseconds.
+    Nothing is deleted until those files span more than ``leeway`` milliseconds. ``pause_writes`` keeps the backup from
+    using the space that is freed on a full disk. Files dated after ``current_time`` were written with a wrong clock.
 
-    Raises BackupError or OSError. In that case no data is lost, and the next attempt resumes the cleanup.
+    Raises BackupError or OSError. In that case the next attempt resumes the cleanup.
     """
     archive = Archive(storage)
-    begin = _newest_before(archive.timeline, oldest)
-    if begin is not None and archive.timeline.changes[0].since < oldest - leeway:
-        if not any(base.moment == begin.moment and base.revision == begin.revision for base in archive.timeline.bases):
-            begin = _build_base(archive, begin, make_base)
-        _remove_before(archive, begin)
+    timeline = archive.timeline
+    last = _last_expired(timeline, oldest, current_time)
+    if last is None or min(each.since for each in timeline.changes) >= oldest - leeway:
+        return
+    cleanup = _Cleanup(archive, inventory or Inventory(storage), make_base)
+    plan = None if any(run[-1] is last for run in timeline.runs) else _plan_for(timeline, last)
+    start = _start_after(last, plan)
+    if plan and (plan.base.revision < start.revision or is_expired(plan.base, start)):
+        cleanup.replace_start(start, plan, pause_writes or nullcontext())
+    else:
+        cleanup.delete_up_to_next_snapshot(start)
+    cleanup.inventory.save()
 
 
-def _newest_before(timeline: Timeline, oldest: int) -> BaseSnapshot | None:
-    """Describe a base snapshot that could become the start of the archive while keeping ``oldest`` restorable.
-
-    That snapshot lies just before the change file that covers ``oldest``.
-    """
-    for changes, following in reversed([pair for run in timeline.runs for pair in pairwise(run)]):
-        if following.since <= oldest and changes.last > 0:
-            try:
-                plan = timeline.plan_restore(changes.last, changes.history, changes.until)
-            except NotRestorable:
-                return None
-            return BaseSnapshot(changes.history, changes.last, 0, plan.base.auth, changes.until)
-    return None
+def _last_expired(timeline: Timeline, oldest: int, current_time: int) -> ChangeFile | None:
+    """Return the last change file that can be deleted, with all earlier files, while ``oldest`` stays restorable."""
+    found = None
+    for file, following in pairwise(timeline.changes):
+        if oldest < file.until <= current_time or oldest < following.since <= current_time:
+            break
+        if following.since <= oldest:
+            found = file
+    return found
 
 
-def _build_base(archive: Archive, base: BaseSnapshot, make_base: MakeBase) -> BaseSnapshot:
+def _plan_for(timeline: Timeline, file: ChangeFile) -> RestorePlan | None:
+    return next(timeline.plans(file.last, file.history, file.until), None)
+
+
+def _start_after(file: ChangeFile, plan: RestorePlan | None) -> BaseSnapshot:
+    """Describe the snapshot of the state at the end of a change file."""
+    return BaseSnapshot(file.history, file.last, 0, plan.base.auth if plan else 0, file.until)
+
+
+def _build_base(storage: Storage, base: BaseSnapshot, make_base: MakeBase) -> None:
     """Build the snapshot and add it to the archive."""
-    incoming = archive.storage.incoming(f"made-{base.moment}")
+    incoming = storage.incoming(f"made-{base.moment}")
     incoming.unlink(missing_ok=True)
     try:
-        new_base = base._replace(compacted=make_base(base, incoming))
-        archive.storage.take(incoming, new_base.name)
+        storage.take(incoming, base._replace(compacted=make_base(base, incoming)).name)
     finally:
         incoming.unlink(missing_ok=True)
-    return new_base
 
 
-def _remove_before(archive: Archive, base: BaseSnapshot) -> None:
-    """Delete the files that the snapshot ``base`` makes redundant.
+class _Cleanup:
+    """Moves the start of an archive forward."""
 
-    Snapshots are deleted first, starting with the oldest, so that readers never see a gap.
-    """
-    timeline, position = archive.timeline, (base.history, base.revision)
-    bases = [each for each in timeline.bases if (each.history, each.revision) <= position and each.moment < base.moment]
-    files = [*timeline.redundant, *timeline.changes]
-    changes = [each for each in files if (each.history, each.last) <= position and each.until <= base.moment]
-    for name in [each.name for each in bases] + [each.name for each in changes]:
-        archive.storage.remove(name)
+    def __init__(self, archive: Archive, inventory: Inventory, make_base: MakeBase) -> None:
+        self.inventory = inventory
+        self._archive = archive
+        self._make_base = make_base
+
+    def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
+        """Delete the files before ``start``, unless the archive would be left without an intact snapshot."""
+        bases = self._archive.timeline.bases
+        if remaining := [each for each in bases if not is_expired(each, start)]:
+            self._archive.verify(remaining[0])
+        if remaining or not bases:
+            self._delete_before(start)
+
+    def replace_start(
+        self, start: BaseSnapshot, plan: RestorePlan, pause_writes: AbstractContextManager[object]
+    ) -> None:
+        """Build the snapshot ``start``, and then delete the files before it."""
+        for lost in self._archive.timeline.losses.snapshots:
+            if lost.auth != plan.base.auth and is_expired(lost, start) and is_expired(plan.base, lost):
+                raise CorruptArchive(
+                    f"{self._archive.path_of(lost.name)} is missing. Old data is kept until the next snapshot expires"
+                )
+        try:
+            _build_base(self._archive.storage, start, self._make_base)
+        except OSError as problem:
+            if problem.errno not in DISK_FULL or not os.path.isdir(str(self._archive.storage)):
+                raise
+            if plan.base is self._archive.timeline.bases[0]:
+                self._replace_start_on_full_disk(start, pause_writes, problem)
+            else:  # Deleting up to an existing snapshot needs no space.
+                self.delete_up_to_next_snapshot(plan.base)
+        else:
+            self._delete_before(start)
+
+    def _replace_start_on_full_disk(
+        self, start: BaseSnapshot, pause_writes: AbstractContextManager[object], disk_full: OSError
+    ) -> None:
+        """Build the snapshot in the temporary directory, and delete the expired files to make room for it."""
+        storage = self._archive.storage
+        with TemporaryDirectory(prefix="pyetcd-backup-") as directory:
+            built = Path(directory, "base.db")
+            compacted = self._make_base(start, built)
+            with pause_writes:
+                freed = sum(self._archive.sizes[name] for name in self._expired(start))
+                if shutil.disk_usage(str(storage)).free + freed < built.stat().st_size + SPARE_BYTES:
+                    raise disk_full
+                self._delete_before(start)
+                _build_base(storage, start, lambda _, target: _copy(built, target, compacted))
+
+    def _expired(self, start: BaseSnapshot) -> list[str]:
+        """Return the names of the files before ``start``. Snapshots come first, so that readers never see a gap."""
+        timeline = self._archive.timeline
+        files: list[BaseSnapshot | ChangeFile] = [*timeline.bases, *timeline.redundant, *timeline.changes]
+        return [each.name for each in files if is_expired(each, start)]
+
+    def _delete_before(self, start: BaseSnapshot) -> None:
+        self.inventory.delete_expired(start, self._expired(start))
+
+
+def _copy(snapshot: Path, target: Path, compacted: int) -> int:
+    with snapshot.open("rb") as source, open(os.open(target, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
+        shutil.copyfileobj(source, file)
+        file.flush()
+        os.fsync(file.fileno())
+    return compacted

@@ -3,24 +3,30 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import grpc
+from pyetcd.pb.kv_pb2 import Event
+from pyetcd.remote_cluster.auth import AuthPoller
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError
 from pyetcd.remote_cluster.progress import Progress
 from pyetcd.remote_cluster.snapshot import download
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
+from ..archive import Archive
+from ..errors import ArchiveFileMissing, CorruptArchive
 from ..file_names import BaseSnapshot
+from ..manifest import SourcePosition
 from ..storage.storage import Storage
 from .buffer import ChangeBuffer
-from .change_stream import ChangeStream, TimelineChanged, WatchCompacted
+from .change_stream import ChangeStream, WatchCompacted
 from .pinned_client import PinnedClient
-from .polling import SourcePoller, auth_state
+from .polling import SourcePoller, minor_version
+from .source_guard import SourceGuard, TimelineChanged
 
 POLL_SECONDS = 1.0
 STOP_SECONDS = 1.0
@@ -28,14 +34,31 @@ STOP_SECONDS = 1.0
 HASH_SECONDS = 6 * 3600.0
 
 
-class Revisions(Protocol):
-    """The revision and the compact revision of a snapshot file."""
+class SnapshotInfo(Protocol):
+    """The revision, the compact revision, the storage version and the newest changes of a snapshot file."""
 
     @property
     def revision(self) -> int: ...
 
     @property
     def compacted(self) -> int: ...
+
+    @property
+    def storage_version(self) -> str: ...
+
+    @property
+    def newest_changes(self) -> Sequence[Event]: ...
+
+
+class SessionContext(NamedTuple):
+    """What all sessions of one backup process share. ``describe`` reads a snapshot file."""
+
+    source: PinnedClient
+    cluster: int
+    storage: Storage
+    clock: Callable[[], int]
+    describe: Callable[[Path], SnapshotInfo]
+    errors: ErrorTracker
 
 
 class _Download(Progress):
@@ -54,66 +77,67 @@ class Session:
 
     The session runs until ``stop`` is called, or until ``ending`` shows that a new session is needed.
 
-    ``auth`` is the auth state in the last base snapshot, or None if this session has no base yet. ``source_auth`` is
-    the auth state that the source last reported. ``revisions_of`` reads a snapshot file.
+    Attributes:
+        base: The snapshot that the recorded changes can be applied to, or None until a snapshot has been downloaded.
+        settled_auth: The auth state of ``base``, or None if ``base`` may be outdated.
+        restorable_until: After ``replace_base``, the latest time that the archive can restore without a new snapshot.
     """
 
     def __init__(
-        self,
-        source: PinnedClient,
-        cluster: int,
-        buffer: ChangeBuffer,
-        storage: Storage,
-        auth: int | None,
-        clock: Callable[[], int],
-        revisions_of: Callable[[Path], Revisions],
-        errors: ErrorTracker,
+        self, context: SessionContext, buffer: ChangeBuffer, base: BaseSnapshot | None, position: SourcePosition
     ) -> None:
-        self.source = source
+        source, errors = context.source, context.errors
         self.buffer = buffer
-        self.storage = storage
-        self.auth = self.source_auth = auth
-        self.clock = clock
-        self.revisions_of = revisions_of
-        self.errors = errors
+        self.base = base
+        self.settled_auth: int | None = None
+        self.restorable_until: int | None = None
         self.progress = _Download()
+        self.guard = SourceGuard(source, buffer, position)
+        self._context = context
         self._begin = buffer.last
+        self._storage_version: str | None = None
         self._timeline_change: TimelineChanged | None = None
         self._hash_due = 0.0
-        self._watching = ChangeStream(source, cluster, buffer, clock, errors)
-        self._poller = SourcePoller(source, buffer, clock, 0)
-        self._polling_thread = Supervised("polling the source cluster", self._poll, errors, every=POLL_SECONDS)
-        self._snapshot_thread = Supervised(
-            "downloading a base snapshot", self._ensure_base_and_hash, errors, every=POLL_SECONDS
-        )
-        self._polling_thread.start()
-        self._snapshot_thread.start()
+        self._auth = AuthPoller(source)
+        if not buffer.recent_changes():  # Only the snapshot can show whether the source has the same history.
+            self._inspect_base()
+        self._watching = ChangeStream(source, context.cluster, buffer, context.clock, errors, self.guard)
+        self._poller = SourcePoller(source, buffer, context.clock, self.guard)
+        self._threads = [
+            Supervised("polling the source cluster", lambda: self._step(self._poller.poll), errors, every=POLL_SECONDS),
+            Supervised("downloading a base snapshot", lambda: self._step(self._keep_base), errors, every=POLL_SECONDS),
+        ]
+        for each in self._threads:
+            each.start()
 
     @property
     def ending(self) -> WatchCompacted | TimelineChanged | None:
-        return self._watching.ending or self._timeline_change
-
-    @property
-    def has_base(self) -> bool:
-        return self.auth is not None
+        return self._timeline_change or self._watching.ending
 
     def stop(self) -> None:
         """Stop receiving data, and abort any snapshot download."""
-        self._polling_thread.stop()
-        self._snapshot_thread.stop()
+        for each in self._threads:
+            each.stop()
         self.progress.is_canceled = True
         self._watching.stop()
-        for work in (self._polling_thread, self._snapshot_thread):
-            work.has_ended(STOP_SECONDS)
+        for each in self._threads:
+            each.has_ended(STOP_SECONDS)
 
-    def _poll(self) -> None:
-        try:
-            self._poller.poll()
-        except TimelineChanged as ending:
-            self._timeline_change = ending
-            self._polling_thread.stop()
+    def replace_base(self, problem: str, restorable_until: int) -> None:
+        """Download a new snapshot, because the archive can no longer restore the newest revision."""
+        self._context.errors.record("the archive is damaged, so a new snapshot is being taken", problem)
+        self._begin, self.restorable_until = self.buffer.last, restorable_until
+        self.base = self.settled_auth = None
 
-    def _ensure_base_and_hash(self) -> None:
+    def _step(self, action: Callable[[], object]) -> None:
+        """Run ``action`` if the source is known to have the recorded history."""
+        if self.guard.is_confirmed.wait(POLL_SECONDS) and not self.ending:
+            try:
+                action()
+            except TimelineChanged as ending:
+                self._timeline_change = ending
+
+    def _keep_base(self) -> None:
         """Ensure that a base snapshot exists, and periodically record a hash for ``pyetcd backup check`` to verify."""
         self._ensure_base()
         if time.monotonic() >= self._hash_due:
@@ -121,29 +145,55 @@ class Session:
             with suppress(grpc.RpcError):  # a member that lags slightly does not have the revision yet
                 self._poller.poll_hash()
 
-    def _ensure_base(self) -> None:
-        """Download a snapshot if there is none yet or if users have changed. Only snapshots contain the passwords."""
-        auth = self.source_auth = auth_state(self.source)
-        if self.auth is not None and auth in (self.auth, 0):
+    def _inspect_base(self) -> None:
+        """Verify and read the snapshot that an earlier backup process stored, unless this has been done."""
+        if self.base is None or self._storage_version is not None:
             return
-        timestamp = self.clock()
-        incoming = self.storage.incoming(f"base-{timestamp}")
-        self.progress.begin("snapshot")
-        download(self.source, incoming, self.progress)
         try:
-            self._store_base(incoming, auth, timestamp)
+            with Archive(self._context.storage).snapshot(self.base) as path:
+                found = self._context.describe(path)
+        except (CorruptArchive, ArchiveFileMissing) as damage:
+            self.replace_base(str(damage), 0)
+            return
+        self._storage_version = minor_version(found.storage_version)
+        if found.revision >= self._begin:
+            self.buffer.remember_earlier(found.newest_changes, self._begin)
+
+    def _ensure_base(self) -> None:
+        """Download a snapshot if there is none, or if the users or the storage version have changed.
+
+        Only snapshots contain this data.
+        """
+        self._inspect_base()
+        status, version, base = self._auth.status(), self._poller.storage_version, self.base
+        auth = 2 * status[1] + status[0] if status else 0
+        if base and auth in (base.auth, 0) and version in (self._storage_version, None):
+            self.settled_auth = base.auth
+            return
+        self.settled_auth = None
+        timestamp = self._context.clock()
+        incoming = self._context.storage.incoming(f"base-{timestamp}")
+        self.progress.begin("snapshot")
+        download(self._context.source, incoming, self.progress)
+        try:
+            found = self._context.describe(incoming)
+            self._store_base(incoming, found, auth, timestamp)
         finally:
             incoming.unlink(missing_ok=True)
+        self._storage_version = version or minor_version(found.storage_version)
 
-    def _store_base(self, incoming: Path, auth: int, timestamp: int) -> None:
-        found = self.revisions_of(incoming)
-        if found.revision < self._begin:  # the snapshot came from a lagging member
-            self.source.next_endpoint(self.source.endpoint)
+    def _store_base(self, incoming: Path, found: SnapshotInfo, auth: int, timestamp: int) -> None:
+        source = self._context.source
+        self.guard.check_position()  # The source may have been restored just before the download.
+        if found.revision < self._begin:
+            source.next_endpoint(source.endpoint)
             raise SourceError(
                 f"the snapshot came from a lagging member: it ends at revision {found.revision}, but the backup "
                 f"requires revision {self._begin} or later"
             )
-        self.storage.take(
-            incoming, BaseSnapshot(self.buffer.history, found.revision, found.compacted, auth, timestamp).name
-        )
-        self.auth = auth
+        base = BaseSnapshot(self.buffer.history, found.revision, found.compacted, auth, timestamp)
+        self._context.storage.take(incoming, base.name)
+        self.buffer.remember_earlier(found.newest_changes, self._begin)
+        if self.restorable_until is not None:
+            self._poller.record_all_leases()  # This writes a change file, in case the last change file was lost.
+        self.base, self.restorable_until = base, None

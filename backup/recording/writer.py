@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
+from threading import Lock
 
 from ..archive import LATEST
 from ..change_files import encode
+from ..checked_json import encode_json
 from ..file_names import ChangeFile
 from ..storage.storage import Storage
 from ..timeline import IdleMarker
@@ -16,16 +17,24 @@ from .buffer import ChangeBuffer
 class Writer:
     """Writes buffered changes to the archive's storage, which must be locked for writing.
 
-    ``bytes`` counts the bytes written since startup. ``safe_until`` is the latest time that has been written.
     ``on_late`` is called for changes that arrived long after they happened.
+
+    Attributes:
+        bytes: The number of bytes written since startup.
+        newest_file: The last change file that was written.
+        newest_mark: The latest time that has been written, with the source's revision at that time.
+        lock: A lock that is held during each write. Holding the lock pauses the writer.
     """
 
     def __init__(self, storage: Storage, on_late: Callable[[ChangeFile], object]) -> None:
         self.storage = storage
         self.on_late = on_late
         self.bytes = 0
-        self.safe_until = 0
-        self._pending: tuple[ChangeFile, bytes] | None = None  # a file that has not been written successfully yet
+        self.newest_file: ChangeFile | None = None
+        self.newest_mark = IdleMarker(0, 0, 0)
+        self.lock = Lock()
+        self._has_idle_marker = False
+        self._pending: tuple[ChangeFile, bytes, IdleMarker] | None = None  # a file that has not been written yet
 
     def write(self, buffer: ChangeBuffer, *, ends: bool = False) -> None:
         """Write all buffered data to the archive.
@@ -34,27 +43,31 @@ class Writer:
 
         Raises OSError, in which case the next call writes this data first.
         """
-        self._write_pending()
-        if cut := buffer.cut(always=ends):
-            self._pending = cut[0], encode(cut[1])
+        with self.lock:
             self._write_pending()
-        elif buffer.opening.revision == buffer.last:
-            self._write_idle_marker(IdleMarker(buffer.history, buffer.opening.revision, buffer.opening.moment))
+            cut = buffer.cut(always=ends)
+            mark, newest = IdleMarker(buffer.history, buffer.opening.revision, buffer.opening.moment), self.newest_file
+            if cut:
+                self._pending = cut[0], encode(cut[1]), mark
+                self._write_pending()
+                if not self._has_idle_marker:  # The marker of an earlier process may be corrupt.
+                    self._write_idle_marker(mark)
+            elif newest and mark[:2] == (newest.history, newest.last) and mark != self.newest_mark:
+                self._write_idle_marker(mark)
 
     def _write_pending(self) -> None:
         if self._pending:
-            changes, data = self._pending
+            changes, data, mark = self._pending
             self.storage.write(changes.name, data)
-            self._pending, self.safe_until = None, changes.until
+            self._pending, self.newest_file, self.newest_mark = None, changes, mark
             self.bytes += len(data)
             if changes.late:
                 self.on_late(changes)
 
-    def _write_idle_marker(self, idle_marker: IdleMarker) -> None:
+    def _write_idle_marker(self, mark: IdleMarker) -> None:
         """Write the idle marker, which records until when the source had no changes.
 
         No change file covers that time.
         """
-        if idle_marker.until > self.safe_until:
-            self.storage.note(LATEST, json.dumps(idle_marker._asdict()).encode() + b"\n")
-            self.safe_until = idle_marker.until
+        self.storage.note(LATEST, encode_json(mark._asdict()))
+        self.newest_mark, self._has_idle_marker = mark, True

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
-from itertools import count
+from collections.abc import Callable, Iterator
+from io import BytesIO
+from itertools import count, islice
 from typing import BinaryIO
 
 from cryptography.exceptions import InvalidTag
@@ -17,6 +18,7 @@ from ..errors import CorruptArchive
 FILE_HEADER = b"pyetcd encrypted 1\n"
 KEY_BYTES, SALT_BYTES, TAG_BYTES = 32, 32, 16
 CHUNK_BYTES = 1 << 20
+START_BYTES = len(FILE_HEADER) + SALT_BYTES
 
 
 class Cipher:
@@ -46,10 +48,28 @@ class Cipher:
 
         ``location`` is its location, for error messages. Raises CorruptArchive.
         """
-        header = file.read(len(FILE_HEADER))
-        aes = AESGCM(self._derive_key(file.read(SALT_BYTES), name))
+        return self._decrypt(name, file.read(START_BYTES), _read_chunks(file, CHUNK_BYTES + TAG_BYTES), location)
+
+    def decrypt_range(
+        self, name: str, read: Callable[[int, int], bytes], start: int, size: int, location: object
+    ) -> bytes:
+        """Decrypt only the chunks that contain a range of a file. Raises CorruptArchive.
+
+        ``read`` returns the encrypted bytes for an offset and a size.
+        """
+        first, stored = start // CHUNK_BYTES, CHUNK_BYTES + TAG_BYTES
+        number = (start + size - 1) // CHUNK_BYTES - first + 1
+        chunks = _read_chunks(BytesIO(read(START_BYTES + first * stored, number * stored)), stored, first)
+        plain = b"".join(self._decrypt(name, read(0, START_BYTES), islice(chunks, number), location))
+        return plain[start - first * CHUNK_BYTES :][:size]
+
+    def _decrypt(
+        self, name: str, beginning: bytes, chunks: Iterator[tuple[bytes, bytes]], location: object
+    ) -> Iterator[bytes]:
+        header, salt = beginning[: len(FILE_HEADER)], beginning[len(FILE_HEADER) :]
+        aes = AESGCM(self._derive_key(salt, name))
         try:
-            for nonce, chunk in _read_chunks(file, CHUNK_BYTES + TAG_BYTES):
+            for nonce, chunk in chunks:
                 yield aes.decrypt(nonce, chunk, header)
         except InvalidTag:
             raise CorruptArchive(
@@ -60,9 +80,9 @@ class Cipher:
         return HKDF(SHA256(), KEY_BYTES, salt, f"{self._archive}/{name}".encode()).derive(self._key)
 
 
-def _read_chunks(file: BinaryIO, size: int) -> Iterator[tuple[bytes, bytes]]:
+def _read_chunks(file: BinaryIO, size: int, first: int = 0) -> Iterator[tuple[bytes, bytes]]:
     """Yield each chunk with its nonce. The last chunk is shorter and is flagged, so that truncation is detected."""
-    for number in count():
+    for number in count(first):
         chunk = file.read(size)
         is_last = len(chunk) < size
         yield number.to_bytes(11, "big") + bytes([is_last]), chunk

@@ -36,8 +36,13 @@ class DirectoryStorage:
         return {name: size for name, size in found.items() if name not in FILE_SYSTEM_ENTRIES}
 
     def read(self, name: str) -> bytes:
+        return self.read_range(name, 0, -1)
+
+    def read_range(self, name: str, start: int, size: int) -> bytes:
         try:
-            return (self.path / name).read_bytes()
+            with naming(self.path / name), (self.path / name).open("rb") as file:
+                file.seek(start)
+                return file.read(size)
         except FileNotFoundError:
             raise ArchiveFileMissing(f"{self.path / name} no longer exists") from None
 
@@ -60,10 +65,9 @@ class DirectoryStorage:
                     f"{self.path} is locked by process {lock.read().strip()}. "
                     "Stop that backup process, or use a different directory"
                 ) from None
-            lock.seek(0)
-            lock.truncate()
-            lock.write(f"{os.getpid()}\n")
-            lock.flush()
+            with suppress(OSError):  # On a full disk, the process must still start, so that retention can free space.
+                os.ftruncate(lock.fileno(), 0)
+                os.write(lock.fileno(), b"%d\n" % os.getpid())
             yield
 
     def remove_leftovers(self) -> None:
@@ -97,7 +101,8 @@ class DirectoryStorage:
 
     def take(self, file: Path, name: str) -> None:
         with naming(self.path / name):
-            file.chmod(0o600)
+            with suppress(OSError):  # Some file systems, such as SMB and exFAT, have no permissions for each file.
+                file.chmod(0o600)
             os.replace(file, self.path / name)
             sync_directory(self.path)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 
@@ -31,6 +32,9 @@ class EncryptedStorage(StorageWrapper):
     def read(self, name: str) -> bytes:
         data = self.inner.read(name)
         return data if name == METADATA_FILE else b"".join(self._cipher.decrypt(name, BytesIO(data), self))
+
+    def read_range(self, name: str, start: int, size: int) -> bytes:
+        return self._cipher.decrypt_range(name, partial(self.inner.read_range, name), start, size, self)
 
     @contextmanager
     def opened(self, name: str) -> Iterator[Path]:

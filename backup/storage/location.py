@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from importlib.util import find_spec
@@ -23,17 +24,23 @@ if TYPE_CHECKING:
     from .bucket.bucket import Bucket
 
 SCHEMES = ("s3://", "gs://", "az://")
+LOCATIONS = "a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
+_REMOTE = re.compile(r"([\w.-]+@)?([\w.-]+|\[[\w:]+\]):|(s3|gs|az|https?)//|\\\\", re.IGNORECASE)
+"""Matches the start of a mistyped URL, of an scp or restic address, or of a Windows network path."""
+_TIME_OF_DAY = re.compile(r"[\w.-]*(?<![.\d])\d\d:\d\d(?!\d)")
 
 
 class Writable(NamedTuple):
     """An ``archive`` that is locked for writing.
 
-    New files go to ``inbox``, which passes through a ``spool`` for a bucket.
+    New files go to ``inbox``, which passes through a ``spool`` for a bucket. ``finish_uploads`` waits
+    for the spool at shutdown, and returns whether all files have reached the archive.
     """
 
     archive: Storage
     inbox: Storage
     spool: Spool | None = None
+    finish_uploads: Callable[[], bool] = lambda: True
 
 
 class ArchiveLocation:
@@ -44,9 +51,10 @@ class ArchiveLocation:
     """
 
     def __init__(self, name: str, key: bytes = b"", spool: str = "", notify: Callable[[str], object] = print) -> None:
+        name = name if "://" in name else local_path(name)
         self.name = name.rstrip("/") if "://" in name else os.path.abspath(name)
         self.key = key
-        self._local = SpoolDirectory(Path(spool) if spool else default_spool(self.name))
+        self._local = SpoolDirectory(Path(local_path(spool)) if spool else default_spool(self.name))
         self._bucket = _bucket(self.name, self._local, notify) if "://" in name else None
         self._files: Storage = self._bucket or DirectoryStorage(Path(name))
 
@@ -74,8 +82,9 @@ class ArchiveLocation:
             from .bucket.uploader import Uploader
 
             spool = Spool(self._bucket, self._local, limit)
-            with Uploader(spool, self._bucket.lock, errors, on_lock_lost).running():
-                yield Writable(archive, with_decryption(spool, self.key, self._local), spool)
+            uploader = Uploader(spool, self._bucket.lock, errors, on_lock_lost)
+            with uploader.running():
+                yield Writable(archive, with_decryption(spool, self.key, self._local), spool, uploader.finish)
 
     @contextmanager
     def _lock_archive(self, cluster: int) -> Iterator[None]:
@@ -89,17 +98,35 @@ class ArchiveLocation:
             yield
 
 
+def local_path(text: str) -> str:
+    """Return the path of a directory, with ``~`` expanded. Raises BackupError.
+
+    A path that looks like a mistake is accepted only if the directory already exists and is not empty.
+    """
+    if os.path.isdir(text) and os.listdir(text):
+        return text
+    path = os.path.expanduser(text)
+    if not path.strip():
+        raise BackupError("the archive location is empty. Pass a directory or a bucket URL")
+    if path.startswith(("~", "$")):
+        raise BackupError(f"invalid location {text}: the shell did not expand {path[0]}. Pass the full path")
+    if _REMOTE.match(path) and not _TIME_OF_DAY.match(path):
+        shown = re.sub(r"[^/]*@", "USER@", text, count=1)  # The part before @ can contain a password.
+        raise BackupError(
+            f"unsupported archive location {shown}: expected {LOCATIONS}. "
+            "For a local directory with this name, begin the path with ./"
+        )
+    return path
+
+
 def _bucket(url: str, local: SpoolDirectory, notify: Callable[[str], object]) -> Bucket:
     if "@" in url or "?" in url:
         raise BackupError(
             "an archive URL must not contain credentials or a query string. "
             "Set credentials and options in environment variables"
         )
-    if not url.startswith(SCHEMES):
-        raise BackupError(
-            f"unsupported archive location {url}: expected a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or "
-            "az://CONTAINER/PREFIX"
-        )
+    if not url.startswith(SCHEMES) or not re.fullmatch(r"[\w.-]+", url.partition("://")[2].partition("/")[0], re.ASCII):
+        raise BackupError(f"unsupported archive location {url}: expected {LOCATIONS}")
     if find_spec("obstore") is None:
         raise BackupError(f"cannot open {url}: object storage requires the obstore package. Run 'pip install obstore'")
     from .bucket.bucket import Bucket

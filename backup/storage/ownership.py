@@ -8,7 +8,9 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
+from ..checked_json import decode_json, encode_json
 from ..errors import ArchiveFileMissing, ArchiveMismatch, CorruptArchive, EncryptionKeyError
+from ..file_names import parse_name
 from .cipher import Cipher
 from .storage import INCOMING, LOCK, Storage
 
@@ -32,7 +34,13 @@ def read_metadata(storage: Storage) -> ArchiveMetadata | None:
     """Return the archive's metadata, or None for an empty location. Raises ArchiveMismatch or CorruptArchive."""
     with suppress(ArchiveFileMissing):
         return _parse_metadata(storage.read(METADATA_FILE), f"{storage}/{METADATA_FILE}")
-    if unrelated_file := find_unrelated_file(storage.sizes(), METADATA_FILE):
+    names = storage.sizes()
+    if unrelated_file := find_unrelated_file(names, METADATA_FILE):
+        if any(map(parse_name, names)):
+            raise CorruptArchive(
+                f"{storage} contains backup files, but {METADATA_FILE} is missing. "
+                "Copy that file from another copy of the archive, or use an empty location for a new archive"
+            )
         raise ArchiveMismatch(
             f"{storage} is not a backup archive and contains unrelated files, such as {unrelated_file}. "
             "Check the path, or use an empty location for a new archive"
@@ -57,12 +65,12 @@ def read_cluster_id(storage: Storage) -> int | None:
 
 def _parse_metadata(data: bytes, where: str) -> ArchiveMetadata:
     try:
-        fields = json.loads(data)
-        if (version := int(fields["format"])) not in (PLAIN, ENCRYPTED):
+        if (version := int(json.loads(data)["format"])) not in (PLAIN, ENCRYPTED):
             raise ArchiveMismatch(
                 f"{where}: the archive has format {version}, but this version of pyetcd reads only formats up to "
                 f"{ENCRYPTED}. Upgrade pyetcd"
             )
+        fields = decode_json(data, where, {"format", "cluster", "id", "key_check"})
         key_check = fields["key_check"] if version == ENCRYPTED else ""
         return ArchiveMetadata(int(fields["cluster"], 16), fields.get("id", ""), key_check)
     except (ValueError, KeyError, TypeError) as problem:
@@ -114,7 +122,7 @@ def _create_archive(storage: Storage, cluster: int, key: bytes) -> ArchiveMetada
     archive = secrets.token_hex(16)
     record = ArchiveMetadata(cluster, archive, Cipher(key, archive).key_check if key else "")
     kind = {"format": ENCRYPTED, "key_check": record.key_check} if key else {"format": PLAIN}
-    storage.write(METADATA_FILE, json.dumps({**kind, "cluster": f"{cluster:x}", "id": archive}).encode() + b"\n")
+    storage.write(METADATA_FILE, encode_json({**kind, "cluster": f"{cluster:x}", "id": archive}))
     return record
 
 

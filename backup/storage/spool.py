@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import AbstractContextManager
 from errno import ENOSPC
 from pathlib import Path
 from threading import Event, Lock
@@ -39,7 +40,7 @@ class Spool(StorageWrapper):
 
     @property
     def is_sent(self) -> bool:
-        return self.safe_until == self._reached and not self.waiting_bytes
+        return self.safe_until == self._reached and not self.waiting_bytes and self._notes == self._sent_notes
 
     def sizes(self) -> dict[str, int]:
         return self.local.waiting() | self.inner.sizes()  # this order cannot miss a file that is being uploaded
@@ -49,6 +50,13 @@ class Spool(StorageWrapper):
             return self.local.read(name)
         except ArchiveFileMissing:
             return self.inner.read(name)
+
+    def opened(self, name: str) -> AbstractContextManager[Path]:
+        return (self.local if (self.local.path / name).exists() else self.inner).opened(name)
+
+    def remove(self, name: str) -> None:
+        self.local.remove(name)
+        self.inner.remove(name)
 
     def write(self, name: str, data: bytes) -> None:
         self._check_capacity(self._changes)
@@ -78,6 +86,7 @@ class Spool(StorageWrapper):
     def reached(self, timestamp: int) -> None:
         """Record that all files needed to restore ``timestamp`` have been written to the spool."""
         self._reached = timestamp
+        self.safe_until = min(self.safe_until, timestamp)
         self.has_new_data.set()
 
     def send_changes(self) -> None:
@@ -93,7 +102,7 @@ class Spool(StorageWrapper):
             self.inner.note(name, data)
             self._sent_notes[name] = data
         if not self._bases:
-            self.safe_until = timestamp
+            self.safe_until = min(timestamp, self._reached)
 
     def send_bases(self) -> None:
         with self._lock:
@@ -102,7 +111,8 @@ class Spool(StorageWrapper):
 
     def _send(self, names: list[str], waiting: dict[str, int]) -> None:
         for name in names:
-            self.inner.take(self.local.path / name, name)
+            if (self.local.path / name).exists():  # A corrupt file may have been removed from the queue.
+                self.inner.take(self.local.path / name, name)
             with self._lock:
                 del waiting[name]
 

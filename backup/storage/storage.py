@@ -22,6 +22,9 @@ class Storage(Protocol):
     def read(self, name: str) -> bytes:
         """Return the contents of a file. Raises ArchiveFileMissing."""
 
+    def read_range(self, name: str, start: int, size: int) -> bytes:
+        """Return up to ``size`` bytes of a file, from the offset ``start``. Raises ArchiveFileMissing."""
+
     def opened(self, name: str) -> AbstractContextManager[Path]:
         """Return a context manager that provides the file at a local path. Raises ArchiveFileMissing."""
 
@@ -63,6 +66,9 @@ class StorageWrapper:
 
     def read(self, name: str) -> bytes:
         return self.inner.read(name)
+
+    def read_range(self, name: str, start: int, size: int) -> bytes:
+        return self.inner.read_range(name, start, size)
 
     def opened(self, name: str) -> AbstractContextManager[Path]:
         return self.inner.opened(name)

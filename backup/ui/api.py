@@ -2,97 +2,108 @@
 
 from __future__ import annotations
 
-import itertools
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
-from typing import Any
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from itertools import islice
+from threading import Lock
+from typing import Any, TypeVar
 
-from ..archive import Archive
 from ..errors import ArchiveFileMissing, BackupError
-from ..timeline import Gap
-from ..times import format_utc_time, now, parse_time
+from ..gaps import Gap
+from ..key_index import KeySelector
+from ..time_parser import find_zone, parse_time
+from ..times import now
 from ..value_format import changed_lines, cut, format_key, format_value, is_secret
-from .index import Index, Step
-from .indexer import Indexer
-from .key_history import PAGE, KeyAt, Version, read_value, versions
-from .listing import MAX_COUNT, SLASH, Entry, KeyQuery, descend_single_groups, entries, prefix_range_end
+from .histogram import count_revisions
+from .key_history import ChangeFinder, QueryTimeout, Version
+from .listing import PAGE, SLASH, Entry, keys_at, keys_changed
+from .view import ArchiveView, Step
 
-BARS = 240
+T = TypeVar("T")
+VERSIONS_PAGE = 50
 LINES = 2000
 """The maximum number of lines shown for a value."""
-NEAREST = """
-SELECT changes.step FROM changes CROSS JOIN keys ON keys.id = changes.key
-WHERE changes.step {towards} AND keys.key >= :begin {until} ORDER BY changes.step {order} LIMIT 1
-"""
 Params = Mapping[str, str]
 """The parameters of a request."""
 
 
-@dataclass(frozen=True)
 class ArchiveAPI:
-    """The request handlers of the web UI's JSON API.
+    """The request handlers of the web UI's API, which must be called through ``handle``.
 
     Each handler raises BackupError if it cannot serve a request, and ValueError for invalid parameters.
 
-    ``name`` is the archive as it is written in commands. ``key_at`` reads a key from a snapshot file.
+    ``name`` is the archive as it is written in commands, and ``options`` are the other arguments that open it.
     """
 
-    name: str
-    reading: Indexer
-    index: Index
-    key_at: KeyAt
+    def __init__(self, name: str, options: str, view: ArchiveView, finder: ChangeFinder) -> None:
+        self._name = name
+        self._options = options
+        self._view = view
+        self._finder = finder
+        self._lock = Lock()
+
+    def handle(self, handler: Callable[[Params], T], params: Params) -> T:
+        """Run one handler at a time on a recent listing of the archive."""
+        with self._lock:
+            self._view.refresh()
+            try:
+                return handler(params)
+            except ArchiveFileMissing:  # Files were merged after they were listed.
+                self._view.list_files()
+                return handler(params)
 
     # -- timeline ----------------------------------------------------------------------------------------------------
 
     def timeline(self, params: Params) -> dict[str, Any]:
         """Return a histogram of the changes between ``since`` and ``until``, which default to the entire archive."""
-        timeline, last = self.reading.archive.timeline, self.index.last
-        ranges = timeline.restorable_ranges()
-        if not ranges:
-            raise BackupError(f"the archive {self.name} has no restorable data yet")
-        begin, end = ranges[0].since, max(timeline.until, ranges[0].since + 1000)
+        ranges = self._view.ranges
+        begin = min(each.since for each in ranges)
+        end = max(begin + 1000, *(each.until for each in ranges))
         since = max(begin, int(params.get("since") or begin))
         until = max(since + 1000, min(end, int(params.get("until") or end)))
+        changes = sum(each.last - each.first + 1 for each in ranges)
         return {
-            **{"name": self.name, "begin": begin, "end": end, "since": since, "until": until},
-            "counts": self._counts(since, until),
-            "gaps": [{"since": gap.since, "until": gap.until, "cause": gap.cause} for gap in timeline.gaps()],
-            "read": {"is_done": self.reading.is_done, "until": last.moment, "changes": last.number},
-            "problem": self.reading.problem,
+            **{"name": self._name, "options": self._options, "newest": ranges[-1].until},
+            **{"begin": begin, "end": end, "since": since, "until": until},
+            "counts": count_revisions(self._view, since, until),
+            "gaps": [_gap(each) for each in self._view.gaps],
+            "read": {"is_done": True, "until": ranges[-1].until, "changes": changes},
+            "problem": next(iter(self._view.archive.problems), ""),
         }
-
-    def _counts(self, since: int, until: int) -> list[int]:
-        """Return the number of revisions for each bar of the histogram, which has BARS equal intervals."""
-        if not self.index.last.number:
-            return []
-        edges = [self.index.step_at(since + (until - since) * part // BARS).number for part in range(BARS + 1)]
-        return [after - before for before, after in itertools.pairwise(edges)]
 
     # -- keys at a point in time -------------------------------------------------------------------------------------
 
-    def _select_position(self, params: Params) -> tuple[Step, dict[str, Any]]:
-        """Return the indexed revision that the request selects, and its JSON description.
+    def _step(self, number: str) -> Step:
+        return self._view.restorable(Step.from_number(int(number)))
 
-        The request has a ``step`` number, a timestamp ``at``, or a ``time`` as the user typed it.
+    def _select_position(self, params: Params) -> tuple[Step, dict[str, Any]]:
+        """Return the revision that the request selects, and its JSON description.
+
+        The request has a ``step`` number, a timestamp ``at``, or a ``time`` as the user typed it in a time ``zone``.
         """
         if params.get("step"):
-            step = self.index.step(int(params["step"]))
-            return step, self._describe_position(step, step.moment, None)
-        timestamp = parse_time(params["time"], now()) if params.get("time") else int(params["at"])
-        gap = next((gap for gap in self.reading.archive.timeline.gaps() if gap.since < timestamp < gap.until), None)
-        step = self.index.step_at(gap.since if gap else timestamp)
+            step = self._step(params["step"])
+            return step, self._describe_position(step, None, None)
+        zone = find_zone(params["zone"]) if params.get("zone") else None
+        timestamp = parse_time(params["time"], now(), zone) if params.get("time") else int(params["at"])
+        gap = next((gap for gap in self._view.gaps if gap.since < timestamp < gap.until), None)
+        if gap and any(
+            each.history > gap.history and each.since <= timestamp <= each.until for each in self._view.ranges
+        ):
+            gap = None  # The clock was set back, and a newer timeline has this time.
+        step = self._view.step_at(gap.since if gap else timestamp)
         return step, self._describe_position(step, timestamp, gap)
 
-    def _describe_position(self, step: Step, timestamp: int, gap: Gap | None) -> dict[str, Any]:
-        timeline = self.reading.archive.timeline
-        is_newest = step.history == timeline.history
+    def _describe_position(self, step: Step, timestamp: int | None, gap: Gap | None) -> dict[str, Any]:
+        moment, is_dated = self._view.moment_of(step)
+        option = f" --timeline {step.history}" if self._view.archive.timeline.history > 1 else ""
         return {
-            **{"step": step.number, "revision": step.revision, "since": step.moment, "is_dated": bool(step.is_dated)},
-            "at": max(timestamp, timeline.restorable_ranges()[0].since),
-            "gap": {"since": gap.since, "until": gap.until, "cause": gap.cause} if gap else None,
-            "words": f"--revision {step.revision}" if is_newest else f"--at {format_utc_time(step.moment)}",
-            "is_read": self.reading.is_done or timestamp <= self.index.last.moment,
+            **{"step": step.number, "revision": step.revision, "since": moment, "is_dated": is_dated},
+            "at": max(moment if timestamp is None else timestamp, min(each.since for each in self._view.ranges)),
+            "gap": _gap(gap) if gap else None,
+            "words": f"--revision {step.revision}{option}",
+            "is_read": True,
         }
 
     def keys(self, params: Params) -> dict[str, Any]:
@@ -101,39 +112,59 @@ class ArchiveAPI:
         ``since`` is the step number of the earlier point.
         """
         step, position = self._select_position(params)
-        key_query = _parse_key_query(params, step.number)
-        if not key_query.text:
-            key_query = replace(key_query, prefix=descend_single_groups(self.index, key_query))
-        found, following = entries(self.index, key_query, _bytes(params.get("from", "")))
+        if params.get("since"):
+            listing = keys_changed(self._view, self._finder, *sorted((step, self._step(params["since"]))))
+        else:
+            listing = keys_at(self._view, self._finder, step, with_deleted=bool(params.get("gone")))
+        text, prefix = params.get("text", "").encode(), _bytes(params.get("prefix", ""))
+        prefix = prefix if text else listing.descend_single_groups(prefix)
+        found, following = listing.page(prefix, text, _bytes(params.get("from", "")))
         return {
             "place": position,
-            "path": _path(key_query.prefix),
-            "entries": [_entry(each, 0 if key_query.text else len(key_query.prefix)) for each in found],
+            "path": _path(prefix),
+            "entries": [_entry(each, 0 if text else len(prefix)) for each in found],
             "next": _text(following) if following else "",
         }
 
     def nearest(self, params: Params) -> dict[str, Any]:
-        """Find the next change to a ``key``, or to any key with a ``prefix``, and return its position in the index.
+        """Find the next change to a ``key``, or to any key with a ``prefix``, and return its step.
 
         With ``earlier``, find the previous change.
         """
         prefix, key = _bytes(params.get("prefix", "")), _bytes(params.get("key", ""))
-        begin, end = (key, key + b"\0") if key else (prefix, prefix_range_end(prefix))
-        comparison, order = ("< :step", "DESC") if params.get("earlier") else ("> :step", "ASC")
-        query = NEAREST.format(towards=comparison, order=order, until="AND keys.key < :end" if end else "")
-        found = self.index.query(query, {"step": int(params["step"]), "begin": begin, "end": end})
-        return {"step": found[0][0] if found else 0}
+        keys, step = KeySelector(key or prefix, not key), self._step(params["step"])
+        found = self._finder.nearest(keys, step, earlier=bool(params.get("earlier")))
+        return {"step": found.number if found else 0}
+
+    def deleted(self, params: Params) -> dict[str, Any]:
+        """Return a page of the deletions up to a ``step``, newest first, without the first ``skip`` deletions.
+
+        ``prefix`` and ``text`` filter the keys. Each deletion has the step just ``before`` it.
+        """
+        step, skip = self._step(params["step"]), max(0, int(params.get("skip") or 0))
+        text, prefix = params.get("text", "").encode(), _bytes(params.get("prefix", ""))
+        matching = (each for each in self._finder.deletions(step) if each.key.startswith(prefix) and text in each.key)
+        found, following = _page(islice(matching, skip, None), PAGE)
+        return {
+            "deletions": [
+                _version(each) | {"name": format_key(each.key), "key": _text(each.key), "before": each.step.number - 1}
+                for each in found
+            ],
+            "is_more": following is not None,
+        }
 
     # -- history of one key ------------------------------------------------------------------------------------------
 
     def versions(self, params: Params) -> dict[str, Any]:
-        """Return the changes to a key up to a position in the index, newest first."""
+        """Return the changes to a key up to a step, newest first."""
         key = _bytes(params["key"])
-        found = versions(self.index, key, int(params["step"]), PAGE + 1)
+        found, following = _page(self._finder.versions(key, self._step(params["step"])), VERSIONS_PAGE)
+        if following and not found:
+            raise QueryTimeout(following)
         return {
             "name": format_key(key),
-            "versions": [_version(each) for each in found[:PAGE]],
-            "next": found[PAGE].step.number if len(found) > PAGE else 0,
+            "versions": [_version(each) for each in found],
+            "next": following.number if following else 0,
         }
 
     def value(self, params: Params) -> dict[str, Any]:
@@ -142,30 +173,48 @@ class ArchiveAPI:
         For a deleted key, return its last value.
         """
         key, show_secrets = _bytes(params["key"]), bool(params.get("secrets"))
-        found = [each for each in versions(self.index, key, int(params["step"]), 3) if not each.is_deleted][:2]
-        lines = [self._lines(key, each, show_secrets) for each in found]
-        changed = list(changed_lines(lines[1], lines[0])) if len(found) == 2 else []
-        return {
-            "is_hidden": is_secret(key) and not show_secrets,
-            "lines": cut(lines[0], LINES) if lines else [],
-            "changed": cut(changed, LINES),
-        }
-
-    def _lines(self, key: bytes, version: Version, show_secrets: bool) -> list[str]:
         if is_secret(key) and not show_secrets:
-            return []
-        try:
-            kv = read_value(self.reading.archive, key, version, self.key_at)
-        except ArchiveFileMissing:  # files were merged after they were listed
-            kv = read_value(Archive(self.reading.archive.storage), key, version, self.key_at)
-        return format_value(key, kv.value, show_secrets=show_secrets)
+            return {"is_hidden": True, "lines": [], "changed": []}
+        values = map(self._finder.read_value, self._last_puts(key, params["step"], 2))
+        lines = [format_value(key, value, show_secrets=show_secrets) for value in values]
+        changed = list(changed_lines(lines[1], lines[0])) if len(lines) == 2 else []
+        return {"is_hidden": False, "lines": cut(lines[0], LINES) if lines else [], "changed": cut(changed, LINES)}
+
+    def download(self, params: Params) -> bytes:
+        """Return the exact bytes of the value that ``value`` describes."""
+        key = _bytes(params["key"])
+        if is_secret(key) and not params.get("secrets"):
+            raise BackupError("this value is a Kubernetes Secret. Reveal the Secret before you download it")
+        for version in self._last_puts(key, params["step"], 1):
+            return self._finder.read_value(version)
+        raise BackupError(f"the key {format_key(key)} had no value up to the selected time")
+
+    def _last_puts(self, key: bytes, step: str, count: int) -> list[Version]:
+        found: list[Version] = []
+        with suppress(QueryTimeout):
+            for version in self._finder.versions(key, self._step(step)):
+                if not version.is_deleted:
+                    found.append(version)
+                if len(found) == count:
+                    break
+        return found
 
 
-def _parse_key_query(params: Params, step: int) -> KeyQuery:
-    since = int(params.get("since") or step)
-    changed = {"since": min(step, since)} if params.get("since") else {}
-    text, prefix = params.get("text", "").encode(), _bytes(params.get("prefix", ""))
-    return KeyQuery(max(step, since), prefix, text, bool(params.get("gone")), **changed)
+def _page(versions: Iterator[Version], size: int) -> tuple[list[Version], Step | None]:
+    """Return up to ``size`` versions, and the step at which the search can continue. A timeout shortens the page."""
+    found: list[Version] = []
+    try:
+        for version in versions:
+            if len(found) == size:
+                return found, version.step
+            found.append(version)
+    except QueryTimeout as timeout:
+        return found, timeout.resume_at
+    return found, None
+
+
+def _gap(gap: Gap) -> dict[str, Any]:
+    return {"since": gap.since, "until": gap.until, "cause": gap.cause}
 
 
 def _bytes(text: str) -> bytes:
@@ -189,13 +238,12 @@ def _path(prefix: bytes) -> list[dict[str, str]]:
 def _entry(entry: Entry, length: int) -> dict[str, Any]:
     name = {"name": format_key(entry.name[length:]) or "(key equal to this prefix)", "key": _text(entry.name)}
     if entry.keys:
-        return {**name, "count": entry.keys, "is_more": entry.keys == MAX_COUNT}
+        return {**name, "count": entry.keys, "is_more": False}
     return {**name, "size": entry.size, "what": entry.what, "step": entry.step}
 
 
 def _version(version: Version) -> dict[str, Any]:
-    step = version.step
     return {
-        **{"step": step.number, "revision": version.revision, "moment": step.moment, "is_dated": bool(step.is_dated)},
-        **{"size": max(version.size, 0), "is_deleted": version.is_deleted},
+        **{"step": version.step.number, "revision": version.revision, "moment": version.moment},
+        **{"is_dated": version.is_dated, "size": max(version.size, 0), "is_deleted": version.is_deleted},
     }

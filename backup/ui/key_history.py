@@ -1,67 +1,169 @@
-"""The history of one key: its changes, and the value that each change wrote."""
+"""Find changes and deletions in the key indexes, and read the value that a change wrote."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import time
+import zlib
+from collections.abc import Callable, Iterable, Iterator
+from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-from pyetcd.pb.kv_pb2 import Event, KeyValue
+from pyetcd.pb.kv_pb2 import KeyValue
 
-from ..archive import Archive
 from ..change_files import iter_changes
-from ..errors import NotRestorable
-from .index import DELETED, Index, Step
+from ..errors import BackupError, CorruptArchive
+from ..file_names import BaseSnapshot, ChangeFile
+from ..key_index import DELETED, KeyIndex, KeySelector
+from ..segments import Segment
+from .view import ArchiveView, Step
 
-PAGE = 50
+QUERY_SECONDS = 5.0
+CACHED_KEYS = 16
 KeyAt = Callable[[Path, int, bytes], KeyValue | None]
 """A function that reads from a snapshot file what a revision wrote to a key. It returns None if the file lacks it."""
 
-VERSIONS = """
-SELECT changes.revision, changes.size, steps.* FROM changes JOIN steps USING (step)
-WHERE key = (SELECT id FROM keys WHERE key = :key) AND step <= :step ORDER BY step DESC LIMIT :limit
-"""
+
+class QueryTimeout(BackupError):
+    """A search has used up its time. ``resume_at`` is the first step that was not searched."""
+
+    def __init__(self, resume_at: Step) -> None:
+        super().__init__("the search of the archive has not finished yet. Try again to continue the search")
+        self.resume_at = resume_at
 
 
 class Version(NamedTuple):
-    """One version of a key, which is current from the indexed revision ``step`` onward.
+    """One version of a key, which ``file`` contains.
 
-    ``revision`` wrote the value, and can be older than the step after a gap.
+    ``step`` is the first restorable revision that shows the version. ``revision`` wrote the value, and can be older.
     """
 
-    revision: int
-    size: int
+    key: bytes
     step: Step
+    revision: int
+    moment: int
+    is_dated: bool
+    size: int = DELETED
+    checksum: int = 0
+    file: BaseSnapshot | ChangeFile | None = None
 
     @property
     def is_deleted(self) -> bool:
         return self.size == DELETED
 
 
-def versions(index: Index, key: bytes, step: int, limit: int = PAGE) -> list[Version]:
-    """Return the changes to a key up to a position (step) in the index, newest first."""
-    found = index.query(VERSIONS, {"key": key, "step": step, "limit": limit})
-    return [Version(revision, size, Step(*rest)) for revision, size, *rest in found]
+class ChangeFinder:
+    """Searches the changes of an archive, and caches the results for each file. ``key_at`` reads a snapshot file.
 
-
-def read_value(archive: Archive, key: bytes, version: Version, key_at: KeyAt) -> KeyValue:
-    """Read a value from the archive.
-
-    Raises NotRestorable if retention has deleted the value, and also CorruptArchive, ArchiveFileMissing or OSError.
+    This class is not thread-safe. Its methods raise BackupError or OSError.
     """
-    history, revision = version.step.history, version.revision
-    for changes in archive.timeline.changes:
-        if changes.history == history and changes.first <= revision <= changes.last:
-            for path, block in archive.blocks(changes):
-                if block.first <= revision <= block.last:
-                    return _last_put(key, dict(iter_changes(block, path))[revision])
-    for base in archive.timeline.bases:
-        if base.history == history and base.revision >= revision:
-            with archive.storage.opened(base.name) as snapshot:
-                if found := key_at(snapshot, revision, key):
-                    return found
-    raise NotRestorable("this value is no longer in the archive, because it is older than the retention period")
+
+    def __init__(self, view: ArchiveView, key_at: KeyAt) -> None:
+        self._view = view
+        self._key_at = key_at
+        self._versions: dict[bytes, dict[str, list[Version]]] = {}
+        self._deletions: dict[str, list[Version]] = {}
+        self._vanished: dict[tuple[Step, Step], list[bytes]] = {}
+        self._verified: dict[Path, int] = {}
+
+    def versions(self, key: bytes, step: Step) -> Iterator[Version]:
+        """Yield the changes to a key up to a restorable step, newest first. Raises QueryTimeout."""
+        current = self._view.state(step).entries.get(key)
+        cache = self._versions[key] = self._versions.pop(key, {})
+        if len(self._versions) > CACHED_KEYS:
+            del self._versions[next(iter(self._versions))]
+        segments = self._view.segments_until(Step(step.history, current[0]) if current else step)
+        found = self._search(segments, cache, lambda index: dict.fromkeys(index.find(KeySelector(key, False)), key))
+        for number, version in enumerate(found):
+            if not (number or current or version.is_deleted):  # The key was deleted in a gap or by a restore.
+                after = min([step, *(Step(*each[:2]) for each in self._view.ranges if each[:2] > version.step)])
+                yield Version(key, after, after.revision, *self._view.moment_of(after))
+            yield version
+
+    def deletions(self, step: Step, after: Step | None = None) -> Iterator[Version]:
+        """Yield the deletions up to a step, and after the step ``after``, newest first. Raises QueryTimeout."""
+        start = after or Step(0, 0)
+        segments = [each for each in self._view.segments_until(step) if (each.file.history, each.last) > start]
+        return (each for each in self._search(segments, self._deletions, _deleted_keys) if each.step > start)
+
+    def vanished_keys(self, step: Step) -> Iterator[tuple[bytes, Step]]:
+        """Yield the keys that existed before a gap and not after it, each with the first step after the gap."""
+        for before, after in pairwise(self._view.ranges):
+            ends = Step(before.history, before.last), Step(after.history, after.first)
+            if ends[1] <= step:
+                if ends not in self._vanished:
+                    old, new = (self._view.state(each).entries for each in ends)
+                    self._vanished[ends] = list(old.keys() - new.keys())
+                yield from ((key, ends[1]) for key in self._vanished[ends])
+
+    def nearest(self, keys: KeySelector, step: Step, *, earlier: bool) -> Step | None:
+        """Return the step of the next or the previous change to the selected keys. Raises QueryTimeout."""
+        segments = self._view.segments_until(step)
+        later = self._view.segments[max(len(segments) - 1, 0) :]
+        for file, first, last in _within_time_limit(reversed(segments) if earlier else later):
+            index = self._view.index(file)
+            revisions = [index.revisions[at] for at in index.find(keys)]
+            steps = [_step_of(file, each) for each in revisions if first <= each <= last]
+            if steps := [each for each in steps if (each < step if earlier else each > step)]:
+                return steps[-1] if earlier else steps[0]
+        return None
+
+    def _search(
+        self, segments: list[Segment], cache: dict[str, list[Version]], select: Callable[[KeyIndex], dict[int, bytes]]
+    ) -> Iterator[Version]:
+        """Yield changes, newest first. ``select`` returns the positions and the keys of the wanted changes."""
+        for file, first, last in _within_time_limit(reversed(segments)):
+            if file.name not in cache:
+                index = self._view.index(file)
+                found = (self._version(file, index, at, key) for at, key in select(index).items())
+                cache[file.name] = list({(each.revision, each.key): each for each in found}.values())
+            yield from (each for each in reversed(cache[file.name]) if first <= each.revision <= last)
+
+    def _version(self, file: BaseSnapshot | ChangeFile, index: KeyIndex, at: int, key: bytes) -> Version:
+        revision, is_dated = index.revisions[at], isinstance(file, ChangeFile)
+        moment = self._view.undated_moment(file) if isinstance(file, BaseSnapshot) else index.moments[at]
+        step = _step_of(file, revision)
+        return Version(key, step, revision, moment, is_dated, index.sizes[at], index.checksums[at], file)
+
+    # -- values ------------------------------------------------------------------------------------------------------
+
+    def read_value(self, version: Version) -> bytes:
+        """Read the value of a version that is not a deletion, and verify the value's checksum."""
+        file, archive = version.file, self._view.archive
+        assert file is not None
+        if isinstance(file, BaseSnapshot):
+            found = self._read_from_snapshot(file, version)
+        else:
+            (block,) = self._view.index(file).blocks(archive, [version.revision])
+            events = dict(iter_changes(block, archive.path_of(file.name))).get(version.revision, [])
+            found = next((each.kv for each in reversed(events) if each.kv.key == version.key), None)
+        if found is None or zlib.crc32(found.value) != version.checksum:
+            raise CorruptArchive(f"{archive.path_of(file.name)} is corrupt: revision {version.revision} has changed")
+        return found.value
+
+    def _read_from_snapshot(self, base: BaseSnapshot, version: Version) -> KeyValue | None:
+        """Read from a snapshot, whose checksum is verified again only if the file has been modified."""
+        archive = self._view.archive
+        with archive.storage.opened(base.name) as path:
+            if self._verified.get(path) != (modified := path.stat().st_mtime_ns):
+                archive.verify(base)
+                self._verified[path] = modified
+            return self._key_at(path, version.revision, version.key)
 
 
-def _last_put(key: bytes, events: list[Event]) -> KeyValue:
-    return next(each.kv for each in reversed(events) if each.kv.key == key and each.type == Event.PUT)
+def _deleted_keys(index: KeyIndex) -> dict[int, bytes]:
+    if DELETED not in index.sizes:
+        return {}
+    return {at: key for at, (key, size) in enumerate(zip(index.keys(), index.sizes, strict=True)) if size == DELETED}
+
+
+def _step_of(file: BaseSnapshot | ChangeFile, revision: int) -> Step:
+    return Step(file.history, max(revision, file.oldest) if isinstance(file, BaseSnapshot) else revision)
+
+
+def _within_time_limit(segments: Iterable[Segment]) -> Iterator[Segment]:
+    deadline = time.monotonic() + QUERY_SECONDS
+    for segment in segments:
+        if time.monotonic() > deadline:
+            raise QueryTimeout(Step(segment.file.history, segment.last))
+        yield segment

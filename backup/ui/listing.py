@@ -2,51 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
-from typing import Any, NamedTuple
+from bisect import bisect_left
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import NamedTuple
 
-from .index import DELETED, Index
+from .key_history import ChangeFinder
+from .view import ArchiveView, Step
 
 PAGE = 100
-MAX_COUNT = 1000
-"""The keys in a folder are counted up to this limit."""
 SLASH = b"/"
-
-FOUND = """
-SELECT {what} FROM keys
-JOIN changes AS now ON now.key = keys.id AND now.step = (
-  SELECT step FROM changes WHERE key = keys.id AND step <= :step ORDER BY step DESC LIMIT 1
-)
-WHERE keys.key >= :begin {until} AND (:text = x'' OR instr(keys.key, :text))
-  AND (:with_gone OR now.size >= 0) AND now.step > :since
-ORDER BY keys.key LIMIT :limit
-"""
-UNTIL = "AND keys.key < :end"
-EARLIER = "SELECT size FROM changes WHERE key = :key AND step <= :since ORDER BY step DESC LIMIT 1"
-
-
-@dataclass(frozen=True)
-class KeyQuery:
-    """The parameters of a key listing.
-
-    Attributes:
-        step: List the keys as of this step.
-        prefix: List only the keys with this prefix.
-        text: List only the keys that contain this substring, without grouping them into folders.
-        with_gone: Include the keys that were deleted by that step.
-        since: List only the keys that changed after this step, including deleted keys. 0 disables this filter.
-    """
-
-    step: int
-    prefix: bytes = b""
-    text: bytes = b""
-    with_gone: bool = False
-    since: int = 0
 
 
 class Entry(NamedTuple):
-    """A key, or a folder with the number of keys in it (``keys``, at most MAX_COUNT).
+    """A key with the step of its last change, or a folder with the number of keys in it (``keys``).
 
     ``what`` is "" for an existing key, or "new", "changed", "deleted" or "passing" (created and then deleted).
     """
@@ -58,67 +27,70 @@ class Entry(NamedTuple):
     what: str = ""
 
 
-def entries(index: Index, key_query: KeyQuery, begin: bytes = b"") -> tuple[list[Entry], bytes | None]:
-    """Return one page of the entries under a prefix, and the start of the next page or None."""
-    found: list[Entry] = []
-    for entry in _entries(index, key_query, max(begin, key_query.prefix)):
-        if len(found) == PAGE:
-            return found, entry.name
-        found.append(entry)
-    return found, None
+class Listing(NamedTuple):
+    """Sorted keys, and a function that describes each of these keys."""
+
+    keys: list[bytes]
+    describe: Callable[[bytes], Entry]
+
+    def page(self, prefix: bytes, text: bytes = b"", begin: bytes = b"") -> tuple[list[Entry], bytes | None]:
+        """Return one page of the entries under a prefix from ``begin``, and the start of the next page or None.
+
+        If ``text`` is set, only the keys that contain it are listed, and they are not grouped into folders.
+        """
+        found = list(islice(self._entries(prefix, text, max(begin, prefix)), PAGE + 1))
+        return found[:PAGE], found[PAGE].name if len(found) > PAGE else None
+
+    def descend_single_groups(self, prefix: bytes) -> bytes:
+        """Descend through folders that are the only entry of their parent, and return the resulting prefix."""
+        while len(below := list(islice(self._entries(prefix, b"", prefix), 2))) == 1 and below[0].keys:
+            prefix = below[0].name
+        return prefix
+
+    def _entries(self, prefix: bytes, text: bytes, begin: bytes) -> Iterator[Entry]:
+        at, end = bisect_left(self.keys, begin), self._end_of(prefix)
+        while at < end:
+            key = self.keys[at]
+            if group := b"" if text else key[: key.find(SLASH, len(prefix) + 1) + 1]:
+                following = self._end_of(group)
+                yield Entry(group, following - at)
+                at = following
+            else:
+                if text in key:
+                    yield self.describe(key)
+                at += 1
+
+    def _end_of(self, prefix: bytes) -> int:
+        """Return the position after the last key with a prefix."""
+        return bisect_left(self.keys, True, key=lambda key: key[: len(prefix)] > prefix)
 
 
-def descend_single_groups(index: Index, key_query: KeyQuery) -> bytes:
-    """Descend through folders that are the only entry of their parent, and return the resulting prefix."""
-    prefix = key_query.prefix
-    while True:
-        below, _ = entries(index, KeyQuery(key_query.step, prefix, b"", key_query.with_gone, key_query.since))
-        if len(below) != 1 or not below[0].keys:
-            return prefix
-        prefix = below[0].name
+def keys_at(view: ArchiveView, finder: ChangeFinder, step: Step, *, with_deleted: bool = False) -> Listing:
+    """List the keys at a step. With ``with_deleted``, also list the keys that had been deleted by then."""
+    state, deleted = view.state(step), dict[bytes, Step]()
+    if with_deleted:
+        for key, at in (*((each.key, each.step) for each in finder.deletions(step)), *finder.vanished_keys(step)):
+            deleted[key] = max(at, deleted.get(key, at))
+
+    def describe(key: bytes) -> Entry:
+        if key not in state.entries:
+            return Entry(key, 0, deleted[key].number, 0, "deleted")
+        revision, size, _ = state.entries[key]
+        return Entry(key, 0, Step(step.history, revision).number, size)
+
+    return Listing(sorted(state.entries.keys() | deleted.keys()) if deleted else state.keys, describe)
 
 
-def _entries(index: Index, key_query: KeyQuery, begin: bytes) -> Iterator[Entry]:
-    """Yield the entries starting at the key ``begin``."""
-    end = prefix_range_end(key_query.prefix)
-    while found := _query(index, key_query, begin, end, "keys.key, now.step, now.size, keys.id", 1):
-        key = found[0][0]
-        if group := b"" if key_query.text else _key_group(key, len(key_query.prefix)):
-            begin = prefix_range_end(group)
-            yield Entry(group, len(_query(index, key_query, group, begin, "1", MAX_COUNT)))
-        else:
-            begin = key + b"\0"
-            yield _entry(index, key_query, found[0])
+def keys_changed(view: ArchiveView, finder: ChangeFinder, since: Step, step: Step) -> Listing:
+    """List the keys that changed after the step ``since`` and up to ``step``, including deleted keys."""
+    old, new = view.state(since).entries, view.state(step).entries
+    deleted = {each.key: each.step for each in reversed(list(finder.deletions(step, since)))}
+    changed = {key for key, entry in new.items() if old.get(key) != entry}
 
+    def describe(key: bytes) -> Entry:
+        if key not in new:
+            return Entry(key, 0, deleted.get(key, step).number, 0, "deleted" if key in old else "passing")
+        revision, size, _ = new[key]
+        return Entry(key, 0, Step(step.history, revision).number, size, "changed" if key in old else "new")
 
-def _query(index: Index, key_query: KeyQuery, begin: bytes, end: bytes, what: str, limit: int) -> list[Any]:
-    """Return the SQL columns ``what`` for the matching keys from ``begin`` to ``end``.
-
-    An empty ``end`` means that the range is unbounded.
-    """
-    params = {"begin": begin, "end": end, "text": key_query.text, "limit": limit, "step": key_query.step}
-    with_gone = key_query.with_gone or key_query.since > 0
-    query = FOUND.format(what=what, until=UNTIL if end else "")
-    return index.query(query, {**params, "with_gone": with_gone, "since": key_query.since})
-
-
-def _key_group(key: bytes, length: int) -> bytes:
-    """Return the key's folder directly below a prefix of this length, or b"" if the key is not in a subfolder."""
-    slash = key.find(SLASH, length + 1)
-    return key[: slash + 1]
-
-
-def _entry(index: Index, key_query: KeyQuery, row: Any) -> Entry:
-    key, step, size, number = row
-    if not key_query.since:
-        return Entry(key, 0, step, max(size, 0), "deleted" if size == DELETED else "")
-    before = index.query(EARLIER, {"key": number, "since": key_query.since})
-    was_there = bool(before) and before[0][0] != DELETED
-    what = {(True, True): "changed", (True, False): "deleted", (False, True): "new", (False, False): "passing"}
-    return Entry(key, 0, step, max(size, 0), what[was_there, size != DELETED])
-
-
-def prefix_range_end(prefix: bytes) -> bytes:
-    """Return the end of the range of all keys with a prefix, or b"" if the range is unbounded."""
-    short = prefix.rstrip(b"\xff")
-    return short[:-1] + bytes((short[-1] + 1,)) if short else b""
+    return Listing(sorted(changed | ((old.keys() | deleted.keys()) - new.keys())), describe)

@@ -3,17 +3,18 @@
    `key` is the selected key. Keys are base64-encoded, and names are for display. */
 let at = null, place = null, compared = null, folder = '', key = '', line = null, asChanges = false, showSecret = false, rows = [];
 const ENDED = 'Cannot reach pyetcd backup ui. Check that the command is still running. Retrying…';
-const POLL_MS = 3000, READING_MS = 500;
+const POLL_MS = 3000, ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 /* ---- requests ---- */
-async function ask(name, params) {
+const ask = async (name, params) => (await request(name, params)).json();
+async function request(name, params) {
   for (;;) {
     const chosen = Object.entries(params).filter(([, value]) => value);
     const response = await fetch(`/${name}?${new URLSearchParams(chosen)}`, {headers: headers()}).catch(() => null);
     lost(response ? '' : ENDED);
     if (!response) { await new Promise(done => setTimeout(done, POLL_MS)); continue; }
+    if (response.ok) return response;
     const result = await response.json();
-    if (response.ok) return result;
     if (response.status !== 403) throw new Error(result.error);
     await askKey(result.error);
   }
@@ -45,6 +46,13 @@ function stamp(ms) {
   const d = new Date(ms);
   return `${d.getFullYear()}-${two(d.getMonth() + 1)}-${two(d.getDate())} ${two(d.getHours())}:${two(d.getMinutes())}:${two(d.getSeconds())}`;
 }
+/* The offset tells the two occurrences of a repeated hour apart, and "Go to" and --at accept it. */
+function offset(ms) {
+  const minutes = -new Date(ms).getTimezoneOffset(), size = Math.abs(minutes);
+  return minutes ? `UTC${minutes < 0 ? '-' : '+'}${two(Math.floor(size / 60))}:${two(size % 60)}` : 'UTC';
+}
+const zoned = ms => `${stamp(ms)} ${offset(ms)}`;
+const quoted = word => /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 const dated = ({moment, is_dated: known}) => known ? stamp(moment) : moment ? `before ${stamp(moment)}` : 'before the archive began';
 
 /* ---- timeline ---- */
@@ -59,7 +67,7 @@ const drawLine = latest(async () => {
   slider.min = begin;
   slider.max = end;
   slider.step = end - begin > 600000 ? 1000 : 100;
-  if (at === null) { at = {at: end}; draw(); }
+  if (at === null) { at = {at: line.newest}; draw(); }
   if (place) slider.value = place.at;
   const maxCount = Math.max(1, ...counts), bar = (n, x) => n ? `M${x},100V${(100 - 8 - 84 * Math.sqrt(n / maxCount)).toFixed(1)}h.85V100z` : '';
   $('bars').firstElementChild.setAttribute('d', counts.map(bar).join(''));
@@ -73,13 +81,10 @@ const drawLine = latest(async () => {
   }));
   $('first').textContent = stamp(begin);
   $('last').textContent = stamp(end);
+  $('zone').textContent = `Time zone: ${ZONE}`;
   for (const each of $('zoom').options) each.hidden = Number(each.value) >= line.end - line.begin;
-  const {is_done: done, until, changes} = line.read;
-  show('reading', !done || line.problem);
-  $('reading').textContent = line.problem ? `Indexing the archive is stalled: ${line.problem}`
-    : `Indexing the archive: ${number(changes)} revisions so far${until ? `, up to ${stamp(until)}` : ''}`;
-  if (!done && place && !place.is_read) draw();
-}, text => text && say('reading', text));
+  say('damage', line.problem && `${line.problem}. Run "pyetcd backup check" to verify the other files.`);
+}, text => text && problem(text));
 
 /* ---- keys at the selected time ---- */
 const question = () => ({...at, since: compared?.step, prefix: folder, text: $('text').value, gone: $('gone').checked ? '1' : ''});
@@ -94,8 +99,8 @@ const draw = latest(async () => {
 }, problem);
 function drawMoment() {
   $('moment').value = place.at;
-  $('moment').ariaValueText = stamp(place.at);
-  $('clock').textContent = stamp(place.at);
+  $('moment').ariaValueText = zoned(place.at);
+  $('clock').textContent = zoned(place.at);
   $('revision').textContent = `revision ${number(place.revision)}`;
   document.title = `${stamp(place.at)} · pyetcd backup`;
   const {gap} = place;
@@ -103,7 +108,7 @@ function drawMoment() {
   $('compare').textContent = compared ? 'Stop comparing' : 'Compare with another time';
   $('compared').textContent = compared ? `Comparing with ${stamp(compared.at)}. Drag the timeline to select the second time.` : '';
   show('gone-line', !compared);
-  const name = /^[\w@%+=:,./-]+$/.test(line.name) ? line.name : `'${line.name.replaceAll("'", "'\\''")}'`;
+  const name = `${quoted(line.name)}${line.options}`;
   command('serve', `pyetcd backup serve ${name} ${place.words}`);
   command('restore', `pyetcd backup restore ${name} ${place.words} --output before.db`);
 }
@@ -134,7 +139,7 @@ function drawKeys(result) {
 }
 const WORDS = {'': '', deleted: 'deleted', new: 'new', changed: 'changed', passing: 'created and deleted'};
 function drawEntry(entry) {
-  const detail = entry.count ? `${number(entry.count)}${entry.is_more ? ' or more' : ''}` : [WORDS[entry.what], size(entry.size)].filter(Boolean)[0];
+  const detail = entry.count ? number(entry.count) : [WORDS[entry.what], size(entry.size)].filter(Boolean)[0];
   const kind = entry.count ? 'folder' : entry.what === 'deleted' || entry.what === 'passing' ? 'deleted' : '';
   const element = make('button', '', kind, make('span', entry.name, 'key'), make('span', detail, 'soft small'));
   if (entry.key === key) element.setAttribute('aria-current', 'true');
@@ -176,20 +181,47 @@ async function drawKey() {
 }
 function drawValue(now, {lines, changed, is_hidden: hidden}) {
   const changes = asChanges && changed.length, there = now && (hidden || lines.length);
-  show('views', hidden || changed.length);
+  show('views', there);
   show('value', there && !hidden);
   show('secret', hidden);
-  show('as-value', !hidden);
-  show('as-changes', !hidden);
+  show('as-value', changed.length);
+  show('as-changes', changed.length);
+  show('download', !hidden);
+  $('download').onclick = () => download(now).catch(error => problem(error.message));
   $('as-value').ariaPressed = !changes;
   $('as-changes').ariaPressed = Boolean(changes);
   const kinds = {'+': 'came', '-': 'went'};
   $('value').replaceChildren(...(changes ? changed.map(text => make('span', text, kinds[text[0]] || 'soft')) : lines.map(text => make('span', text))));
 }
+async function download(version) {
+  const response = await request('download', {key, step: version.step, secrets: showSecret ? '1' : ''});
+  const link = make('a');
+  link.href = URL.createObjectURL(await response.blob());
+  link.download = $('name').textContent.replace(/[^\w.-]+/g, '_').replace(/^[_.]+/, '').slice(-100) || 'value';
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60000);
+}
 function drawVersion(version, at) {
   const element = make('button', '', '', make('span', dated(version)), make('span', version.is_deleted ? 'deleted' : size(version.size), 'soft'));
   if (!at) element.setAttribute('aria-current', 'true');
   element.onclick = () => go({step: version.step});
+  return make('li', '', '', element);
+}
+
+/* ---- deletions ---- */
+/* The list stays as it is when the selected time changes, so that the user can visit one deletion after another. */
+async function listDeletions(query, until) {
+  const {deletions, is_more: more} = await ask('deleted', {...query, skip: $('deletions').children.length});
+  $('deletions').append(...deletions.map(drawDeletion));
+  $('deleted-note').textContent = $('deletions').children.length
+    ? `Deletions up to ${until}, newest first. Select a deletion to go to the moment before it.`
+    : more ? 'The search has not finished yet.' : `No deletions up to ${until}.`;
+  show('more-deleted', more);
+  $('more-deleted').onclick = () => listDeletions(query, until).catch(error => problem(error.message));
+}
+function drawDeletion(deletion) {
+  const element = make('button', '', '', make('span', deletion.name, 'key'), make('span', dated(deletion), 'soft small'));
+  element.onclick = () => { at = {step: deletion.before}; compared = null; choose(deletion.key); };
   return make('li', '', '', element);
 }
 
@@ -200,13 +232,18 @@ async function step(earlier) {
   if (found) go({step: found}); else problem(`There is no ${earlier ? 'earlier' : 'later'} change to ${key ? 'this key' : 'these keys'}.`);
 }
 $('moment').oninput = () => go({at: $('moment').value});
-$('earlier').onclick = () => step('1');
-$('later').onclick = () => step('');
+$('earlier').onclick = () => step('1').catch(error => problem(error.message));
+$('later').onclick = () => step('').catch(error => problem(error.message));
+$('find-deleted').onclick = () => {
+  $('deletions').replaceChildren();
+  listDeletions({step: place.step, prefix: folder, text: $('text').value}, zoned(place.at)).catch(error => problem(error.message));
+};
 $('zoom').onchange = drawLine;
 $('go').onsubmit = async event => {
   event.preventDefault();
   try {
-    const {place: found} = await ask('keys', {time: $('time').value || 'now'});
+    if (place && $('time').value.trim() === zoned(place.at)) return;  // several revisions can share the displayed second
+    const {place: found} = await ask('keys', {time: $('time').value || 'now', zone: ZONE});
     await go({at: found.at});
     drawLine();
   } catch (error) { problem(error.message); }
@@ -218,7 +255,7 @@ $('as-value').onclick = () => { asChanges = false; draw(); };
 $('as-changes').onclick = () => { asChanges = true; draw(); };
 $('secret').onclick = () => { showSecret = true; draw(); };
 /* The up and down arrow keys move the focus through a list. */
-for (const id of ['keys', 'versions']) $(id).onkeydown = event => {
+for (const id of ['keys', 'versions', 'deletions']) $(id).onkeydown = event => {
   const way = {ArrowDown: 'nextElementSibling', ArrowUp: 'previousElementSibling'}[event.key];
   const next = way && event.target.closest('li')[way];
   if (next) { event.preventDefault(); next.firstChild.focus(); }
@@ -226,6 +263,6 @@ for (const id of ['keys', 'versions']) $(id).onkeydown = event => {
 (async () => {
   for (;;) {
     await drawLine();
-    await new Promise(done => setTimeout(done, line && line.read.is_done ? POLL_MS : READING_MS));
+    await new Promise(done => setTimeout(done, POLL_MS));
   }
 })();

@@ -1,7 +1,8 @@
 """The read-only HTTP server of the web UI.
 
 - ``GET /`` returns the HTML document, which contains no data.
-- ``GET /NAME?...`` returns the result of the ``ArchiveAPI`` method NAME as JSON. It requires the access token.
+- ``GET /NAME?...`` returns the result of the ``ArchiveAPI`` method NAME as JSON, or as raw bytes for
+  ``download``. It requires the access token.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from pyetcd.webui.server import PageHandler, PageServer
 from ..errors import BackupError
 from .api import ArchiveAPI
 
-ROUTES = ("timeline", "keys", "nearest", "versions", "value")
+ROUTES = ("timeline", "keys", "nearest", "deleted", "versions", "value", "download")
 
 
 class BackupUIServer:
@@ -69,8 +70,13 @@ class _Handler(PageHandler):
 
     def _respond(self, name: str, params: dict[str, str]) -> None:
         try:
-            result = getattr(self.answers, name)(params)
+            result = self.answers.handle(getattr(self.answers, name), params)
         except (ValueError, KeyError, OverflowError) as problem:
             self.refuse(HTTPStatus.BAD_REQUEST, f"missing or invalid query parameter: {problem}")
             return
-        self.send_json(result)
+        if isinstance(result, bytes):
+            headers = {"Content-Length": str(len(result)), "Content-Disposition": "attachment"}
+            self.send_head(HTTPStatus.OK, "application/octet-stream", headers)
+            self.wfile.write(result)
+        else:
+            self.send_json(result)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pyetcd.backup.file_names import BaseSnapshot
 from pyetcd.backup.recording.buffer import ChangeBuffer
+from pyetcd.backup.recording.inventory import Inventory
 from pyetcd.backup.recording.writer import Writer
 from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.storage.encrypted import with_decryption
@@ -93,6 +94,21 @@ class Recording:
         self.writer = Writer(self.storage, lambda _: None)
         self.compacted = 0
         self.buffer = ChangeBuffer(1, source.revision, RevisionTimestamp(source.now, source.revision))
+        self.buffer.leases({}, (), are_all=True)
+        self.base()
+        self.inventory = Inventory(self.storage)
+        self.inventory.save()
+
+    def stop(self) -> None:
+        """Save the manifest, as a clean shutdown would."""
+        self.inventory.refresh(is_stopped=True)
+        self.inventory.save()
+
+    def new_timeline(self, source: Source, *, is_restored: bool) -> None:
+        """Start a new timeline, as after a restore of the source or else after a change of the clock."""
+        self.write(ends=True)
+        mark = RevisionTimestamp(*((self.buffer.opening.moment, 0) if is_restored else (source.now, source.revision)))
+        self.source, self.buffer = source, ChangeBuffer(self.buffer.history + 1, source.revision, mark)
         self.buffer.leases({}, (), are_all=True)
         self.base()
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -18,6 +17,7 @@ from pyetcd.server.datadir.state_at_revision import write_past
 from tests.backup.archiver import BackupProcess, backup, contents
 from tests.backup.load import Hash, Load
 from tests.backup.programs import source_program
+from tests.backup.restored_data import restored_etcd
 from tests.migrate.workload import Client
 from tests.upstream_tools import require_tool
 
@@ -29,19 +29,10 @@ def upstream_etcd_hash(archive: Archive, noted: Hash, folder: Path) -> int:
     snapshot = folder / f"{noted.revision}-{noted.compacted}.db"
     with open_restore_point(archive, archive.timeline.plan_restore(noted.revision)) as found:
         write_past(to_server_state(dataclasses.replace(found, compacted=noted.compacted)), snapshot)
-    with restored(snapshot, snapshot.with_suffix("")) as etcd:
+    with restored_etcd(snapshot, snapshot.with_suffix("")) as etcd:
         answer = Client(etcd.endpoint).hash_kv(noted.revision)
         assert "failed to attach" not in etcd.log_text()  # a key whose lease is missing would never expire
         return int(answer.hash)
-
-
-def restored(snapshot: Path, folder: Path) -> EtcdProcess:
-    """Restore a snapshot with ``etcdutl``, and return an upstream etcd server for the result without starting it."""
-    etcd = EtcdProcess(str(require_tool("etcd")), folder)
-    argv = ["snapshot", "restore", str(snapshot), f"--data-dir={etcd.data_dir}"]
-    flags = [each for each in etcd.advertised.flags() if "client" not in each]
-    subprocess.run([require_tool("etcdutl"), *argv, *flags], check=True, capture_output=True)
-    return etcd
 
 
 def lost_revisions(archive: Path) -> list[tuple[int, int]]:

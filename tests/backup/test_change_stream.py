@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import grpc
 import pytest
@@ -71,8 +72,6 @@ class Source:
 
     def next_endpoint(self, _failed: str) -> None: ...
 
-    def discard_tokens(self) -> None: ...
-
 
 class Silence:
     """A logger that discards all messages."""
@@ -88,7 +87,7 @@ def watch() -> Iterator[Callable[[Source], ChangeStream]]:
 
     def begin(source: Source) -> ChangeStream:
         draft = ChangeBuffer(1, 1, RevisionTimestamp(0, 1))
-        watching.append(ChangeStream(source, CLUSTER, draft, lambda: 0, ErrorTracker(Silence())))  # type: ignore[arg-type]
+        watching.append(ChangeStream(source, CLUSTER, draft, lambda: 0, ErrorTracker(Silence()), Mock()))  # type: ignore[arg-type]
         return watching[-1]
 
     yield begin

@@ -74,7 +74,7 @@ def test_check_fails_when_archive_file_is_missing(
 ) -> None:
     (file,) = (tmp_path / "archive").glob(pattern)
     file.unlink()
-    assert "FAILED revision 4 is not in the archive" in checked(recording.storage, 1, capsys)
+    assert "is missing" in checked(recording.storage, 1, capsys)
 
 
 def test_check_fails_when_hash_differs_from_source(recording: Recording, capsys: Output) -> None:

@@ -74,7 +74,7 @@ def test_secrets_are_hidden_without_show_secrets_flag(archive: Path, capsys: pyt
         (["never"], "key never not found in the archive. To include all keys that begin with this text, add --prefix"),
         (["caf\udce9"], "key caf"),
         (["never", "--prefix"], "no keys with the prefix never"),
-        (["app", "--until=2020-01-01"], "the archive has 3 outside that range"),
+        (["app", "--until=2020-01-01"], "no changes to app found in the selected time range"),
     ],
 )
 def test_empty_history_fails_with_the_reason(
@@ -96,3 +96,28 @@ def test_check_names_every_corrupt_file(archive: Path, capsys: pytest.CaptureFix
     assert main(["backup", "check", str(archive)]) == 1
     reported = capsys.readouterr().out
     assert all(str(file) in reported for file in damaged) and reported.endswith("NOT whole\n")
+
+
+def test_deleted_lists_each_deletion_with_the_revision_before_it(
+    archive: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (line,) = history(archive, capsys, "--deleted", "--since=2027-01-15T08:00:02Z").splitlines()
+    assert line.endswith("app  deleted  (before: --revision 4)")
+    assert history(archive, capsys, "--deleted", "--prefix", "ap").splitlines() == [line]
+    assert main(["backup", "history", str(archive), "--deleted", "--since=2027-01-15T08:00:04Z"]) == 1
+
+
+def test_first_change_after_since_is_shown_as_a_diff(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert '- "image": "one",' in history(archive, capsys, "app", "--since=2027-01-15T08:00:02Z")
+
+
+def test_history_since_does_not_read_older_files(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    for file in (*archive.glob("base_*"), min(archive.glob("changes_*"))):
+        file.write_bytes(b"unreadable")
+    assert len(history(archive, capsys, "--prefix", "", "--since=2027-01-15T08:00:03Z", "--json").splitlines()) == 3
+
+
+def test_history_fails_when_a_change_file_is_missing(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    sorted(archive.glob("changes_*"))[2].unlink()
+    assert main(["backup", "history", str(archive), "app"]) == 1
+    assert "the history is incomplete" in capsys.readouterr().err

@@ -21,7 +21,8 @@ def test_slow_poll_response_advances_latest_restorable_time_only_if_revision_is_
 ) -> None:
     source, draft = Mock(), ChangeBuffer(1, 5, RevisionTimestamp(0, 5))
     source.range.return_value = rpc.RangeResponse(header=rpc.ResponseHeader(revision=revision))
+    source.status.return_value = rpc.StatusResponse()
     source.call.return_value, source.many.return_value = rpc.LeaseLeasesResponse(), []
-    SourcePoller(source, draft, iter((1000, answered)).__next__, 0).poll()
+    SourcePoller(source, draft, iter((1000, answered)).__next__, Mock()).poll()
     draft.add(answered, revision, b"")
     assert draft.safe_until == safe

@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import NotRestorable
+from pyetcd.backup.gaps import find_gaps
 from pyetcd.backup.time_to_revision import MAX_ARRIVAL_DELAY_MILLISECONDS, revision_at
 
 from tests.backup.random_histories import STEPS, replay
@@ -34,7 +35,7 @@ def test_every_archived_revision_is_restored_exactly_and_lost_revisions_are_repo
                     archive.timeline.plan_restore(revision)
             else:
                 assert restored_keys(archive, revision) == source.states[revision]
-        reported = {each for gap in archive.timeline.gaps() for each in range(gap.first, gap.last + 1)}
+        reported = {each for gap in find_gaps(archive.timeline) for each in range(gap.first, gap.last + 1)}
         assert reported == lost
 
 
@@ -50,7 +51,7 @@ def test_point_in_time_restore_selects_the_revision_of_that_time_or_fails_in_a_g
         try:
             found = revision_at(archive, moment).revision
         except NotRestorable as refusal:
-            assert lost or archive.timeline.gaps()
+            assert lost or find_gaps(archive.timeline)
             for known in refusal.nearest:
                 if archive.timeline.changes[0].since <= known <= archive.timeline.until:
                     archive.timeline.plan_restore(*revision_at(archive, known))

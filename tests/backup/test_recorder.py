@@ -105,5 +105,5 @@ def test_different_cluster_at_same_address_is_not_backed_up(source: EtcdProcess,
     ):
         write_sample_data(Client(other.endpoint), "other", keys=3)  # different users would trigger a new snapshot
         proxy.lead(other.endpoint)
-        assert until(lambda: "downloading a base snapshot (problem: cluster" in archiver.log_text())
+        assert until(lambda: "responded, but the archive belongs to cluster" in archiver.log_text())
         assert len(archiver.read().timeline.bases) == 1

@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
+from errno import ENOSPC
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from pyetcd.backup.archive import Archive
+from pyetcd.backup.errors import CorruptArchive
+from pyetcd.backup.file_names import BaseSnapshot
+from pyetcd.backup.gaps import find_gaps
 from pyetcd.backup.recording import maintenance, retention
 from pyetcd.backup.recording.retention import apply_retention
 from pyetcd.backup.recording.retention_cutoff import RetentionCutoff
 from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.backup.time_to_revision import revision_at
 
-from pyetcd.cli.backup.base_snapshot import BaseMaker
+from pyetcd.cli.backup.base_snapshot import BaseMaker, make
 from pyetcd.cli.backup.check.archive import restored_hash
 from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.cli.backup.run import PlainLog
 from pyetcd.pb.backup_pb2 import SourceHash
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.server.datadir.state_at_revision import key_rows
 from pyetcd.state.lease.lease import from_record
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.restored_data import restored_keys
@@ -50,7 +56,7 @@ def test_retention_cleanup_shrinks_archive_and_keeps_newer_revisions(recording: 
     apply_retention(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
     after = Archive(recording.storage)
     (stretch,) = after.timeline.restorable_ranges()
-    assert not after.timeline.gaps()
+    assert not find_gaps(after.timeline)
     assert stretch.since == NOON + 20 * SECOND and len(after.sizes) < len(before.sizes) // 2
     for revision in range(22, recording.source.revision + 1):
         assert restored_keys(after, revision) == recording.source.states[revision]
@@ -66,8 +72,9 @@ def test_retention_cleanup_is_skipped_when_data_is_only_slightly_past_the_retent
 
 
 def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
-    storage, troubles = recording.storage, ErrorTracker(PlainLog())
-    work = maintenance.create_maintenance_thread(storage, 60 * SECOND, BaseMaker(str(storage)), lambda: None, troubles)
+    storage = recording.storage
+    recorder = Mock(errors=ErrorTracker(PlainLog()), inventory=recording.inventory, writer=recording.writer)
+    work = maintenance.create_maintenance_thread(storage, 60 * SECOND, BaseMaker(str(storage)), key_rows, recorder)
     monkeypatch.setattr(maintenance, "merge_small_files", lambda storage: None)
 
     def begin_of_the_archive(present: int, steady: int) -> int:
@@ -100,7 +107,7 @@ def test_interrupted_retention_cleanup_resumes(recording: Recording, monkeypatch
     monkeypatch.setattr(recording.storage, "remove", remove_some)
     with pytest.raises(OSError, match="the disk is away"):
         apply_retention(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
-    assert not Archive(recording.storage).timeline.gaps()
+    assert not find_gaps(Archive(recording.storage).timeline)
     monkeypatch.undo()
     apply_retention(recording.storage, NOON + 21 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
     (stretch,) = Archive(recording.storage).timeline.restorable_ranges()
@@ -135,3 +142,44 @@ def test_idle_cluster_stays_restorable_after_retention_cleanup(recording: Record
         recording.second()
     apply_retention(recording.storage, NOON + 40 * SECOND, 0, BaseMaker(str(recording.storage)))
     assert revision_at(Archive(recording.storage), NOON + 41 * SECOND).revision == recording.source.revision
+
+
+def in_process(recording: Recording) -> retention.MakeBase:
+    return lambda base, target: make(recording.storage, base.history, base.revision, base.moment, target)
+
+
+def test_retention_frees_a_full_disk_that_has_no_room_for_the_new_snapshot(
+    recording: Recording, tmp_path: Path
+) -> None:
+    (first,) = (tmp_path / "archive").glob("base_*")
+
+    def make_base(base: BaseSnapshot, target: Path) -> int:
+        if target.parent == first.parent:
+            raise OSError(ENOSPC, "No space left on device")
+        return in_process(recording)(base, target)
+
+    apply_retention(recording.storage, NOON + 20 * SECOND, 0, make_base)
+    archive = Archive(recording.storage)
+    assert not first.exists() and not any(archive.timeline.losses)
+    assert restored_keys(archive, 30) == recording.source.states[30]
+
+
+@pytest.mark.parametrize("pattern", ["base_*", "changes_*5_*5_*"])
+def test_retention_deletes_nothing_when_its_input_is_corrupt(
+    recording: Recording, pattern: str, tmp_path: Path
+) -> None:
+    file = min((tmp_path / "archive").glob(pattern))
+    file.write_bytes(file.read_bytes()[:-1])
+    before = recording.storage.sizes()
+    with pytest.raises(CorruptArchive, match=file.name):
+        apply_retention(recording.storage, NOON + 20 * SECOND, 0, in_process(recording))
+    assert recording.storage.sizes() == before
+
+
+def test_retention_keeps_recent_data_that_precedes_a_clock_set_far_back(recording: Recording) -> None:
+    recording.source.now -= YEAR * SECOND
+    recording.new_timeline(recording.source, is_restored=False)
+    for _ in range(3):
+        recording.second((b"k", b"v"))
+    apply_retention(recording.storage, NOON + 20 * SECOND, 0, in_process(recording), current_time=NOON + 40 * SECOND)
+    assert revision_at(Archive(recording.storage), NOON + 25 * SECOND)[:2] == (27, 1)

@@ -7,13 +7,13 @@ from collections.abc import Iterator
 
 import pytest
 from pyetcd.backup.errors import BackupError
+from pyetcd.backup.time_parser import find_zone, parse_time
 from pyetcd.backup.times import (
     format_duration,
     format_file_time,
     format_time,
     parse_file_time,
     parse_retention,
-    parse_time,
 )
 
 PRESENT = 1_798_018_265_000  # 2026-12-23 09:31:05 UTC
@@ -51,13 +51,48 @@ def in_vienna(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         ("09:31 UTC", -5),
         ("10:31 cet", -5),
         ("2026-12-23 11:31:05 CEST", 0),
+        ("@1798018265", 0),
+        ("2026-12-23 04:31:05 America/New_York", 0),
+        ("04:31 EST", -5),
+        ("2026-12-23 04:31:05 UTC-05:00", 0),
+        ("Wed Dec 23 10:31:05 CET 2026", 0),
+        ("Tue Dec  1 10:31:05 AM CET 2026", -22 * 86400),
+        ("Wed Dec 23 12:31:05 +03 2026", 0),
+        ("Wed 23 Dec 2026 06:31:05 PM JST", 0),
+        ("Wed 23 Dec 09:31:05 GMT 2026", 0),
+        ("Wed, 23 Dec 2026 09:31:05 +0000", 0),
+        ("2026-12-23 09:31:05.000 +0000 UTC", 0),
+        ("20261223T093105.000Z", 0),
+        ("2026-12-23 10", -1865),
+        ("2026-12-23", -37865),
     ],
 )
 def test_common_time_formats_are_parsed(text: str, seconds: int) -> None:
     assert parse_time(text, PRESENT) == PRESENT + 1000 * seconds
 
 
-@pytest.mark.parametrize("text", ["", "soon", "25:00", "2026-13-01", "10 minuets ago", "12", "1M ago", "ago", "UTC"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "",
+        "soon",
+        "25:00",
+        "2026-13-01",
+        "10 minuets ago",
+        "12",
+        "1M ago",
+        "ago",
+        "UTC",
+        "10.31",
+        "2026-12-23 10.31",
+        "2026-12-23 10,31",
+        "2026-12-23 10-15",
+        "2026-12-23 10:31.05",
+        "@1798018265000",
+        "999999999999 weeks ago",
+        "13:00 PM",
+    ],
+)
 def test_invalid_time_is_rejected(text: str) -> None:
     with pytest.raises(BackupError, match=r"invalid time .*: expected a time such as"):
         parse_time(text, PRESENT)
@@ -74,6 +109,29 @@ def test_repeated_hour_at_end_of_dst_round_trips() -> None:
     both = [first, first + 3_600_000]
     assert [format_time(each) for each in both] == ["2026-10-25 02:30:00 CEST", "2026-10-25 02:30:00 CET"]
     assert [parse_time(format_time(each), PRESENT) for each in both] == both
+
+
+def test_time_of_day_in_a_repeated_hour_means_the_latest_occurrence() -> None:
+    first = 1_792_888_200_000
+    assert [parse_time("02:30", first + each) for each in (60_000, 7_200_000)] == [first, first + 3_600_000]
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        ("2026-10-25 02:30", r'Use "2026-10-25 02:30:00\+02:00" or "2026-10-25 02:30:00\+01:00"'),
+        ("2026-11-01 01:30 America/New_York", "occurs twice"),
+        ("2026-03-29 02:30", "does not exist"),
+        ("10:31 CST", "ambiguous time zone"),
+    ],
+)
+def test_time_without_exactly_one_meaning_is_rejected(text: str, reason: str) -> None:
+    with pytest.raises(BackupError, match=reason):
+        parse_time(text, PRESENT)
+
+
+def test_time_without_zone_is_read_in_the_given_zone() -> None:
+    assert parse_time("04:31:05", PRESENT, find_zone("America/New_York")) == PRESENT
 
 
 @pytest.mark.parametrize(("text", "hours"), [("30d", 720), ("72h0m0s", 72), (" 2 Weeks ", 336), ("90min", 1.5)])

@@ -6,6 +6,7 @@ import http.client
 import json
 import signal
 import subprocess
+from base64 import urlsafe_b64encode
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import urlencode, urlsplit
@@ -16,6 +17,7 @@ from pyetcd.launch.etcd_process import PYETCD
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.ui_actions import KEYS, drag, press
 from tests.browser import Browser, require_chromium
+from tests.migrate.workload import until
 
 ODD = b'odd <b>&amp;"\n\x1b[31m'
 
@@ -168,10 +170,43 @@ def test_web_ui_is_usable_with_keyboard_only(browser: Browser) -> None:
     browser.wait("document.getElementById('one').checkVisibility()")
 
 
+@pytest.mark.all
+def test_deletion_leads_to_the_moment_before_it_and_the_value_can_be_downloaded(
+    browser: Browser, tmp_path: Path
+) -> None:
+    browser.command("Page.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
+    browser.click("#find-deleted")
+    browser.wait("document.getElementById('deletions').children.length === 3")
+    browser.click("#deletions li:nth-child(2) button")
+    browser.wait("document.getElementById('value').innerText.includes('blue')")
+    assert "--revision 4" in browser.run("document.getElementById('restore').textContent")
+    browser.save_screenshots("deletions", tmp_path)
+    browser.click("#download")
+    file = tmp_path / "registry_configmaps_shop_1"
+    assert until(lambda: file.exists() and file.read_bytes() == object_of("blue"))
+
+
+@pytest.mark.all
+def test_web_ui_names_the_time_zone_of_the_browser_and_reads_typed_times_in_it(browser: Browser, url: str) -> None:
+    browser.command("Emulation.setTimezoneOverride", timezoneId="America/New_York")
+    browser.open(url.partition("#")[0])
+    browser.wait("document.getElementById('zone').innerText === 'Time zone: America/New_York' && place")
+    browser.run("document.getElementById('time').value = '2027-01-15 03:00:15'")
+    browser.click("#go button")
+    browser.wait("document.getElementById('clock').innerText === '2027-01-15 03:00:15 UTC-05:00'")
+
+
+def test_secret_is_downloaded_only_on_request(url: str) -> None:
+    secret = {"key": urlsafe_b64encode(b"/registry/secrets/shop/token").decode(), "step": "5"}
+    status, text = ask(url, "/download", **secret)
+    assert status == 409 and "hush" not in text
+    assert ask(url, "/download", **secret, secrets="1") == (200, "hush")
+
+
 def test_archive_data_requires_the_access_token(url: str) -> None:
     status, text = ask(url, "/", known=False)
     assert status == 200 and "configmaps" not in text
-    for path in ("/timeline", "/keys", "/nearest", "/versions", "/value"):
+    for path in ("/timeline", "/keys", "/nearest", "/versions", "/value", "/deleted", "/download"):
         assert ask(url, path, known=False)[0] == 403
     assert ask(url, "/close")[0] == 404
 

@@ -8,7 +8,8 @@ from random import Random
 
 import pytest
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.history import read_key_history
+from pyetcd.backup.gaps import find_gaps
+from pyetcd.backup.history import HistoryQuery, HistoryReader
 from pyetcd.backup.recording import buffer as drafts
 from pyetcd.backup.recording.merge import COUNT, merge_small_files
 from pyetcd.backup.restore_point import open_restore_point
@@ -45,7 +46,7 @@ def test_nothing_is_lost_while_the_disk_is_full(recording: Recording, monkeypatc
     monkeypatch.undo()
     recording.write()
     archive = Archive(recording.storage)
-    assert not archive.timeline.gaps()
+    assert not find_gaps(archive.timeline)
     assert restored_keys(archive, recording.source.revision) == recording.source.states[-1]
 
 
@@ -75,7 +76,7 @@ def test_small_change_files_are_merged(recording: Recording) -> None:
     assert recording.storage.sizes().keys() > parts  # the original files stay for readers that have listed them
     merge_small_files(recording.storage)
     archive = Archive(recording.storage)
-    assert len(archive.sizes) < COUNT and not archive.timeline.gaps()
+    assert len(archive.sizes) < COUNT and not find_gaps(archive.timeline)
     for revision in range(2, recording.source.revision, 50):
         assert restored_keys(archive, revision) == recording.source.states[revision]
 
@@ -106,8 +107,8 @@ def test_late_file_from_replaced_writer_does_not_affect_restore(recording: Recor
     archive = Archive(recording.storage)
     with open_restore_point(archive, archive.timeline.plan_restore(8)) as found:
         assert [revision for revision, _ in found.changes()] == list(range(3, 9))
-    assert [each.revision for each in read_key_history(archive, bool, key_rows)] == list(range(2, 9))
-    assert not archive.timeline.gaps()
+    assert [each.revision for each in HistoryReader(archive, key_rows).changes(HistoryQuery())] == list(range(2, 9))
+    assert not find_gaps(archive.timeline)
 
 
 def test_lease_granted_just_after_a_change_file_is_written_is_restored(recording: Recording) -> None:

@@ -33,6 +33,9 @@ class Bucket:
     def read(self, name: str) -> bytes:
         return self._objects.get(name)[0]
 
+    def read_range(self, name: str, start: int, size: int) -> bytes:
+        return self._objects.get_range(name, start, size)
+
     def opened(self, name: str) -> AbstractContextManager[Path]:
         return temporary_copy(name, self._objects.read_chunks(name))
 

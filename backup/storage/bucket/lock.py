@@ -28,6 +28,10 @@ RENEWALS = 6
 ATTEMPTS = 3
 
 
+class RenewalRejected(OSError):
+    """The store rejected the conditional write that renews the lock."""
+
+
 class Holder(NamedTuple):
     """The contents of the lock object, which identify the process that holds the lock.
 
@@ -52,6 +56,7 @@ class BucketLock:
         self._notify = notify
         self._own = Holder(writer, secrets.token_hex(16), f"process {os.getpid()} on {socket.gethostname()}", SECONDS)
         self._due = 0.0
+        self._strips_quotes = False  # Ceph RGW returns an ETag in quotes, but accepts it only without quotes.
         self._renewing = Lock()
 
     def acquire(self) -> None:
@@ -92,7 +97,7 @@ class BucketLock:
             cause = f"{holder.process} has taken over the lock" if holder else "the lock object was deleted"
             raise ArchiveInUse(f"stopped writing to the archive {self._objects.url}: {cause}")
         if not self._write(version):
-            raise OSError(
+            raise RenewalRejected(
                 f"cannot renew the lock {self._objects.url}/{LOCK}: the lock object changed during the renewal"
             )
 
@@ -113,8 +118,16 @@ class BucketLock:
                 )
 
     def _check_conditional_writes(self) -> None:
+        """Check that the store accepts a write with a true condition, and rejects writes with false conditions."""
+        try:
+            self._renew()
+        except RenewalRejected:
+            raise BackupError(
+                f"{self._objects.url} rejects conditional writes, which the archive lock requires. "
+                "Use a different storage service or a local directory"
+            ) from None
         nonexistent_version: UpdateVersion = {"e_tag": f'"{0:032}"', "version": "1"}
-        if any(self._objects.swap(LOCK, self._content(), version) for version in (None, nonexistent_version)):
+        if any(self._swap(version) for version in (None, nonexistent_version)):
             self.release()
             raise BackupError(
                 f"{self._objects.url} ignores conditional writes, which the archive lock requires. "
@@ -124,10 +137,20 @@ class BucketLock:
     def _write(self, version: UpdateVersion | None) -> bool:
         started = time.monotonic()
         self._own = self._own._replace(renewal=self._own.renewal + 1)  # different contents produce a new object version
-        is_written = self._objects.swap(LOCK, self._content(), version) or self._read()[0] == self._own
-        if is_written:
-            self._due = started + self._own.seconds / RENEWALS
-        return is_written
+        for _ in range(2):
+            if not self._swap(version) and (current := self._read())[0] != self._own:
+                if version is None or current[1] != version:
+                    return False
+                self._strips_quotes = not self._strips_quotes  # The condition was true, so try the other spelling.
+            else:
+                self._due = started + self._own.seconds / RENEWALS
+                return True
+        return False
+
+    def _swap(self, version: UpdateVersion | None) -> bool:
+        if version and self._strips_quotes:
+            version = {**version, "e_tag": (version["e_tag"] or "").strip('"')}
+        return self._objects.swap(LOCK, self._content(), version)
 
     def _content(self) -> bytes:
         return json.dumps(self._own._asdict()).encode() + b"\n"
@@ -135,7 +158,9 @@ class BucketLock:
     def _read(self) -> tuple[Holder | None, UpdateVersion | None]:
         try:
             data, version = self._objects.get(LOCK)
-            is_directory_lock = data.strip().isdigit()  # an archive copied from a directory has a PID in its lock
+            is_directory_lock = not data.strip(
+                b"0123456789\n"
+            )  # A copy of a directory has a PID or nothing in its lock.
             return None if is_directory_lock else Holder(**json.loads(data)), version
         except ArchiveFileMissing:
             return None, None

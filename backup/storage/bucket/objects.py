@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import html
 import re
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import timedelta
 from errno import EIO
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from obstore.exceptions import AlreadyExistsError, BaseError, PreconditionError
 from obstore.store import from_url
 
 from ...errors import ArchiveFileMissing
+from ..storage import LOCK
+from .settings import check_settings
 
 if TYPE_CHECKING:
     from obstore import UpdateVersion
@@ -23,6 +27,12 @@ RETRIES: RetryConfig = {"max_retries": 5, "retry_timeout": timedelta(seconds=60)
 CHUNK_BYTES = 5 << 20
 """Large files are transferred in chunks, because each request times out after 30 seconds."""
 CONCURRENT_CHUNKS = 2
+WRITE_INTERVAL_SECONDS = 1.1
+"""The interval between writes to one object, if the store limits them. GCS and R2 allow one write per second."""
+WRITE_ATTEMPTS = 4
+_THROTTLED = re.compile(r"\b429 Too Many Requests")
+_NEEDS_CHECKSUM = re.compile(r"\b400 Bad Request.*(content-md5|x-amz-checksum)", re.IGNORECASE | re.DOTALL)
+_XML_ERROR = re.compile(r"(?:<\?xml|<Error>).*?<Code>(.*?)</Code>(?:.*?<Message>(.*?)</Message>)?.*")
 _QUERY = re.compile(r"(https?://[^\s?]+)\?\S+")
 _CAUSE = re.compile(r'\b(?:message: "([^"]+)"|(TimedOut|InvalidCertificate|BadScheme))')
 CAUSE_ADVICE = {
@@ -38,6 +48,9 @@ class Objects:
 
     def __init__(self, url: str) -> None:
         self.url = url
+        self._is_throttled = False
+        self._last_writes: dict[str, float] = {}
+        check_settings(url)
         with self._translate_errors():
             self._store = from_url(url, retry_config=RETRIES)
 
@@ -57,6 +70,11 @@ class Objects:
                 version["version"] = found.meta["version"]
             return bytes(found.bytes()), version
 
+    def get_range(self, name: str, start: int, size: int) -> bytes:
+        """Return up to ``size`` bytes of an object. Raises ArchiveFileMissing."""
+        with self._reading(name):
+            return bytes(self._store.get_range(name, start=start, length=size))
+
     def read_chunks(self, name: str) -> Iterator[bytes]:
         """Yield an object's contents in chunks. Raises ArchiveFileMissing."""
         with self._reading(name):
@@ -66,7 +84,7 @@ class Objects:
 
     def put(self, name: str, content: bytes | Path) -> None:
         with self._translate_errors(name):
-            self._store.put(name, content, chunk_size=CHUNK_BYTES, max_concurrency=CONCURRENT_CHUNKS)
+            self._put(name, content, chunk_size=CHUNK_BYTES, max_concurrency=CONCURRENT_CHUNKS)
 
     def swap(self, name: str, data: bytes, version: UpdateVersion | None) -> bool:
         """Write an object only if its current version is ``version``, and return whether the write was confirmed.
@@ -76,9 +94,34 @@ class Objects:
         If a response is lost, the retry is rejected, so the write can have succeeded even if the result is False.
         """
         with self._translate_errors(name), suppress(AlreadyExistsError, PreconditionError):
-            self._store.put(name, data, mode=version or "create")
+            self._put(name, data, mode=version or "create")
             return True
         return False
+
+    def _put(self, name: str, content: bytes | Path, **options: Any) -> None:
+        """Write an object, and adapt to a store that limits the write rate or requires checksums."""
+        for attempts_left in reversed(range(WRITE_ATTEMPTS)):
+            if self._is_throttled and name in self._last_writes:
+                time.sleep(max(0.0, self._last_writes[name] + WRITE_INTERVAL_SECONDS - time.monotonic()))
+            try:
+                self._store.put(name, content, **options)
+                return
+            except BaseError as problem:
+                if not (attempts_left and self._adapt_to(str(problem))):
+                    raise
+            finally:
+                if name == LOCK or name.endswith(".json"):  # The other objects are written only once.
+                    self._last_writes[name] = time.monotonic()
+
+    def _adapt_to(self, error: str) -> bool:
+        """Change how objects are written to avoid an error, and return whether another attempt can succeed."""
+        if _THROTTLED.search(error):
+            self._is_throttled = True
+        elif _NEEDS_CHECKSUM.search(error) and self.url.startswith("s3://"):  # The bucket uses Object Lock.
+            self._store = from_url(self.url, retry_config=RETRIES, checksum_algorithm="SHA256")
+        else:
+            return False
+        return True
 
     def delete(self, name: str) -> None:
         with self._translate_errors(name), suppress(FileNotFoundError):
@@ -96,17 +139,20 @@ class Objects:
     def _translate_errors(self, name: str = "") -> Iterator[None]:
         try:
             yield
-        except (BaseError, OSError, ValueError) as problem:
+        except BaseException as problem:
+            is_panic = type(problem).__name__ == "PanicException"  # obstore does not export this class.
+            if not (is_panic or isinstance(problem, BaseError | OSError | ValueError)):
+                raise
             raise OSError(EIO, _one_line(problem), f"{self.url}/{name}".rstrip("/")) from None
 
 
-def _one_line(problem: Exception) -> str:
+def _one_line(problem: BaseException) -> str:
     """Format an error and its root cause on one line.
 
     Durations are removed. URL queries are also removed, because they can contain a signature.
     """
     text, _, details = str(problem).partition("Debug source:")
     text = re.sub(r" in [\d.]+\w?s\b.*? - ", ": ", _QUERY.sub(r"\1", " ".join(text.split())))
-    text = re.sub(r"<\?xml.*?<Code>(.*?)</Code>.*", r"\1", text)
+    text = _XML_ERROR.sub(lambda found: html.unescape(": ".join(filter(None, found.groups()))), text)
     causes = ["".join(each) for each in _CAUSE.findall(details)]
     return f"{text} ({CAUSE_ADVICE.get(causes[-1], causes[-1])})" if causes else text

@@ -31,6 +31,7 @@ class Uploader:
         self._lock = lock
         self._on_lock_lost = on_lock_lost
         self._lost: ArchiveInUse | None = None
+        self._deadline = 0.0
         self._work = [
             Supervised("uploading change files", self._send_changes, errors, on_failure=self._handle_failure),
             Supervised(
@@ -48,17 +49,19 @@ class Uploader:
             each.start()
         try:
             yield
-            self._finish()
+            self.finish()
         finally:
             for each in self._work:
                 each.stop()
 
-    def _finish(self) -> None:
-        end = time.monotonic() + SHUTDOWN_SECONDS
-        while not (self._spool.is_sent or self._lost) and time.monotonic() < end:
+    def finish(self) -> bool:
+        """Wait for the final uploads, and return whether they are complete. Raises ArchiveInUse."""
+        self._deadline = self._deadline or time.monotonic() + SHUTDOWN_SECONDS
+        while not (self._spool.is_sent or self._lost) and time.monotonic() < self._deadline:
             time.sleep(0.02)
         if self._lost:
             raise self._lost
+        return self._spool.is_sent
 
     def _send_changes(self) -> None:
         self._lock.hold()

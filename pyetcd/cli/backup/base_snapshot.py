@@ -12,12 +12,14 @@ import os
 import signal
 import subprocess
 import sys
+from errno import ENOSPC
 from pathlib import Path
 from subprocess import PIPE
 
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import BackupError
 from pyetcd.backup.file_names import BaseSnapshot
+from pyetcd.backup.recording.retention import DISK_FULL
 from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
@@ -26,6 +28,8 @@ from pyetcd.launch.python import python_module
 from pyetcd.server.datadir.state_at_revision import write_past
 
 NICE = 10
+DISK_FULL_STATUS = 3
+"""The exit status of the child process if the disk is full."""
 
 
 class BaseMaker:
@@ -42,6 +46,8 @@ class BaseMaker:
         command = [*python_module(__name__), *argv]
         with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as self._process:
             printed, problem = self._process.communicate(self._key.hex())
+        if self._process.returncode == DISK_FULL_STATUS:
+            raise OSError(ENOSPC, os.strerror(ENOSPC), str(target))
         if self._process.returncode:
             cause = problem.strip().rpartition("\n")[2] or "the child process was killed"
             raise BackupError(f"failed to build a new base snapshot: {cause}")
@@ -57,9 +63,7 @@ def make(storage: Storage, history: int, revision: int, timestamp: int, target: 
     """Write a snapshot that omits the compacted history, and return its compaction revision."""
     archive = Archive(storage)
     with open_restore_point(archive, archive.timeline.plan_restore(revision, history, timestamp)) as found:
-        state = to_server_state(found)
-        state.is_dense = True
-        write_past(state, target)
+        write_past(to_server_state(found, is_dense=True), target)
     return found.compacted
 
 
@@ -69,4 +73,9 @@ if __name__ == "__main__":
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("the child process received SIGTERM"))
     place, history, revision, moment, file = sys.argv[1:]
     storage = ArchiveLocation(place, bytes.fromhex(sys.stdin.read())).readable()
-    print(make(storage, int(history), int(revision), int(moment), Path(file)))
+    try:
+        print(make(storage, int(history), int(revision), int(moment), Path(file)))
+    except BackupError as problem:
+        sys.exit(str(problem))
+    except OSError as problem:
+        sys.exit(DISK_FULL_STATUS if problem.errno in DISK_FULL else str(problem))

@@ -7,15 +7,11 @@ import json
 import signal
 import sys
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from types import FrameType
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
 from pyetcd.cli.backup.flags import build_backup_parser
 from pyetcd.command_line.parser import CommandParser
-
-if TYPE_CHECKING:
-    from pyetcd.backup.archive import Archive
 
 FAILED = 1
 
@@ -27,6 +23,8 @@ def main(arguments: Sequence[str]) -> int:
     if flags and args.run is not _serve:
         command = parser.selected_by(arguments)
         command.error(command.describe_unknown(flags[0]))
+    if args.run is _history and args.key is None and not args.deleted:
+        parser.selected_by(arguments).error("the following arguments are required: KEY")
     args.flags = flags
     from pyetcd.backup.errors import BackupError
     from pyetcd.remote_cluster.errors import SourceError
@@ -89,30 +87,15 @@ def _list(args: argparse.Namespace) -> int:
     else:
         size = human_bytes(sum(archive.sizes.values()))
         print(f"{as_text(archive)}\n{size} in {len(archive.sizes)} files, {len(archive.timeline.bases)} snapshots")
+    for problem in archive.problems:
+        print(f"Warning: {problem}. Run 'pyetcd backup check' to verify the other files.", file=sys.stderr)
     return 0
 
 
 def _restore(args: argparse.Namespace) -> int:
-    from pyetcd.backup.archive import with_archive
-    from pyetcd.backup.restore_point import open_restore_point
-    from pyetcd.cli.backup.archive import open_storage
-    from pyetcd.cli.backup.restore_point import ProgressLine, resolve_revision, to_server_state
-    from pyetcd.server.datadir.state_at_revision import check_not_exists, write_past
+    from pyetcd.cli.backup.restore import restore
 
-    target = Path(args.output)
-    check_not_exists(target)
-
-    def restore(archive: Archive) -> None:
-        resolved = resolve_revision(archive, args)
-        with open_restore_point(archive, archive.timeline.plan_restore(*resolved)) as found:
-            write_past(to_server_state(found, ProgressLine()), target)
-
-    with_archive(open_storage(args), restore)
-    print(
-        f"Wrote {target}. To create a data directory from it, use 'pyetcd snapshot restore' or 'etcdutl snapshot "
-        "restore'."
-    )
-    return 0
+    return restore(args)
 
 
 def _serve(args: argparse.Namespace) -> int:

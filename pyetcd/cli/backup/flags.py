@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import shutil
 
-from pyetcd.cli.migrate.flags import access_flags
+from pyetcd.cli.access_flags import access_flags
 from pyetcd.command_line.parser import CommandParser
 
 SPOOL_BYTES = 1 << 30
@@ -69,7 +69,7 @@ def _add_run(group: CommandParser) -> None:
     )
     add(
         "--spool-bytes",
-        type=int,
+        type=_positive,
         default=SPOOL_BYTES,
         metavar="N",
         help="Maximum size of the changes queued in the --spool directory, in bytes (default: 1 GiB). The same limit "
@@ -95,10 +95,17 @@ def _add_restore(group: CommandParser) -> None:
         "restore",
         "Write a snapshot file for a given time or revision",
         """Write a snapshot file with the data from a given time or revision. To create a data directory from the file,
-        use 'pyetcd snapshot restore' or 'etcdutl snapshot restore'.""",
+        use 'pyetcd snapshot restore' or 'etcdutl snapshot restore'.
+
+        If the restored cluster replaces a cluster that clients have used, add --bump-revision and --mark-compacted.
+        Without these options, a running Kubernetes API server keeps listing objects that no longer exist.""",
         """
         pyetcd backup restore etcd-backup --at 10:31:05 --output before.db
         pyetcd backup restore etcd-backup --revision 48210 --output before.db
+
+        # Make Kubernetes and other clients that cache data read it again.
+        pyetcd backup restore etcd-backup --at 10:31:05 --output before.db \\
+          --bump-revision 1000000000 --mark-compacted
         """,
     )
     _restore_point_flags(parser)
@@ -107,6 +114,20 @@ def _add_restore(group: CommandParser) -> None:
         required=True,
         metavar="FILE",
         help="Path of the snapshot file to create. The file must not already exist.",
+    )
+    parser.add_argument(
+        "--bump-revision",
+        type=_positive,
+        default=0,
+        metavar="N",
+        help="Increase the restored revision by N, so that clients do not see the revision go backward (default: no "
+        "increase). Requires --mark-compacted.",
+    )
+    parser.add_argument(
+        "--mark-compacted",
+        action="store_true",
+        help="Mark earlier revisions as compacted, so that watch clients reload their caches. Requires "
+        "--bump-revision.",
     )
     _archive_flags(parser)
 
@@ -166,15 +187,23 @@ def _add_history(group: CommandParser) -> None:
         "history",
         "Show all changes to a key, including deletions",
         """Print every archived change to a key, even if the key was deleted. For JSON values and Kubernetes objects,
-        the command shows only the fields that changed. The exit status is 1 if no change matches.""",
+        the command shows only the fields that changed. The exit status is 1 if no change matches.
+
+        With --deleted, the command lists only deletions, each with the options that restore the data from just before
+        the deletion.""",
         """
         pyetcd backup history etcd-backup /shop/apples
         pyetcd backup history etcd-backup /shop/ --prefix --since "2 hours ago"
+        pyetcd backup history etcd-backup --deleted --since 10min
         """,
     )
     _archive_flags(parser)
     add = parser.add_argument
-    add("key", metavar="KEY", help="The etcd key, or a key prefix with --prefix.")
+    # With nargs="?", Python 3.11 would not accept KEY after an option, as in "--prefix KEY".
+    add(
+        "key", metavar="KEY", help="The etcd key, or a key prefix with --prefix. Optional with --deleted."
+    ).required = False
+    add("--deleted", action="store_true", help="List only deletions. Without KEY, list the deletions of all keys.")
     add("--prefix", action="store_true", help="Include all keys that begin with KEY.")
     add(
         "--since",
@@ -195,7 +224,7 @@ def _add_check(group: CommandParser) -> None:
         that the cluster reported. You can also pass a snapshot file as ARCHIVE.
 
         If the backup is intact, the last line of output is the word "whole". The exit status is 1 if a file is corrupt
-        or the latest revision cannot be restored. Gaps in the archived history do not fail the check.""",
+        or missing, or if the latest revision cannot be restored. Other gaps in the history do not fail the check.""",
         """
         pyetcd backup check etcd-backup
         pyetcd backup check snapshot.db --kube-apiserver ./kube-apiserver
@@ -232,14 +261,23 @@ def _restore_point_flags(parser: argparse.ArgumentParser) -> None:
     add(
         "--at",
         metavar="TIME",
-        help='Point in time to restore, such as "2026-12-23 10:31:05", "10:31", "10 minutes ago" or "latest". '
-        "The time is local unless it ends with UTC or an offset such as +01:00.",
+        help='Point in time to restore, such as "2026-12-23 10:31:05", "10:31", "10 minutes ago", '
+        '"@1798018265", the output of date, or "latest". The time is local unless it includes a time zone, such as '
+        "UTC, +01:00 or Europe/Berlin.",
     )
     add(
         "--revision",
         type=int,
         metavar="N",
         help="Revision to restore, such as a key's mod_revision or a Kubernetes resourceVersion.",
+    )
+    parser.add_argument(
+        "--timeline",
+        type=_positive,
+        default=0,
+        metavar="N",
+        help="Timeline of --revision, as shown by 'pyetcd backup list' (default: the newest timeline that has the "
+        "revision).",
     )
 
 
@@ -254,6 +292,12 @@ def _kubernetes_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
         metavar="FLAG",
         help="Extra flag to pass to kube-apiserver, as in --kube-flag=--etcd-prefix=/custom. May be repeated.",
     )
+
+
+def _positive(text: str) -> int:
+    if not (text.isdecimal() and 0 < int(text) < 1 << 62):
+        raise argparse.ArgumentTypeError(f"expected a positive whole number, got {text!r}")
+    return int(text)
 
 
 def _program(name: str) -> str:

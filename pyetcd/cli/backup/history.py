@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import argparse
 import json
-import math
 import os
+import shlex
 import sys
 from base64 import b64encode
-from collections.abc import Iterator
+from collections import OrderedDict
 
 from pyetcd.backup.archive import Archive, with_archive
-from pyetcd.backup.history import KeyChange, read_key_history
-from pyetcd.backup.times import format_time, format_utc_time, now, parse_time
+from pyetcd.backup.errors import CorruptArchive
+from pyetcd.backup.gaps import Gap, GapKind, find_gaps
+from pyetcd.backup.history import FOREVER, HistoryQuery, HistoryReader, KeyChange
+from pyetcd.backup.key_index import KeySelector
+from pyetcd.backup.time_parser import parse_time
+from pyetcd.backup.times import format_time, format_utc_time, now
 from pyetcd.backup.value_format import HIDDEN, cut, difference, format_key, format_value, is_secret
 from pyetcd.cli.backup.archive import open_storage
 from pyetcd.server.datadir.state_at_revision import key_rows
@@ -20,63 +24,123 @@ from pyetcd.server.datadir.state_at_revision import key_rows
 NOT_FOUND = 1
 LINES = 200
 """The maximum number of lines that are shown for one change. The JSON output is not truncated."""
+REMEMBERED_BYTES = 16 << 20
+"""The memory for previous values. If a key's previous value has been dropped, its next change is shown in full."""
+ENTRY_BYTES = 200
 
 
 def show_history(args: argparse.Namespace) -> int:
     """Print the matching changes, and return 1 if there are none. Raises BackupError, BrokenFile or OSError."""
     current_time = now()
-    since = parse_time(args.since, current_time) if args.since else 0
-    until = parse_time(args.until, current_time) if args.until else math.inf
-    changes = with_archive(open_storage(args), lambda archive: _changes(archive, args))
-    lines = _as_json(changes, args.show_secrets) if args.json else _as_text(changes, args.show_secrets)
-    exit_status = NOT_FOUND
-    for change, line in zip(changes, lines, strict=True):
-        if since <= change.moment <= until:
-            print(line)
-            exit_status = 0
-    if exit_status == NOT_FOUND:
-        print(_describe_no_match(args, len(changes)), file=sys.stderr)
-    return exit_status
+    query = HistoryQuery(
+        KeySelector(os.fsencode(args.key or ""), args.prefix or args.key is None),
+        parse_time(args.since, current_time) if args.since else 0,
+        parse_time(args.until, current_time) if args.until else FOREVER,
+        args.deleted,
+    )
+    printer = _Printer(args, query)
+    with_archive(open_storage(args), printer.print_changes)
+    if printer.last is None:
+        print(_describe_no_match(args, query), file=sys.stderr)
+        return NOT_FOUND
+    if args.deleted and not args.json:
+        print(
+            f"To get keys back, run 'pyetcd backup serve {shlex.quote(args.archive)}' with the options on their line.",
+            file=sys.stderr,
+        )
+    return 0
 
 
-def _describe_no_match(args: argparse.Namespace, count: int) -> str:
-    key = format_key(os.fsencode(args.key))
-    if count:
-        return f"no changes to {key} found in the selected time range; the archive has {count} outside that range"
+def _describe_no_match(args: argparse.Namespace, query: HistoryQuery) -> str:
+    key = format_key(query.keys.key)
+    place = "in the selected time range" if args.since or args.until else "in the archive"
+    if args.deleted:
+        return f"no deletions{f' of {key}' if key else ''} found {place}"
+    if args.since or args.until:
+        return f"no changes to {key} found {place}"
     if args.prefix:
-        return f"no keys with the prefix {key} found in the archive"
-    return f"key {key} not found in the archive. To include all keys that begin with this text, add --prefix"
+        return f"no keys with the prefix {key} found {place}"
+    return f"key {key} not found {place}. To include all keys that begin with this text, add --prefix"
 
 
-def _changes(archive: Archive, args: argparse.Namespace) -> list[KeyChange]:
-    key = os.fsencode(args.key)
-    return list(read_key_history(archive, lambda each: each.startswith(key) if args.prefix else each == key, key_rows))
+class _Printer:
+    """Prints changes as they are read. ``last`` is the history and the revision of the last printed change."""
 
+    def __init__(self, args: argparse.Namespace, query: HistoryQuery) -> None:
+        self.last: tuple[int, int] | None = None
+        self._args = args
+        self._query = query
+        self._printed_of_last = 0
+        self._previous: OrderedDict[bytes, bytes] = OrderedDict()
+        self._previous_bytes = 0
 
-def _as_text(changes: list[KeyChange], show_secrets: bool) -> Iterator[str]:
-    """Yield the text of each change: a header line, followed by the value or its difference from the previous value."""
-    before: dict[bytes, list[str]] = {}
-    for change in changes:
-        kv = change.kv
-        timestamp = format_time(change.moment) if change.moment else "before the archive"
+    def print_changes(self, archive: Archive) -> None:
+        """Print the changes that have not been printed yet, and then report the gaps in the selected time range."""
+        reader, resume_at, skipped = HistoryReader(archive, key_rows), self.last or (0, 0), self._printed_of_last
+        for change in reader.changes(self._query):
+            position = change.history, change.revision
+            if position < resume_at or (position == resume_at and (skipped := skipped - 1) >= 0):
+                continue
+            print(self._as_json(change) if self._args.json else self._as_text(change, archive, reader))
+            self.last, self._printed_of_last = position, self._printed_of_last + 1 if position == self.last else 1
+        self._report_gaps(find_gaps(archive.timeline))
+
+    def _report_gaps(self, gaps: list[Gap]) -> None:
+        """Warn about gaps that can hide changes. Raises CorruptArchive if a lost file may have had changes."""
+        for gap in gaps:
+            text = f"the archive has a gap after {format_time(gap.since)}: {gap.cause}"
+            if gap.since <= self._query.until and self._query.since <= max(gap.since, gap.until):
+                if gap.is_damage and gap.last >= gap.first:
+                    raise CorruptArchive(f"the history is incomplete, because {text}")
+                if gap.kind is not GapKind.LATE:
+                    print(f"Warning: {text}.", file=sys.stderr)
+
+    def _as_text(self, change: KeyChange, archive: Archive, reader: HistoryReader) -> str:
+        """Return a header line, followed by the value or its difference from the previous value."""
+        kv, timeline = change.kv, archive.timeline
+        is_first_snapshot = timeline.bases and (change.history, change.revision) <= timeline.bases[0][:2]
+        undated = "before the archive" if is_first_snapshot else "time unknown"
+        timestamp = format_time(change.moment) if change.moment else undated
         what = "deleted" if change.is_delete else f"version {kv.version}"
         header = f"{timestamp:<25}revision {change.revision:<9} {format_key(kv.key)}  {what}"
-        value = [] if change.is_delete else format_value(kv.key, kv.value, show_secrets=show_secrets)
-        shown_value = cut(list(difference(before.get(kv.key, []), value)), LINES) if value else []
-        yield "\n    ".join([header, *shown_value])
-        before[kv.key] = value
+        if self._args.deleted:
+            option = f" --timeline {change.history}" if timeline.history > 1 else ""
+            return f"{header}  (before: --revision {change.revision - 1}{option})"
+        previous = self._swap_previous(change)
+        if change.is_delete:
+            return header
+        if previous is None and kv.version > 1 and self._query.since and not self._query.keys.is_prefix:
+            earlier = reader.previous(change)
+            previous = earlier.kv.value if earlier else None
+        before = [] if previous is None else self._lines(kv.key, previous)
+        return "\n    ".join([header, *cut(list(difference(before, self._lines(kv.key, kv.value))), LINES)])
 
+    def _lines(self, key: bytes, value: bytes) -> list[str]:
+        return format_value(key, value, show_secrets=self._args.show_secrets)
 
-def _as_json(changes: list[KeyChange], show_secrets: bool) -> Iterator[str]:
-    for change in changes:
-        kv, hidden = change.kv, is_secret(change.kv.key) and not show_secrets
+    def _swap_previous(self, change: KeyChange) -> bytes | None:
+        """Remember the value of a change, and return the key's previous value if it is known."""
+        key = change.kv.key
+        previous = self._previous.pop(key, None)
+        if previous is not None:
+            self._previous_bytes -= len(previous) + ENTRY_BYTES
+        if not change.is_delete:
+            value = self._previous[key] = change.kv.value
+            self._previous_bytes += len(value) + ENTRY_BYTES
+        while self._previous_bytes > REMEMBERED_BYTES:
+            self._previous_bytes -= len(self._previous.popitem(last=False)[1]) + ENTRY_BYTES
+        return previous
+
+    def _as_json(self, change: KeyChange) -> str:
+        kv, hidden = change.kv, is_secret(change.kv.key) and not self._args.show_secrets
         fields = {
             "at": format_utc_time(change.moment) if change.moment else None,
             "revision": change.revision,
+            "timeline": change.history,
             "key": b64encode(kv.key).decode(),
             "deleted": change.is_delete,
         }
         if not change.is_delete:
             value = HIDDEN if hidden else b64encode(kv.value).decode()
             fields |= {"version": kv.version, "create_revision": kv.create_revision, "lease": kv.lease, "value": value}
-        yield json.dumps(fields)
+        return json.dumps(fields)

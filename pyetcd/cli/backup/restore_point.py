@@ -6,36 +6,90 @@ import argparse
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import AbstractContextManager
+from pathlib import Path
 
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.change_files import Change
-from pyetcd.backup.restore_point import RestorePoint
+from pyetcd.backup.errors import BackupError, CorruptArchive, NotRestorable
+from pyetcd.backup.file_names import BaseSnapshot
+from pyetcd.backup.gaps import find_gaps
+from pyetcd.backup.restore_point import RestorePoint, open_with_fallback
+from pyetcd.backup.time_parser import parse_time
 from pyetcd.backup.time_to_revision import ResolvedRevision, revision_at
-from pyetcd.backup.times import format_duration, format_time, format_utc_time, now, parse_time
-from pyetcd.server.datadir.state_at_revision import PastState
+from pyetcd.backup.times import format_duration, format_time, format_utc_time, now
+from pyetcd.server.datadir.state_at_revision import PastState, read_revision_range
 
 LATEST = "latest"
 REFRESH_SECONDS = 0.2
 
 
+def open_requested(archive: Archive, args: argparse.Namespace) -> AbstractContextManager[RestorePoint]:
+    """Verify and open the restore point that ``--at``, or ``--revision`` and ``--timeline``, select.
+
+    If a snapshot is corrupt, another snapshot is used with a warning. Raises BackupError or OSError.
+    """
+    return open_with_fallback(archive, resolve_revision(archive, args), warn)
+
+
+def warn(text: str) -> None:
+    print(f"Warning: {text}.", file=sys.stderr, flush=True)
+
+
 def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevision:
-    """Return the revision to restore. For ``--at``, print to standard error how the time was interpreted."""
+    """Return the revision to restore, and print to standard error how the options were interpreted."""
+    timeline = archive.timeline
     if args.at is None:
-        return ResolvedRevision(args.revision)
+        history = args.timeline or timeline.history_of(args.revision)
+        if not args.timeline and len({each.history for each in timeline.bases}) > 1:
+            print(f"Restoring revision {args.revision} of timeline {history}.", file=sys.stderr, flush=True)
+        return ResolvedRevision(args.revision, history)
+    if args.timeline:
+        raise BackupError("cannot use --timeline with --at, because the time selects the timeline. Use --revision")
     current_time = now()
-    timestamp = archive.timeline.until if args.at == LATEST else parse_time(args.at, current_time)
-    age = format_duration(current_time - timestamp)
-    description = f"Restoring to {format_time(timestamp)} ({format_utc_time(timestamp)}), {age} ago"
-    print(description, end=": ", file=sys.stderr, flush=True)
-    resolved = revision_at(archive, timestamp)
+    latest = _latest(archive) if args.at == LATEST else None
+    timestamp = latest.moment if latest else parse_time(args.at, current_time)
+    age = format_duration(abs(current_time - timestamp)) + (" ago" if timestamp <= current_time else " from now")
+    print(f"Restoring to {format_time(timestamp)} ({format_utc_time(timestamp)}), {age}", end=": ", file=sys.stderr)
+    resolved = latest._replace(moment=0) if latest else revision_at(archive, timestamp)
     print(f"revision {resolved.revision}", file=sys.stderr, flush=True)
     return resolved
+
+
+def _latest(archive: Archive) -> ResolvedRevision:
+    """Return the newest restorable revision. Raises NotRestorable if the files of a newer revision were lost."""
+    timeline = archive.timeline
+    ranges = timeline.restorable_ranges()
+    if not ranges:
+        raise NotRestorable(f"the archive {archive.storage} has no snapshot, so nothing can be restored")
+    end = ranges[-1]
+    if (end.history, end.last) < timeline.newest:
+        gaps = find_gaps(timeline)
+        cause = gaps[-1].cause if gaps else "a snapshot is missing from the archive"
+        if any(timeline.losses) or not gaps or gaps[-1].is_damage:
+            raise NotRestorable(
+                f"cannot restore the latest revision: {cause}. "
+                f"To restore the newest intact data, use --revision {end.last} --timeline {end.history}"
+            )
+        warn(cause)
+    elif timeline.absent.revisions != timeline.losses.revisions:
+        warn(describe_early_end(archive))
+    return ResolvedRevision(end.last, end.history, end.until)
+
+
+def describe_early_end(archive: Archive) -> str:
+    """Explain why the manifest lists revisions after the last change file."""
+    return (
+        f"the backup had reached revision {archive.timeline.manifest.revisions[-1].last}, but the files end earlier. "
+        "This is normal in a copy that was made while the backup was running"
+    )
 
 
 class ProgressLine:
     """Shows the progress of a restore on a terminal.
 
-    A restore reads the changes twice: first to count the database pages, and then to write the pages.
+    A restore reads the changes up to three times: to find the compacted versions, to count the database pages, and to
+    write the pages.
     """
 
     def __init__(self) -> None:
@@ -53,9 +107,15 @@ class ProgressLine:
             print("\r", end="\033[K", file=sys.stderr, flush=True)
 
 
-def to_server_state(restore_point: RestorePoint, progress: ProgressLine | None = None) -> PastState:
-    """Convert a restore point to the form that the server uses to write a snapshot file or to serve the data."""
+def to_server_state(
+    restore_point: RestorePoint, progress: ProgressLine | None = None, *, is_dense: bool = False
+) -> PastState:
+    """Convert a restore point to the form that the server uses to write a snapshot file or to serve the data.
+
+    ``is_dense`` omits the history that the source had compacted. Raises CorruptArchive, BrokenFile or OSError.
+    """
     leases = restore_point.leases
+    check_snapshot_revision(restore_point.archive, restore_point.way.base, restore_point.base)
 
     def changes() -> Iterator[Change]:
         return progress.over(restore_point.changes(), restore_point.revision) if progress else restore_point.changes()
@@ -67,4 +127,11 @@ def to_server_state(restore_point: RestorePoint, progress: ProgressLine | None =
         restore_point.compacted,
         leases.seconds,
         leases.live_leases,
+        is_dense,
     )
+
+
+def check_snapshot_revision(archive: Archive, base: BaseSnapshot, path: Path) -> None:
+    """Raise CorruptArchive if an intact snapshot file is not the snapshot that its name describes."""
+    if (found := read_revision_range(path).revision) != base.revision:
+        raise CorruptArchive(f"{archive.path_of(base.name)} is corrupt: the file contains revision {found}")

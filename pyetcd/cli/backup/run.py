@@ -12,23 +12,25 @@ from types import FrameType
 import grpc
 
 from pyetcd.backup.metrics_port import serve_metrics
+from pyetcd.backup.recording.audit import Auditor
+from pyetcd.backup.recording.inventory import Inventory
 from pyetcd.backup.recording.maintenance import create_maintenance_thread
 from pyetcd.backup.recording.pinned_client import PinnedClient
 from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.storage.location import ArchiveLocation, Writable
-from pyetcd.backup.storage.storage import Storage
 from pyetcd.backup.times import format_duration, parse_retention
+from pyetcd.cli.access_flags import access_from_args, split_endpoints
 from pyetcd.cli.backup.archive import read_encryption_key
 from pyetcd.cli.backup.base_snapshot import BaseMaker
 from pyetcd.cli.backup.log import PlainLog
 from pyetcd.cli.backup.status import Status
-from pyetcd.cli.migrate.flags import access_from_args, split_endpoints
 from pyetcd.cli.shutdown_signals import SHUTDOWN_SIGNALS
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, details
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError, SourceLost
-from pyetcd.server.datadir.state_at_revision import read_revision_range
+from pyetcd.remote_cluster.first_contact import connect
+from pyetcd.server.datadir.state_at_revision import describe_snapshot, key_rows
 
 
 def run_backup(args: argparse.Namespace) -> int:
@@ -41,8 +43,10 @@ def run_backup(args: argparse.Namespace) -> int:
     with serve_metrics(args.metrics) as metrics, _recorder(args, location, log) as (recorder, writable):
         status = Status(recorder, writable.spool, log)
         metrics.register(status)
-        with _run_maintenance(location, writable.archive, retention, recorder):
+        with _run_maintenance(location, writable, retention, recorder):
             recorder.run(lambda: _after_each_second(status))
+        if writable.finish_uploads():
+            recorder.errors.attempt("saving the manifest", lambda: _save_final_manifest(recorder))
     status.report_shutdown()
     return 0
 
@@ -55,7 +59,14 @@ def _recorder(
     cluster, errors, stopped = _cluster_id(source, log), ErrorTracker(log, "backup"), Event()
     with location.writable(cluster, args.spool_bytes, errors, stopped.set) as writable:
         _stop_on_signals(stopped)
-        yield Recorder(source, cluster, writable.inbox, read_revision_range, errors, stopped), writable
+        inventory = Inventory(writable.archive)
+        yield Recorder(source, cluster, writable.inbox, inventory, describe_snapshot, errors, stopped), writable
+
+
+def _save_final_manifest(recorder: Recorder) -> None:
+    """Record that the archive is complete, so that readers notice even the loss of the last file."""
+    recorder.inventory.refresh(recorder.session.guard.position, is_stopped=True)
+    recorder.inventory.save()
 
 
 def _after_each_second(status: Status) -> None:
@@ -65,21 +76,27 @@ def _after_each_second(status: Status) -> None:
 
 
 @contextmanager
-def _run_maintenance(location: ArchiveLocation, archive: Storage, retention: int, recorder: Recorder) -> Iterator[None]:
+def _run_maintenance(
+    location: ArchiveLocation, writable: Writable, retention: int, recorder: Recorder
+) -> Iterator[None]:
     maker = BaseMaker(location.name, location.key)
-    work = create_maintenance_thread(archive, retention, maker, lambda: recorder.session.source_auth, recorder.errors)
+    work = create_maintenance_thread(writable.archive, retention, maker, key_rows, recorder)
+    auditor = Auditor(writable.archive, writable.spool, recorder)
+    auditor.start()
     work.start()
     try:
         yield
     finally:
         work.stop()
         maker.stop()
+        auditor.stop()
 
 
 def _cluster_id(source: ClusterClient, log: PlainLog) -> int:
     """Return the cluster ID, retrying until the cluster responds. Raises SourceError if it rejects the request."""
     while True:
         try:
+            connect(source)
             return int(source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header.cluster_id)
         except SourceLost as problem:
             log.warn("cannot reach the cluster yet; retrying", problem=problem)

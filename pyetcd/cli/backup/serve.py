@@ -14,10 +14,9 @@ from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.compressed_snapshots import open_snapshot
 from pyetcd.backup.errors import BackupError
 from pyetcd.backup.kubernetes.api_server import IsolatedAPIServer
-from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.cli.backup.archive import is_snapshot_file, open_storage
 from pyetcd.cli.backup.kubernetes import APIServerMonitor
-from pyetcd.cli.backup.restore_point import LATEST, resolve_revision, to_server_state
+from pyetcd.cli.backup.restore_point import LATEST, open_requested, to_server_state
 from pyetcd.cli.backup.serve_process import SERVING
 from pyetcd.cli.shutdown_signals import on_shutdown
 from pyetcd.cli.startup_error import report_fatal_exit
@@ -32,6 +31,7 @@ from pyetcd.server.process.serve import Process, serve
 from pyetcd.server.process.signals import end_process
 from pyetcd.server.restored_member import PastServer, in_memory, load_from
 from pyetcd.server.server import build
+from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest
 
 PEERS = "http://127.0.0.1:0"
 """The peer URL. The server has no peers, so any free port works."""
@@ -97,14 +97,15 @@ def _load_data(args: argparse.Namespace) -> tuple[int, MemoryState]:
             f"{args.archive} is a snapshot file, not an archive. To serve a snapshot file, use --at {LATEST}"
         )
     with open_snapshot(Path(args.archive)) as path:
+        if has_digest(str(path)):
+            check_digest(str(path))
         state = state_in(path)
         return state.revision, in_memory(state)
 
 
 def _load(archive: Archive, args: argparse.Namespace) -> tuple[int, MemoryState]:
-    resolved = resolve_revision(archive, args)
-    with open_restore_point(archive, archive.timeline.plan_restore(*resolved)) as found:
-        return resolved.revision, in_memory(to_server_state(found))
+    with open_requested(archive, args) as found:
+        return found.revision, in_memory(to_server_state(found))
 
 
 def _config(args: argparse.Namespace) -> tuple[Config, Logger]:

@@ -47,7 +47,7 @@ class Status(Collector):
 
         Otherwise, log the status periodically and whenever the backup enters a new phase.
         """
-        phase = self.recorder.session.has_base, bool(self.safe_until)
+        phase = self.recorder.session.base is not None, bool(self.safe_until)
         if sys.stderr.isatty():
             line = self._line()[: shutil.get_terminal_size().columns - 1]
             print(f"\r\033[K{line}", end="", file=sys.stderr, flush=True)
@@ -68,7 +68,7 @@ class Status(Collector):
 
     def _line(self) -> str:
         recorder, session = self.recorder, self.recorder.session
-        if not session.has_base:
+        if session.base is None:
             done = human_bytes(session.progress.done)
             return (
                 f"downloading the base snapshot ({done} so far); received changes up to revision {session.buffer.last}"

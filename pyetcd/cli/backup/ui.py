@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 import signal
 import threading
 from contextlib import closing
@@ -11,13 +12,12 @@ from pathlib import Path
 from pyetcd.backup.errors import BackupError, CorruptArchive
 from pyetcd.backup.storage.temp_snapshots import OpenFileCache
 from pyetcd.backup.ui.api import ArchiveAPI
-from pyetcd.backup.ui.index import Index
-from pyetcd.backup.ui.indexer import Indexer
+from pyetcd.backup.ui.key_history import ChangeFinder
 from pyetcd.backup.ui.server import BackupUIServer
+from pyetcd.backup.ui.view import ArchiveView
 from pyetcd.cli.backup.archive import open_storage
 from pyetcd.cli.backup.log import PlainLog
 from pyetcd.pb.kv_pb2 import KeyValue
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.server.datadir.state_at_revision import key_at, key_rows
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.webui.address import PageError
@@ -34,20 +34,18 @@ def _serve(args: argparse.Namespace, storage: OpenFileCache) -> None:
     stopped, log = threading.Event(), PlainLog()
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: stopped.set())
-    index = Index()
-    indexer = Indexer(storage, index, key_rows, ErrorTracker(log, "backup"))
-    api = ArchiveAPI(args.archive, indexer, index, _key_at)
+    view = ArchiveView(storage, key_rows)
+    options = "" if args.key_file is None else f" --encryption-key-file {shlex.quote(args.key_file)}"
+    api = ArchiveAPI(args.archive, options, view, ChangeFinder(view, _key_at))
     try:
         server = BackupUIServer(args.ui, api, lambda problem: log.error("a web UI request failed", problem=problem))
     except PageError as error:
         raise BackupError(str(error)) from None
-    indexer.start()
     print(
         f"{server.url} shows the archive {args.archive}. Open this URL in a browser. Press Ctrl-C to stop.", flush=True
     )
     stopped.wait()
     server.close()
-    indexer.stop()
 
 
 def _key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:

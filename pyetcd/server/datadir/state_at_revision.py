@@ -12,27 +12,29 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass, field
 from errno import EEXIST
-from itertools import takewhile
+from itertools import chain, islice, takewhile
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from pyetcd.durable_files import sync_directory
 from pyetcd.errors import naming
-from pyetcd.pb.kv_pb2 import KeyValue
+from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.state.lease.lease import Lease, from_record, record_key
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import SCHEDULED
 from pyetcd.state.mvcc.record import encode_tombstone, key_of_body
-from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_key, main_revision
+from pyetcd.state.mvcc.revision import from_key, main_key, main_revision
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader
+from pyetcd.storage.bbolt.snapshot_file import STORAGE_VERSION
 
 DELETE = 1
 PUT_BYTES = 17
 """The length of the row key of a put. The row key of a delete is one byte longer."""
 UNKNOWN_SECONDS = 60
 """The TTL for a lease that ended before its TTL could be queried."""
+NEWEST_CHANGES, NEWEST_BYTES = 32, 1 << 18
 
 
 class SnapshotRevisions(NamedTuple):
@@ -50,6 +52,28 @@ def read_revision_range(snapshot: Path) -> SnapshotRevisions:
     return SnapshotRevisions(max(last, compacted), compacted)  # the latest revision may have no row
 
 
+class SnapshotInfo(NamedTuple):
+    """The revisions and the storage version of a snapshot, and its last few changes in ascending order."""
+
+    revision: int
+    compacted: int
+    storage_version: str
+    newest_changes: list[Event]
+
+
+def describe_snapshot(snapshot: Path) -> SnapshotInfo:
+    """Read the metadata and the end of a snapshot file. Raises BrokenFile or OSError."""
+    events, size = list[Event](), 0
+    with BboltReader(str(snapshot)) as reader:
+        version = dict(reader.rows(Bucket.META)).get(STORAGE_VERSION, b"").decode(errors="replace")
+        for key, body in islice(reader.rows(Bucket.KEY, backwards=True), NEWEST_CHANGES):
+            if body and size < NEWEST_BYTES:
+                is_delete, kv = _decode_row(key, body)
+                events.insert(0, Event(type=Event.DELETE if is_delete else Event.PUT, kv=kv))
+                size += len(body)
+    return SnapshotInfo(*read_revision_range(snapshot), version, events)
+
+
 def key_rows(snapshot: Path) -> Iterator[tuple[bool, KeyValue]]:
     """Yield (is_delete, KeyValue) for every change in a snapshot file, in ascending order.
 
@@ -57,10 +81,20 @@ def key_rows(snapshot: Path) -> Iterator[tuple[bool, KeyValue]]:
     """
     with BboltReader(str(snapshot)) as reader:
         for key, body in reader.rows(Bucket.KEY):
-            kv, packed = KeyValue.FromString(body), from_key(key)
-            if packed & TOMBSTONE:
-                kv.mod_revision = main_revision(packed)
-            yield bool(packed & TOMBSTONE), kv
+            if body:
+                yield _decode_row(key, body)
+
+
+def _decode_row(key: bytes, body: bytes) -> tuple[bool, KeyValue]:
+    kv, is_delete = KeyValue.FromString(body), len(key) != PUT_BYTES
+    if is_delete:
+        kv.mod_revision = main_revision(from_key(key))
+    return is_delete, kv
+
+
+def _key_of(body: bytes) -> bytes:
+    """Return the key of a row. A restore with a revision bump leaves a row without a key."""
+    return key_of_body(body) if body else b""
 
 
 def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
@@ -73,7 +107,7 @@ def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
     with BboltReader(str(snapshot)) as reader:
         begin, end = main_key(revision), main_key(revision + 1)
         for row, body in takewhile(lambda each: each[0] < end, reader.rows_from(Bucket.KEY, begin)):
-            if len(row) == PUT_BYTES and key_of_body(body) == key:
+            if len(row) == PUT_BYTES and _key_of(body) == key:
                 found = KeyValue.FromString(body)
     return found
 
@@ -88,6 +122,7 @@ class PastState:
     - ``seconds`` maps lease IDs to granted TTLs. The TTLs of other leases come from the snapshot.
     - ``living`` receives the lease IDs in the snapshot, and returns the IDs that existed at the revision.
     - ``is_dense`` omits the rows that the compaction would remove.
+    - ``bump`` raises the revision by this amount and marks all earlier revisions as compacted, as etcdutl does.
     """
 
     snapshot: Path
@@ -97,6 +132,7 @@ class PastState:
     seconds: Mapping[int, int] = field(default_factory=dict)
     living: Callable[[Set[int]], Set[int]] = frozenset
     is_dense: bool = False
+    bump: int = 0
     _bound: dict[bytes, int] = field(default_factory=dict, init=False)
     _newest: dict[bytes, bytes] | None = field(default=None, init=False)
 
@@ -106,7 +142,8 @@ class PastState:
         Raises BrokenFile, OSError, or any exception from ``changes``.
         """
         if bucket == Bucket.KEY:
-            return self._dense_keys() if self.is_dense else self._keys()
+            marker = [(main_key(self.revision + self.bump), b"")] if self.bump else []
+            return chain(self._dense_keys() if self.is_dense else self._keys(), marker)
         with BboltReader(str(self.snapshot)) as reader:
             rows = [] if bucket == Bucket.ALARM else list(reader.rows(bucket))  # an alarm would block writes
         if bucket == Bucket.LEASE:
@@ -114,18 +151,20 @@ class PastState:
         return iter(self._with_compaction(rows) if bucket == Bucket.META else rows)
 
     def _with_compaction(self, rows: list[Row]) -> list[Row]:
-        return sorted({**dict(rows), SCHEDULED: main_key(self.compacted)}.items()) if self.compacted else rows
+        compacted = self.revision + self.bump if self.bump else self.compacted
+        return sorted({**dict(rows), SCHEDULED: main_key(compacted)}.items()) if compacted else rows
 
     def _dense_keys(self) -> Iterator[Row]:
         """Yield only the rows that compaction keeps: the rows after the compact revision, and the latest row of each
         key that existed at that revision.
         """
-        begin, stop = main_key(self.compacted), main_key(self.compacted + 1)
+        compacted = self.revision if self.bump else self.compacted
+        begin, stop = main_key(compacted), main_key(compacted + 1)
         if self._newest is None:
             old = takewhile(lambda row: row[0] < stop, self._keys())
-            self._newest = {key_of_body(body): key for key, body in old}
+            self._newest = {_key_of(body): key for key, body in old}
         for key, body in self._keys():
-            if key >= stop or (self._newest[key_of_body(body)] == key and (key >= begin or len(key) == PUT_BYTES)):
+            if key >= stop or (self._newest[_key_of(body)] == key and (key >= begin or len(key) == PUT_BYTES)):
                 yield key, body
 
     def _keys(self) -> Iterator[Row]:
@@ -191,10 +230,25 @@ def write_past(state: PastState, target: Path) -> None:
         try:
             write_snapshot(scratch, state.rows)
             _sync(scratch)
-            os.link(scratch, target)  # unlike a rename, this never replaces an existing file
+            _publish(scratch, target)
             sync_directory(target.parent)
         finally:
-            scratch.unlink()
+            scratch.unlink(missing_ok=True)
+
+
+def _publish(scratch: Path, target: Path) -> None:
+    """Give a complete file its final name. Unlike a plain rename, this never replaces an existing file."""
+    try:
+        os.link(scratch, target)
+    except FileExistsError:
+        raise
+    except OSError:  # Some file systems, such as SMB and exFAT, have no hard links.
+        os.close(os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600))
+        try:
+            os.replace(scratch, target)
+        except OSError:
+            target.unlink()
+            raise
 
 
 def check_not_exists(target: Path) -> None:

@@ -1,4 +1,4 @@
-"""Back up a three-member cluster while injecting faults into the backup process, cluster, network and bucket.
+"""Back up a three-member cluster while injecting faults into the process, cluster, network, clock and archive.
 
 usage: python -m tests.backup.faults [--seeds 20] [--first 1]
 
@@ -18,17 +18,19 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from tests.backup.faults.environment import FaultEnvironment
-from tests.backup.faults.events import ANYWHERE, OF_BUCKETS
+from tests.backup.faults.events import ANYWHERE, OF_BUCKETS, certificates_rotated, clock_moved, file_corrupted
 from tests.backup.faults.invariants import check_invariants
-from tests.backup.storage.object_store import ObjectStore
 
-EVENTS = 4
+EVENTS = 2
+"""The number of events that are drawn at random. Every seed also corrupts a file and moves the clock."""
 
 
 def run(seed: int, folder: Path) -> str:
-    with ObjectStore(folder / "store") as store, store.in_environment(), ExitStack() as stack:
-        world = FaultEnvironment(seed, folder, store, stack)
+    with ExitStack() as stack:
+        world = FaultEnvironment(seed, folder, stack)
         events = world.random.sample(ANYWHERE + OF_BUCKETS * bool(world.bucket), EVENTS)
+        events += [file_corrupted, clock_moved, *[certificates_rotated] * bool(world.tls)]
+        world.random.shuffle(events)
         print(f"seed {seed}: {world}: {', '.join(each.__name__ for each in events)}", flush=True)
         for event in events:
             world.load.write_more(20)

@@ -9,9 +9,10 @@ from contextlib import suppress
 
 import grpc
 
-from tests.backup.archiver import PATIENCE
+from tests.backup.archiver import PATIENCE, backup
 from tests.backup.faults.environment import FaultEnvironment
 from tests.backup.storage.bad_gateway import DOWN, FLAKY, GOOD
+from tests.migrate.workload import until
 
 
 def _sleep_randomly(world: FaultEnvironment) -> None:
@@ -50,10 +51,10 @@ def source_partitioned(world: FaultEnvironment) -> None:
 
 def redirected_to_other_cluster(world: FaultEnvironment) -> None:
     for proxy in world.proxies:
-        proxy.lead(world.other.endpoint)
+        proxy.lead(world.other_target)
     _sleep_randomly(world)
-    for proxy, member in zip(world.proxies, world.members, strict=True):
-        proxy.lead(member.endpoint)
+    for proxy, target in zip(world.proxies, world.targets, strict=True):
+        proxy.lead(target)
 
 
 def compacted_while_down(world: FaultEnvironment) -> None:
@@ -91,6 +92,86 @@ def replaced_while_paused(world: FaultEnvironment) -> None:
     _start(world)
     os.kill(frozen.pid, signal.SIGCONT)
     assert frozen.process.wait(PATIENCE) == 1 and "has taken over the lock" in frozen.log_text(), frozen.log_text()
+
+
+def certificates_rotated(world: FaultEnvironment) -> None:
+    """Replace the servers' CA, and renew the client certificate after a period with an expired certificate."""
+    assert world.tls is not None
+    world.tls.expire_client_certificate()
+    world.tls.replace_server_authority()
+    source_partitioned(world)
+    world.tls.renew_client_certificate()
+    world.catch_up()
+
+
+def clock_moved(world: FaultEnvironment) -> None:
+    """Set the clock ahead and then correct it. A process that starts in between believes the wrong time."""
+    world.clock.shift(world.random.choice((30, 3600, 86400, 365 * 86400)))
+    is_restarted = world.random.random() < 0.5
+    if is_restarted:
+        world.archiver.kill()
+        _start(world)
+    _sleep_randomly(world)
+    if is_restarted:
+        world.clock_changes += 1
+    else:
+        assert world.archiver.metric("safe_until_timestamp_seconds") <= time.time() + 1, "the time is in the future"
+    world.clock.shift(0)
+    if is_restarted:
+        assert until(lambda: world.archiver.read().timeline.restorable_ranges()[-1].history > 1), "no new timeline"
+    assert until(lambda: world.archiver.read().timeline.until <= time.time() * 1000 + 1000), "the time stays ahead"
+
+
+def file_corrupted(world: FaultEnvironment) -> None:
+    """Damage the last change file or the last snapshot. The check must fail, and the backup must recover."""
+    world.may_compact, world.gateway.faults = False, GOOD
+    world.load.write_more(20)
+    world.catch_up()
+    world.random.choice((_damage_last_change_file, _damage_last_snapshot))(world)
+    world.may_compact = True
+
+
+def _damage(world: FaultEnvironment, name: str) -> bytes:
+    """Change a byte of a file, truncate the file or delete it. Return the original contents."""
+    data = world.read_raw(name)
+    at = world.random.randrange(len(data))
+    damaged = world.random.choice((data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :], data[:at], None))
+    world.write_raw(name, damaged)
+    return data
+
+
+def _stop(world: FaultEnvironment) -> None:
+    world.gateway.faults = GOOD
+    assert world.archiver.stop() == 0, world.archiver.log_text()
+
+
+def _assert_check_fails(world: FaultEnvironment, name: str) -> None:
+    checked = backup("check", *world.archiver.words)
+    assert checked.returncode == 1, f"the check accepted the damaged file {name}: {checked.stdout}"
+
+
+def _damage_last_change_file(world: FaultEnvironment) -> None:
+    world.load.write_more(1)
+    world.catch_up()  # The last file now has only revisions that the source has not compacted.
+    _stop(world)
+    name = world.archiver.read().timeline.changes[-1].name
+    _damage(world, name)
+    _assert_check_fails(world, name)
+    _start(world)
+    world.catch_up()
+
+
+def _damage_last_snapshot(world: FaultEnvironment) -> None:
+    _stop(world)
+    base = world.archiver.read().timeline.bases[-1]
+    data = _damage(world, base.name)
+    _assert_check_fails(world, base.name)
+    _start(world)
+    assert until(lambda: world.archiver.read().timeline.bases[-1].moment > base.moment), "no new snapshot was taken"
+    _stop(world)
+    if base.name in world.archiver.read().timeline.manifest.files:  # Otherwise, the snapshot has expired.
+        world.write_raw(base.name, data)
+    _start(world)
 
 
 ANYWHERE = [

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from base64 import b64encode
 from io import BytesIO
+from itertools import combinations
 from pathlib import Path
 
 import pytest
@@ -104,3 +105,14 @@ def test_decrypted_snapshot_is_private_and_created_once(tmp_path: Path) -> None:
         assert first == second and first.parent.stat().st_mode & 0o777 == 0o700
     storage.close()
     assert not first.parent.exists()
+
+
+def test_any_range_of_an_encrypted_file_can_be_decrypted_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ciphers, "CHUNK_BYTES", 4)
+    for plain in (b"0123456789", b"01234567"):
+        data = b"".join(CIPHER.encrypt("file", BytesIO(plain)))
+        for start, end in combinations(range(len(plain) + 1), 2):
+            found = CIPHER.decrypt_range(
+                "file", lambda at, size, data=data: data[at : at + size], start, end - start, ""
+            )
+            assert found == plain[start:end]

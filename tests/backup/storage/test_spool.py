@@ -75,6 +75,13 @@ def test_spool_directory_with_unrelated_files_is_rejected_and_unchanged(tmp_path
     ("url", "said"),
     [
         ("ftp://127.0.0.1/a", "unsupported archive location"),
+        ("s3:/backups/etcd", "unsupported archive location"),
+        ("s3:backups/etcd", "unsupported archive location"),
+        ("s3://", "unsupported archive location"),
+        ("me@127.0.0.1:/srv/etcd", "begin the path with ./"),
+        ("me:hush@127.0.0.1:/srv/etcd", "begin the path with ./"),
+        ("$HOME/etcd", "did not expand"),
+        ("", "is empty"),
         ("ftp://me:hush@127.0.0.1", "must not contain credentials"),
     ],
 )
@@ -82,3 +89,12 @@ def test_invalid_archive_url_is_rejected_without_showing_credentials(url: str, s
     with pytest.raises(BackupError, match=said) as refusal:
         ArchiveLocation(url)
     assert "hush" not in str(refusal.value)
+
+
+def test_home_directory_is_expanded_and_local_names_with_colons_are_accepted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    for text, name in {"~/etcd": "etcd", "./s3:x": "s3:x", "etcd-2026-12-23T10:31": "etcd-2026-12-23T10:31"}.items():
+        assert ArchiveLocation(text).name == str(tmp_path / name)

@@ -9,14 +9,18 @@ from typing import NamedTuple
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.change_files import iter_changes
 from pyetcd.backup.errors import CorruptArchive, NotRestorable
+from pyetcd.backup.file_names import BaseSnapshot, ChangeFile
+from pyetcd.backup.gaps import Gap, find_gaps
+from pyetcd.backup.key_index import KeyIndex, index_name
 from pyetcd.backup.restore_point import open_restore_point
+from pyetcd.backup.times import format_time
 from pyetcd.cli.backup.check.findings import Findings
-from pyetcd.cli.backup.restore_point import to_server_state
+from pyetcd.cli.backup.restore_point import check_snapshot_revision, describe_early_end, to_server_state
 from pyetcd.pb.backup_pb2 import SourceHash
 from pyetcd.server.restored_member import in_memory
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BrokenFile
-from pyetcd.storage.bbolt.snapshot_file import check_digest, read_status
+from pyetcd.storage.bbolt.snapshot_file import read_status
 
 MAX_HASHES = 5
 """The maximum number of hashes to compare, spread over the archive. Each comparison restores a database in memory."""
@@ -40,10 +44,36 @@ def check_archive(archive: Archive, findings: Findings) -> None:
     timeline = archive.timeline
     findings.report_step(f"{len(timeline.bases)} snapshots", _check_snapshots(archive))
     findings.report_step(f"{len(timeline.changes)} change files", _check_change_files(archive, hashes.append))
+    gaps = find_gaps(timeline)
+    for problem in (*archive.problems, *_check_indexes(archive), *_missing_files(archive, gaps)):
+        findings.fail(problem)
+    if timeline.absent.revisions != timeline.losses.revisions:
+        findings.print_result("-", describe_early_end(archive))
     if not findings.problems:
         _compare(archive, [each for each in hashes if is_comparable(archive, each.answer, each.history)], findings)
-    for gap in timeline.gaps():
-        findings.print_result("gap", gap.cause)
+    for gap in gaps:
+        if not gap.is_damage:
+            findings.print_result("gap", gap.cause)
+
+
+def _missing_files(archive: Archive, gaps: list[Gap]) -> Iterator[str]:
+    losses = archive.timeline.losses
+    for file in (*losses.snapshots, *losses.empty_files):
+        yield f"{archive.path_of(file.name)} is missing"
+    for span in losses.revisions:
+        yield f"the change file with revisions {span.first} to {span.last} is missing"
+    if not any(losses):  # The archive has no manifest, or the files were lost before the manifest was saved.
+        yield from (f"{gap.cause} (after {format_time(gap.since)})" for gap in gaps if gap.is_damage)
+
+
+def _check_indexes(archive: Archive) -> Iterator[str]:
+    files: list[BaseSnapshot | ChangeFile] = [*archive.timeline.bases, *archive.timeline.changes]
+    for name in map(index_name, files):
+        try:
+            if name in archive.sizes:
+                KeyIndex(archive.storage.read(name), archive.path_of(name))
+        except CorruptArchive as damage:
+            yield f"{damage}. Delete this index, and the backup process will rebuild it"
 
 
 def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> bool:
@@ -69,8 +99,8 @@ def _compare(archive: Archive, hashes: list[RecordedHash], findings: Findings) -
 def _check_snapshots(archive: Archive) -> Iterator[str]:
     for base in archive.timeline.bases:
         try:
-            with archive.storage.opened(base.name) as path:
-                check_digest(str(path))
+            with archive.snapshot(base) as path:
+                check_snapshot_revision(archive, base, path)
                 read_status(str(path))
         except (BrokenFile, CorruptArchive) as damage:
             yield str(damage)
@@ -78,7 +108,7 @@ def _check_snapshots(archive: Archive) -> Iterator[str]:
 
 def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], object]) -> Iterator[str]:
     """Read all change files and yield their errors. Call ``on_hash`` for each hash that they contain."""
-    for changes in archive.timeline.changes:
+    for changes in (*archive.timeline.changes, *archive.timeline.redundant):
         try:
             for path, block in archive.blocks(changes):
                 for answer in block.hashes:

@@ -53,10 +53,9 @@ def _check_archive(archive: Archive, args: argparse.Namespace, findings: Finding
 
 def _newest_state(archive: Archive, target: Path) -> Path:
     timeline = archive.timeline
-    ends = [(each.history, each.last) for each in timeline.changes] + [each[:2] for each in timeline.bases]
-    history, revision = max(ends, default=(0, 1))
+    history, revision = timeline.newest
     with open_restore_point(archive, timeline.plan_restore(revision, history)) as found:
-        write_past(to_server_state(found), target)
+        write_past(to_server_state(found, is_dense=True), target)
     return target
 
 

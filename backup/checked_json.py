@@ -1,0 +1,32 @@
+"""The archive's JSON files, each of which has a checksum of its other fields."""
+
+from __future__ import annotations
+
+import json
+import zlib
+from collections.abc import Mapping, Set
+from typing import Any
+
+from .errors import CorruptArchive
+
+CHECKSUM = "checksum"
+
+
+def encode_json(fields: Mapping[str, Any]) -> bytes:
+    """Return the contents of a JSON file with these fields and their checksum."""
+    return json.dumps({**fields, CHECKSUM: zlib.crc32(json.dumps(fields).encode())}).encode() + b"\n"
+
+
+def decode_json(data: bytes, path: str, legacy_fields: Set[str] = frozenset()) -> dict[str, Any]:
+    """Return the fields of a JSON file, including its checksum. Raises CorruptArchive.
+
+    Earlier versions wrote no checksum, so a file that has only ``legacy_fields`` is accepted without a checksum.
+    """
+    try:
+        fields: dict[str, Any] = json.loads(data)
+        content = {name: value for name, value in fields.items() if name != CHECKSUM}
+    except (ValueError, AttributeError, RecursionError):
+        raise CorruptArchive(f"{path} is corrupt: the file does not contain a JSON object") from None
+    if not (fields and fields.keys() <= legacy_fields) and encode_json(content) != data:
+        raise CorruptArchive(f"{path} is corrupt: checksum mismatch")
+    return fields

@@ -1,0 +1,149 @@
+"""Find the gaps of an archive, and the cause of each gap."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from enum import StrEnum
+from itertools import pairwise
+from typing import NamedTuple
+
+from .file_names import ChangeFile
+from .timeline import RestorableRange, Timeline
+
+
+class GapKind(StrEnum):
+    """The cause of a gap."""
+
+    COMPACTED = "compacted"
+    LATE = "late"
+    RESTORED = "source_restored"
+    CLOCK = "clock_changed"
+    MISSING_CHANGES = "missing_change_file"
+    MISSING_SNAPSHOT = "missing_snapshot"
+    NO_SNAPSHOT = "no_snapshot_yet"
+
+
+CAUSES = {
+    GapKind.COMPACTED: "they were compacted before the backup received them",
+    GapKind.LATE: "the changes in this period arrived late, so their times are unknown; restore with --revision",
+    GapKind.RESTORED: "the source cluster was restored from an older backup, so a new timeline starts",
+    GapKind.CLOCK: "the clock of the backup machine was changed, so a new timeline starts",
+    GapKind.MISSING_CHANGES: "a change file is missing from the archive",
+    GapKind.MISSING_SNAPSHOT: "a snapshot is missing from the archive",
+    GapKind.NO_SNAPSHOT: "the archive has no snapshot for this period yet",
+}
+
+
+class Gap(NamedTuple):
+    """A period for which the archive cannot restore a point in time.
+
+    Revisions ``first`` to ``last`` of ``history`` are lost. If ``last`` is less than ``first``, only times are unknown.
+    """
+
+    since: int
+    until: int
+    kind: GapKind
+    history: int
+    first: int = 1
+    last: int = 0
+
+    @property
+    def cause(self) -> str:
+        """A human-readable reason for the gap."""
+        lost = f"revisions {self.first} to {self.last} are lost: " if self.last >= self.first else ""
+        return lost + CAUSES[self.kind]
+
+    @property
+    def is_damage(self) -> bool:
+        """Whether the archive once had the data of this gap."""
+        return self.kind in (GapKind.MISSING_CHANGES, GapKind.MISSING_SNAPSHOT)
+
+
+def find_gaps(timeline: Timeline) -> list[Gap]:
+    """Return the gaps, oldest first."""
+    ranges, breaks = timeline.restorable_ranges(), list(_breaks(timeline))
+    gaps = [_between(timeline, breaks, *pair) for pair in pairwise(ranges)]
+    gaps += _at_the_ends(timeline, breaks, ranges)
+    for each in breaks:  # A later snapshot can have the revisions that no change file has, but not their times.
+        if any(span.history == each.history and span.first <= each.first <= each.last <= span.last for span in ranges):
+            kind = each.kind if each.is_damage else GapKind.LATE
+            gaps.append(Gap(each.since, each.until, kind, each.history))
+    starts = {each.since for each in (*gaps, *breaks)}
+    for run in timeline.runs:
+        for at, file in enumerate(run):
+            if file.late and file.since not in starts:  # A long backlog spans several files with the same start time.
+                starts.add(file.since)
+                gaps.append(Gap(file.since, _next_mark(run, at), GapKind.LATE, file.history))
+    return sorted(gaps, key=lambda gap: (gap.history, gap.since))
+
+
+def _next_mark(run: list[ChangeFile], start: int) -> int:
+    """Return the first time at which a file ends, after the start time of the file at position ``start``."""
+    since = run[start].since
+    return next((run[at].until for at in range(start, len(run)) if run[at].until > since), since)
+
+
+def _breaks(timeline: Timeline) -> Iterator[Gap]:
+    """Yield a gap for each discontinuity between two change files.
+
+    When the backup process itself has to skip revisions, it starts the next file at the exact time at which the
+    previous file ends. Any other discontinuity comes from a lost file or from a change of the clock.
+    """
+    for run, following in pairwise(timeline.runs):
+        before, after = run[-1], following[0]
+        is_chained = after.since == before.until
+        lost = [
+            each
+            for each in timeline.losses.revisions
+            if (before.history, before.last) < (each.history, each.first) < (after.history, after.first)
+        ]
+        if before.history != after.history:
+            is_cut = lost or any(
+                each.history in (before.history, after.history) for each in timeline.losses.empty_files
+            )
+            unchained = GapKind.MISSING_CHANGES if is_cut else GapKind.CLOCK
+            yield Gap(before.until, after.until, GapKind.RESTORED if is_chained else unchained, after.history)
+        elif is_chained and not lost:
+            until = _next_mark(following, 0)
+            yield Gap(before.until, until, GapKind.COMPACTED, after.history, before.last + 1, after.first - 1)
+        else:
+            until = max(after.since, before.until)
+            yield Gap(before.until, until, GapKind.MISSING_CHANGES, after.history, before.last + 1, after.first - 1)
+
+
+def _between(timeline: Timeline, breaks: list[Gap], before: RestorableRange, after: RestorableRange) -> Gap:
+    if before.history != after.history:
+        kinds = [each.kind for each in breaks if each.history == after.history and each.last < each.first]
+        return Gap(before.until, after.since, kinds[0] if kinds else GapKind.RESTORED, after.history)
+    first, last = before.last + 1, after.first - 1
+    kind = _damage(timeline, breaks, after.history, first, last) or GapKind.COMPACTED
+    return Gap(before.until, after.since, kind, after.history, first, last)
+
+
+def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableRange]) -> Iterator[Gap]:
+    """Yield the gaps before the first and after the last restorable range of each history."""
+    spans = [*timeline.stored_revisions, *timeline.losses.revisions]
+    for history in sorted({each.history for each in spans}):
+        first = min(each.first for each in spans if each.history == history)
+        last = max(each.last for each in spans if each.history == history)
+        files = [each for run in timeline.runs if run[0].history == history for each in (run[0], run[-1])]
+        since, until = (files[0].since, files[-1].until) if files else (timeline.until, timeline.until)
+        own = [each for each in ranges if each.history == history]
+        if own and first < own[0].first and (kind := _damage(timeline, breaks, history, first - 1, own[0].first - 1)):
+            yield Gap(since, own[0].since, kind, history, first, own[0].first - 1)
+        if not own or own[-1].last < last:
+            first, since = (own[-1].last + 1, own[-1].until) if own else (first, since)
+            kind = _damage(timeline, breaks, history, first if own else first - 1, last) or GapKind.NO_SNAPSHOT
+            yield Gap(since, max(since, until), kind, history, first, last)
+
+
+def _damage(timeline: Timeline, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
+    """Return the kind of file whose loss explains why these revisions cannot be restored, or None."""
+    missing = [(each.history, each.first, each.last) for each in breaks if each.is_damage]
+    if any(own == history and low <= last and high >= first for own, low, high in missing + timeline.losses.revisions):
+        return GapKind.MISSING_CHANGES
+    if any(
+        each.history == history and each.oldest <= last and each.revision >= first for each in timeline.losses.snapshots
+    ):
+        return GapKind.MISSING_SNAPSHOT
+    return None

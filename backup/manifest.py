@@ -1,0 +1,88 @@
+"""The manifest, which records what an archive must contain, so that readers notice the loss of a file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from .checked_json import decode_json, encode_json
+from .errors import CorruptArchive
+
+MANIFEST = "manifest.json"
+
+
+class RevisionSpan(NamedTuple):
+    """The revisions from ``first`` to ``last`` of one history."""
+
+    history: int
+    first: int
+    last: int
+
+
+class SourcePosition(NamedTuple):
+    """A Raft index of the source cluster, and a revision that the cluster reported after it had reached that index."""
+
+    history: int = 0
+    raft_index: int = 0
+    revision: int = 0
+
+
+class Manifest(NamedTuple):
+    """The contents of ``manifest.json``.
+
+    Attributes:
+        revisions: The revisions that were stored in change files.
+        files: The names of the files whose loss leaves no hole in the revisions, such as snapshots.
+        is_stopped: Whether the backup process shut down cleanly. Otherwise, the manifest in a copy of the archive can
+            be newer than the other files of the copy.
+        source: The last known position of the source cluster.
+    """
+
+    revisions: tuple[RevisionSpan, ...] = ()
+    files: frozenset[str] = frozenset()
+    is_stopped: bool = False
+    source: SourcePosition = SourcePosition()
+
+    def encode(self) -> bytes:
+        return encode_json(
+            {
+                "revisions": self.revisions,
+                "files": sorted(self.files),
+                "stopped": self.is_stopped,
+                "source": self.source,
+            }
+        )
+
+
+def decode_manifest(data: bytes, path: str) -> Manifest:
+    """Parse the contents of ``manifest.json``. Raises CorruptArchive."""
+    fields = decode_json(data, path)
+    try:
+        revisions = tuple(RevisionSpan(*each) for each in fields["revisions"])
+        return Manifest(revisions, frozenset(fields["files"]), fields["stopped"], SourcePosition(*fields["source"]))
+    except (KeyError, TypeError):
+        raise CorruptArchive(f"{path} is corrupt: the file is not a manifest") from None
+
+
+def union(spans: Iterable[RevisionSpan]) -> tuple[RevisionSpan, ...]:
+    """Return the same revisions as sorted spans that neither overlap nor touch."""
+    merged: list[RevisionSpan] = []
+    for span in sorted(each for each in spans if each.last >= each.first):
+        if merged and merged[-1].history == span.history and span.first <= merged[-1].last + 1:
+            merged[-1] = merged[-1]._replace(last=max(merged[-1].last, span.last))
+        else:
+            merged.append(span)
+    return tuple(merged)
+
+
+def difference(spans: Iterable[RevisionSpan], removed: Iterable[RevisionSpan]) -> Iterator[RevisionSpan]:
+    """Yield the parts of ``spans`` that are not in ``removed``."""
+    holes = union(removed)
+    for history, first, last in spans:
+        for hole in holes:
+            if hole.history == history and hole.first <= last and hole.last >= first:
+                if hole.first > first:
+                    yield RevisionSpan(history, first, hole.first - 1)
+                first = hole.last + 1
+        if first <= last:
+            yield RevisionSpan(history, first, last)

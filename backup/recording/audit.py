@@ -1,0 +1,132 @@
+"""Check continuously that the archive can restore its newest revision, and request a new snapshot if it cannot."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+
+from pyetcd.remote_cluster.supervised_thread import Supervised
+
+from ..archive import Archive
+from ..errors import ArchiveFileMissing, ArchiveMismatch, CorruptArchive
+from ..file_names import BaseSnapshot, ChangeFile
+from ..gaps import GapKind, find_gaps
+from ..storage.spool import Spool
+from ..storage.storage import Storage
+from ..timeline import Timeline
+from .recorder import Recorder
+
+DIRECTORY_SECONDS, BUCKET_SECONDS = (3.0, 10.0), (10.0, 6 * 3600.0)
+"""The minimum intervals between listings and between checksum verifications. A bucket charges for each request."""
+MAX_LISTING_SECONDS = 100.0
+IDLE_FACTOR = 100
+"""Each task pauses at least this many times as long as it ran, so that a large archive uses little CPU time."""
+
+
+class Auditor:
+    """Lists the archive on one thread, and verifies the files of the newest revision on another thread.
+
+    ``storage`` is the archive itself, and ``spool`` holds the files that are not uploaded yet.
+    """
+
+    def __init__(self, storage: Storage, spool: Spool | None, recorder: Recorder) -> None:
+        self._storage = storage
+        self._spool = spool
+        self._recorder = recorder
+        self._corrupt: dict[str, str] = {}
+        self._known_gaps: set[tuple[GapKind, int, int]] | None = None
+        self._has_verified = False
+        listing, verifying = BUCKET_SECONDS if spool else DIRECTORY_SECONDS
+        self._threads = [
+            _Paced("checking that the archive is complete", self.check_listing, recorder, listing, MAX_LISTING_SECONDS),
+            _Paced("verifying the archive's checksums", self.verify_files, recorder, verifying, max(verifying, 3600)),
+        ]
+
+    def start(self) -> None:
+        for each in self._threads:
+            each.start()
+
+    def stop(self) -> None:
+        for each in self._threads:
+            each.stop()
+        self._threads[0].has_ended(1)
+
+    def check_listing(self) -> None:
+        """Update the manifest, and react to missing and corrupt files. Raises BackupError or OSError."""
+        session, written = self._recorder.session, self._recorder.writer.newest_file
+        base, timeline = session.base, self._list()
+        if self._new_gaps(timeline) or (base and not _can_restore(timeline, base, written)):
+            timeline = self._list()  # A listing can miss a file that is being created.
+            self._report(timeline)
+            if base and session.base is base and not _can_restore(timeline, base, written):
+                ranges = timeline.restorable_ranges()
+                problem = next(reversed(self._corrupt.values()), f"a file is missing from {self._storage}")
+                session.replace_base(problem, ranges[-1].until if ranges else 0)
+        self._recorder.inventory.save()
+
+    def verify_files(self) -> None:
+        """Verify the checksums of the files that restore the newest revision. Raises BackupError or OSError."""
+        archive = Archive(self._storage)
+        history, revision = archive.timeline.newest
+        if plan := next(archive.timeline.plans(revision, history), None):
+            snapshots = [plan.base] * self._has_verified  # The session verifies its snapshot at startup.
+            files: Iterable[BaseSnapshot | ChangeFile] = [*snapshots, *filter(plan.needs, plan.changes)]
+            for file in files:
+                try:
+                    with suppress(ArchiveFileMissing):  # The file was merged, or the next listing will lack it.
+                        archive.verify(file)
+                except CorruptArchive as damage:
+                    self._corrupt[file.name] = str(damage)
+        self._has_verified = True
+
+    def _list(self) -> Timeline:
+        """Return the timeline of the archive and the spool, as if the corrupt files were missing."""
+        recorder = self._recorder
+        queued = self._spool.local.waiting() if self._spool else {}  # This order cannot miss a file in transit.
+        try:
+            names = queued.keys() | recorder.inventory.refresh(recorder.session.guard.position).keys()
+        except (ArchiveMismatch, CorruptArchive):
+            recorder.is_readable = False
+            raise
+        recorder.is_readable = True
+        for name in self._corrupt.copy().keys() - names:
+            del self._corrupt[name]
+        manifest = recorder.inventory.manifest._replace(is_stopped=True)
+        return Timeline(names - self._corrupt.copy().keys(), None, manifest)
+
+    def _new_gaps(self, timeline: Timeline) -> dict[tuple[GapKind, int, int], str]:
+        gaps = {(each.kind, each.history, each.first): each.cause for each in find_gaps(timeline) if each.is_damage}
+        if self._known_gaps is None:  # The recorder has counted the gaps that existed at startup.
+            self._known_gaps = set(gaps)
+        return {gap: cause for gap, cause in gaps.items() if gap not in self._known_gaps}
+
+    def _report(self, timeline: Timeline) -> None:
+        gaps = self._new_gaps(timeline)
+        self._known_gaps = (self._known_gaps or set()) | gaps.keys()
+        for cause in gaps.values():
+            self._recorder.report_gap(cause)
+
+
+def _can_restore(timeline: Timeline, base: BaseSnapshot, written: ChangeFile | None) -> bool:
+    """Return whether the last written revision can be restored from ``base`` or from a newer snapshot."""
+    revision = max(base.revision, written.last if written and written.history == base.history else 0)
+    return any(
+        plan.base.moment >= base.moment and not any(map(plan.needs, timeline.losses.empty_files))
+        for plan in timeline.plans(revision, base.history)
+    )
+
+
+class _Paced(Supervised):
+    """Repeats a step with a pause that grows with the duration of the step."""
+
+    def __init__(self, name: str, step: Callable[[], object], recorder: Recorder, least: float, most: float) -> None:
+        super().__init__(name, step, recorder.errors)
+        self._least, self._most = least, most
+
+    def turn(self) -> float:
+        started = time.monotonic()
+        super().turn()
+        if self.stands_still:
+            return min(self._least, BUCKET_SECONDS[0])
+        return max(self._least, min(self._most, IDLE_FACTOR * (time.monotonic() - started)))

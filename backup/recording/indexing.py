@@ -1,0 +1,42 @@
+"""Add a key index for each large file of the archive, including the files that earlier versions wrote."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+
+from ..archive import Archive
+from ..errors import CorruptArchive
+from ..file_names import BaseSnapshot, ChangeFile
+from ..key_index import INDEX_PREFIX, Rows, build_index, index_name
+from ..storage.storage import Storage
+from .merge import SMALL_BYTES, is_unmerged
+
+MIN_SNAPSHOT_BYTES = 4 << 20
+MIN_REVISIONS = 1000
+"""A small change file is indexed only if it has this many revisions."""
+ROUND_SECONDS = 20.0
+"""The time after which a call starts no further index, so that a large backlog does not delay retention."""
+
+
+def add_indexes(storage: Storage, rows: Rows) -> None:
+    """Index the newest files that have no index, and delete unused indexes. Raises BackupError or OSError."""
+    archive, deadline = Archive(storage), time.monotonic() + ROUND_SECONDS
+    for name in archive.sizes:
+        if name.startswith(INDEX_PREFIX) and name.removeprefix(INDEX_PREFIX) not in archive.sizes:
+            storage.remove(name)
+    files: list[BaseSnapshot | ChangeFile] = [*archive.timeline.changes, *archive.timeline.bases]
+    for file in reversed(files):
+        if index_name(file) not in archive.sizes and needs_index(file, archive.sizes[file.name]):
+            if time.monotonic() > deadline:
+                return
+            with suppress(CorruptArchive):  # Without an index, every reader of the file reports the corruption.
+                storage.write(index_name(file), build_index(archive, file, rows).data)
+
+
+def needs_index(file: BaseSnapshot | ChangeFile, size: int) -> bool:
+    """Return whether a file is too large to be read for every query, and will not be merged soon."""
+    if isinstance(file, BaseSnapshot):
+        return size >= MIN_SNAPSHOT_BYTES
+    count = file.last - file.first + 1
+    return count > 0 and (size > SMALL_BYTES or count >= MIN_REVISIONS) and not is_unmerged(file, size)

@@ -1,0 +1,114 @@
+"""Keep the archive's manifest up to date."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+from contextlib import suppress
+from threading import Lock
+
+from ..archive import LATEST, Archive
+from ..file_names import BaseSnapshot, ChangeFile, parse_name
+from ..key_index import INDEX_PREFIX
+from ..manifest import MANIFEST, Manifest, RevisionSpan, SourcePosition, union
+from ..storage.ownership import require_metadata
+from ..storage.storage import Storage
+from ..timeline import Timeline
+
+SAVE_SECONDS = 30.0
+"""The interval at which the manifest is saved if only its revisions and change files have changed."""
+
+
+class Inventory:
+    """Remembers every file that has been seen in the archive, until retention deletes the file.
+
+    The manifest is derived from listings, so it never names a file that has not reached the archive. The constructor
+    and the methods raise BackupError or OSError.
+    """
+
+    def __init__(self, storage: Storage) -> None:
+        self._storage = storage
+        self._lock = Lock()
+        self._saved: Manifest | None = None
+        self._save_due = 0.0
+        timeline = Archive(storage).timeline
+        losses, last = timeline.losses, timeline.last
+        # The next session records all leases again, which replaces any lost file at the end that had no changes.
+        lost_files = [each for each in losses.empty_files if last and each.until < last.until]
+        self.manifest = Manifest(
+            union([*timeline.stored_revisions, *losses.revisions]),
+            _names(timeline, [*losses.snapshots, *lost_files]),
+            source=timeline.manifest.source,
+        )
+
+    def refresh(self, source: SourcePosition | None = None, *, is_stopped: bool = False) -> dict[str, int]:
+        """List the archive, add the new files to the manifest, and return the size of each file by name."""
+        with self._lock:
+            require_metadata(self._storage)
+            sizes = self._storage.sizes()
+            timeline = Timeline(sizes, None, self.manifest)
+            files = _names(timeline, [*timeline.absent.snapshots, *timeline.absent.empty_files])
+            self.manifest = Manifest(
+                union([*self.manifest.revisions, *timeline.stored_revisions]),
+                files | (sizes.keys() & {LATEST}),
+                is_stopped,
+                source or self.manifest.source,
+            )
+            if MANIFEST not in sizes:
+                self._saved = None
+            return sizes
+
+    def save(self) -> None:
+        """Write the manifest if it has an important change, or if it has not been written recently."""
+        with self._lock:
+            saved = self._saved
+            is_due = saved != self.manifest and time.monotonic() >= self._save_due
+            if saved is None or is_due or _essentials(saved) != _essentials(self.manifest):
+                self._write()
+
+    def forget_file(self, name: str) -> None:
+        """Stop expecting a file that is about to be deleted."""
+        with self._lock:
+            self.manifest = self.manifest._replace(files=self.manifest.files - {name})
+
+    def delete_expired(self, start: BaseSnapshot, names: Iterable[str]) -> None:
+        """Delete these files with their indexes, and forget everything before the archive's new ``start``."""
+        with self._lock:
+            kept = [
+                RevisionSpan(history, max(first, start.revision + 1) if history == start.history else first, last)
+                for history, first, last in self.manifest.revisions
+                if history >= start.history
+            ]
+            files = [name for name in self.manifest.files if not is_expired(parse_name(name), start)]
+            self.manifest, self._saved = self.manifest._replace(revisions=union(kept), files=frozenset(files)), None
+            with suppress(OSError):  # On a full disk, the manifest can be written only after the deletions.
+                self._write()
+            indexes = {name for name in self._storage.sizes() if name.startswith(INDEX_PREFIX)}
+            for name in names:
+                self._storage.remove(name)
+                if INDEX_PREFIX + name in indexes:
+                    self._storage.remove(INDEX_PREFIX + name)
+
+    def _write(self) -> None:
+        self._storage.write(MANIFEST, self.manifest.encode())
+        self._saved, self._save_due = self.manifest, time.monotonic() + SAVE_SECONDS
+
+
+def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> bool:
+    """Return whether an archive that starts at the revision and the time of ``start`` no longer needs a file."""
+    if file is None or file.history != start.history:
+        return file is not None and file.history < start.history
+    if isinstance(file, ChangeFile):
+        return file.last <= start.revision and file.until <= start.moment
+    return (file.revision, file.moment) < (start.revision, start.moment) and file.moment <= start.moment
+
+
+def _names(timeline: Timeline, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
+    """Return the names of the files whose loss leaves no hole in the revisions."""
+    files = [*timeline.bases, *(each for each in timeline.changes if each.last < each.first), *lost]
+    return frozenset(each.name for each in files)
+
+
+def _essentials(manifest: Manifest) -> tuple[object, ...]:
+    snapshots = {name for name in manifest.files if isinstance(parse_name(name), BaseSnapshot)}
+    return snapshots, manifest.is_stopped, manifest.source.history, bool(manifest.source.raft_index)

@@ -1,0 +1,77 @@
+"""Find the point at which a restarted backup process continues its archive."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from ..archive import Archive
+from ..change_files import decode_file
+from ..errors import CorruptArchive
+from ..file_names import BaseSnapshot, ChangeFile
+from ..time_to_revision import RevisionTimestamp, read_marks
+from .buffer import RECENT_BYTES, ChangeBuffer
+
+RECENT_FILES = 16
+"""The maximum number of change files that are read to find the newest changes."""
+
+
+def repair_end(archive: Archive, report: Callable[[ChangeFile, CorruptArchive], object]) -> Archive:
+    """Cut off the corrupt data at the end of the archive, so that those changes are read from the source again.
+
+    ``report`` is called for each corrupt file. Returns a new listing. Raises BackupError or OSError.
+    """
+    while newest := archive.timeline.last:
+        try:
+            archive.verify(newest)
+            break
+        except CorruptArchive as damage:
+            report(newest, damage)
+        if _save_intact_blocks(archive, newest) != newest:
+            archive.storage.remove(newest.name)
+        archive = Archive(archive.storage)
+    return archive
+
+
+def _save_intact_blocks(archive: Archive, file: ChangeFile) -> ChangeFile | None:
+    """Write the intact blocks at the start of a corrupt file to a new file, and return the new file."""
+    intact, size = None, 0
+    with suppress(CorruptArchive):
+        data = archive.storage.read(file.name)
+        for end, block in decode_file(data, file, file.name):
+            intact, size = file._replace(last=block.last, until=block.marked_at[-1]), end
+    if intact:
+        archive.storage.write(intact.name, data[:size])
+    return intact
+
+
+def resume_point(archive: Archive) -> tuple[ChangeBuffer, BaseSnapshot | None] | None:
+    """Return a buffer that continues the newest history, and the snapshot that can restore the end of that history.
+
+    Returns None if that history has no files. Raises BackupError or OSError.
+    """
+    timeline = archive.timeline
+    history, newest = timeline.history, timeline.last
+    bases = [each for each in timeline.bases if each.history == history]
+    if newest is None or newest.history != history:
+        if not bases:
+            return None
+        base = bases[-1]
+        return ChangeBuffer(history, base.revision, RevisionTimestamp(base.moment, base.revision)), base
+    opening = read_marks(block for _, block in archive.blocks(newest))[-1]
+    if timeline.idle_marker:
+        opening = max(opening, RevisionTimestamp(timeline.idle_marker.until, newest.last))
+    buffer = ChangeBuffer(history, newest.last, opening, _newest_changes(archive))
+    plan = next(timeline.plans(max([newest.last, *(each.revision for each in bases)]), history), None)
+    return buffer, plan.base if plan else None
+
+
+def _newest_changes(archive: Archive) -> list[bytes]:
+    """Return the last archived changes as serialized WatchResponses, which are used to recognize the source."""
+    found: list[bytes] = []
+    with suppress(CorruptArchive):
+        for file in [each for each in reversed(archive.timeline.runs[-1]) if each.last >= each.first][:RECENT_FILES]:
+            found[:0] = [block.changes for _, block in archive.blocks(file) if block.changes]
+            if sum(map(len, found)) >= RECENT_BYTES:
+                break
+    return found

@@ -1,0 +1,90 @@
+"""Recognize a source cluster that was restored from an older backup, even though its cluster ID is unchanged."""
+
+from __future__ import annotations
+
+import threading
+
+import grpc
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.pb.kv_pb2 import Event
+from pyetcd.remote_cluster.client import WATCH, ClusterClient
+
+from ..manifest import SourcePosition
+from .buffer import ChangeBuffer
+
+WATCH_SECONDS = 30.0
+
+
+class TimelineChanged(Exception):
+    """The source was restored from an older backup, so it now reuses revision numbers for different changes."""
+
+
+class SourceGuard:
+    """Checks that the source cluster still has the history that ``buffer`` continues.
+
+    A restore ends every watch. Therefore, ``is_confirmed`` is set from a successful check until the next watch ends,
+    and responses from the source are recorded only during that time.
+    """
+
+    def __init__(self, source: ClusterClient, buffer: ChangeBuffer, position: SourcePosition) -> None:
+        self.is_confirmed = threading.Event()
+        is_known = position.history == buffer.history
+        self.position = position if is_known else SourcePosition(buffer.history, 0, buffer.last)
+        self._source = source
+        self._buffer = buffer
+
+    def record(self, raft_index: int, revision: int) -> None:
+        """Remember a Raft index, and the result of a linearizable read that was sent after the index was reported."""
+        if not self.position.raft_index or raft_index - revision >= self.position.raft_index - self.position.revision:
+            self.position = self.position._replace(raft_index=raft_index, revision=revision)
+
+    def check(self) -> None:
+        """Raise TimelineChanged if the source was restored. Also raises SourceError or grpc.RpcError."""
+        self.check_position()
+        expected = self._buffer.recent_changes()
+        start = max(expected[0].kv.mod_revision - 1, 1) if expected else 0
+        while expected := [each for each in expected if each.kv.mod_revision > start]:
+            start = self._compare_changes(start, expected)
+
+    def _compare_changes(self, start: int, expected: list[Event]) -> int:
+        """Check that a watch from revision ``start`` has the expected events. Return the revision to continue from.
+
+        The keys are not read with Range. If one transaction deleted and re-created a key, and the cluster was compacted
+        at that revision, a read of the key crashes etcd.
+        """
+        last, missing = expected[-1].kv.mod_revision, {each.SerializeToString() for each in expected}
+        create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=start, fragment=True)
+        request = rpc.WatchRequest(create_request=create).SerializeToString()
+        call = self._source.stream(WATCH, iter([request]), timeout=WATCH_SECONDS)
+        try:
+            for response in map(rpc.WatchResponse.FromString, call):
+                if response.compact_revision > start:
+                    return response.compact_revision
+                if response.canceled:  # The main watch fails in the same way, and reports the reason.
+                    break
+                missing -= {each.SerializeToString() for each in response.events if each.kv.mod_revision <= last}
+                if not missing:
+                    break
+                if response.events and response.events[-1].kv.mod_revision >= last + response.fragment:
+                    raise TimelineChanged
+        except grpc.RpcError as error:
+            if error.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:  # A slow member must not stop the backup.
+                raise
+        finally:
+            call.cancel()
+        return last
+
+    def check_position(self) -> None:
+        """Check that the revision has not decreased, and has not grown faster than the Raft log.
+
+        Each revision needs a log entry. A restore starts a new log, and ``--bump-revision`` adds revisions without
+        log entries, so this check works even if the restored cluster has overtaken and compacted the old revisions.
+        """
+        known, last = self.position, self._buffer.last
+        header = self._source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
+        if header.revision < max(last, known.revision):
+            raise TimelineChanged
+        status = self._source.status()
+        is_comparable = status.raftIndex and status.header.member_id == header.member_id  # Another member may lag.
+        if is_comparable and status.raftIndex - known.raft_index < header.revision - known.revision:
+            raise TimelineChanged

@@ -1,0 +1,42 @@
+"""Validate the environment variables of an object store. obstore panics on a value that HTTP cannot carry."""
+
+from __future__ import annotations
+
+import os
+import re
+
+from ...errors import BackupError
+
+PREFIXES = {"s3": "AWS_", "gs": "GOOGLE_", "az": "AZURE_"}
+_URL = re.compile(
+    r"https?://([\w.-]+|\[[0-9a-f:.]+\])(:(?P<port>\d{1,5}))?(/[\w./~%+=:@,-]*)?", re.ASCII | re.IGNORECASE
+)
+_RULES = (
+    (
+        r"AWS_ENDPOINT(_URL(_S3|_STS)?)?|AZURE_(STORAGE_)?ENDPOINT|GOOGLE_BASE_URL",
+        _URL,
+        "a URL such as https://HOST:PORT",
+    ),
+    (
+        r"AWS_(DEFAULT_)?REGION|AZURE_STORAGE_ACCOUNT_NAME",
+        re.compile(r"[\w.-]*", re.ASCII),
+        "only letters, digits and hyphens",
+    ),
+    (
+        r"AWS_(ACCESS_KEY_ID|SECRET_ACCESS_KEY|(SESSION_)?TOKEN)|AZURE_STORAGE_(ACCOUNT_KEY|ACCESS_KEY|TOKEN)",
+        re.compile(r"[ -~]*"),
+        "only printable ASCII characters, without a line break",
+    ),
+)
+"""Each rule has a pattern for the names of variables, a pattern for their valid values, and a description of those."""
+
+
+def check_settings(url: str) -> None:
+    """Raise BackupError if a variable for the store of this URL is invalid. The message omits the secret value."""
+    prefix = PREFIXES[url.partition(":")[0]]
+    for name, value in os.environ.items():
+        for names, valid, expected in _RULES:
+            if name.startswith(prefix) and re.fullmatch(names, name):
+                found = valid.fullmatch(value)
+                if not found or int(found.groupdict().get("port") or 0) > 0xFFFF:
+                    raise BackupError(f"cannot open {url}: the variable {name} is invalid. It must contain {expected}")

@@ -1,0 +1,41 @@
+"""Count the changes over time, for the timeline of the web UI."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from contextlib import suppress
+from itertools import pairwise
+
+from ..errors import CorruptArchive
+from ..file_names import ChangeFile
+from ..key_index import index_name
+from .view import ArchiveView
+
+BARS = 240
+READ_BYTES = 32 << 20
+"""The total size of the files without an index that are read. Changes in other such files are spread evenly."""
+
+
+def count_revisions(view: ArchiveView, since: int, until: int) -> list[int]:
+    """Return the number of revisions in each of BARS equal intervals. Only files that span many bars are read."""
+    counts, budget = [0] * BARS, READ_BYTES
+    edges = [since + (until - since) * part // BARS for part in range(BARS + 1)]
+    for file, first, last in view.segments:
+        if not isinstance(file, ChangeFile) or file.until < since or file.since > until:
+            continue
+        start, end = (min(BARS - 1, max(0, bisect_right(edges, at) - 1)) for at in (file.since, file.until))
+        duration, total = file.until - file.since, last - first + 1
+        if duration * BARS <= until - since:
+            counts[end] += total
+            continue
+        own_edges = edges[start : end + 2]
+        before = [first - 1 + total * min(duration, max(0, edge - file.since)) // duration for edge in own_edges]
+        budget -= 0 if index_name(file) in view.archive.sizes else view.archive.sizes[file.name]
+        if budget >= 0 and end - start > 1:
+            with suppress(CorruptArchive):  # Selecting a time in this file shows the error.
+                index = view.index(file)
+                arrived = (bisect_right(index.moments, edge) for edge in own_edges)
+                before = [index.revisions[count - 1] if count else first - 1 for count in arrived]
+        for bar, (low, high) in enumerate(pairwise(before), start):
+            counts[bar] += high - low
+    return counts

@@ -1,0 +1,191 @@
+"""A view of an archive that reads key indexes on demand, so that the cost of a request follows the selected time."""
+
+from __future__ import annotations
+
+import time
+from bisect import bisect_left, bisect_right
+from collections import OrderedDict
+from functools import cached_property
+from typing import NamedTuple
+
+from ..archive import Archive
+from ..errors import BackupError, CorruptArchive
+from ..file_names import BaseSnapshot, ChangeFile
+from ..gaps import find_gaps
+from ..key_index import DELETED, KeyIndex, Rows, build_index, read_index
+from ..segments import Segment, list_segments
+from ..storage.storage import Storage
+from ..timeline import RestorableRange, RestorePlan
+
+LISTING_SECONDS = 2.0
+CACHED_INDEX_BYTES = 48 << 20
+"""The limit for the stored size of the cached indexes. In memory, an index is about three times as large."""
+CACHED_STATES = 3
+REVISION_BITS = 44
+
+
+class Step(NamedTuple):
+    """A revision of one history."""
+
+    history: int
+    revision: int
+
+    @property
+    def number(self) -> int:
+        """The number that identifies this step in requests. Later steps have larger numbers."""
+        return (self.history - 1 << REVISION_BITS) + self.revision
+
+    @classmethod
+    def from_number(cls, number: int) -> Step:
+        history, revision = divmod(max(number, 0), 1 << REVISION_BITS)
+        return cls(history + 1, revision)
+
+
+class State:
+    """The keys that exist at a step. ``entries`` maps each key to its revision, value size and value checksum."""
+
+    def __init__(self, entries: dict[bytes, tuple[int, int, int]]) -> None:
+        self.entries = entries
+
+    @cached_property
+    def keys(self) -> list[bytes]:
+        return sorted(self.entries)
+
+
+class ArchiveView:
+    """The restorable states of an archive. ``rows`` reads a snapshot file.
+
+    This class is not thread-safe. Its methods raise BackupError or OSError.
+    """
+
+    def __init__(self, storage: Storage, rows: Rows) -> None:
+        self._storage = storage
+        self._rows = rows
+        self._indexes: OrderedDict[str, KeyIndex] = OrderedDict()
+        self._index_bytes = 0
+        self._states: OrderedDict[Step, State] = OrderedDict()
+        self.list_files()
+
+    def list_files(self) -> None:
+        started = time.monotonic()
+        self.archive = Archive(self._storage)
+        timeline = self.archive.timeline
+        self.segments, self.gaps = list_segments(timeline), find_gaps(timeline)
+        self._ranges = timeline.restorable_ranges()
+        self._listing_due = started + max(LISTING_SECONDS, 20 * (time.monotonic() - started))
+
+    def refresh(self) -> None:
+        """List the files again, unless the listing is recent."""
+        if time.monotonic() >= self._listing_due:
+            self.list_files()
+
+    @property
+    def ranges(self) -> list[RestorableRange]:
+        """The restorable ranges. There is at least one."""
+        if not self._ranges:
+            raise BackupError(f"the archive {self._storage} has no restorable data yet")
+        return self._ranges
+
+    def index(self, file: BaseSnapshot | ChangeFile) -> KeyIndex:
+        """Return the index of a file. If the archive has no index for the file, the whole file is read."""
+        if file.name not in self._indexes:
+            found = read_index(self.archive, file) or build_index(self.archive, file, self._rows)
+            self._index_bytes += len(found.data)
+            while self._indexes and self._index_bytes > CACHED_INDEX_BYTES:
+                self._index_bytes -= len(self._indexes.popitem(last=False)[1].data)
+            self._indexes[file.name] = found
+        self._indexes.move_to_end(file.name)
+        return self._indexes[file.name]
+
+    # -- steps and times ---------------------------------------------------------------------------------------------
+
+    def restorable(self, step: Step) -> Step:
+        """Return the last restorable step at or before ``step``, or else the first restorable step."""
+        for each in reversed(self.ranges):
+            if (each.history, each.first) <= step:
+                return min(step, Step(each.history, each.last))
+        return Step(*self.ranges[0][:2])
+
+    def segments_until(self, step: Step) -> list[Segment]:
+        """Return the segments that start at or before a step. The last segment is cut off at the step."""
+        found = self.segments[: bisect_right(self.segments, step, key=lambda each: (each.file.history, each.first))]
+        if found and found[-1].file.history == step.history and found[-1].last > step.revision:
+            found[-1] = found[-1]._replace(last=step.revision)
+        return found
+
+    def step_at(self, timestamp: int) -> Step:
+        """Return the last restorable revision that had arrived at ``timestamp``, or else the first one."""
+        covering = [each for each in self.ranges if each.since <= timestamp <= each.until]
+        earlier = [each for each in self.ranges if each.until < timestamp]
+        span = (covering or earlier or self.ranges[:1])[-1]
+        revision = span.last if timestamp >= span.until else self._last_arrived(span, timestamp)
+        return Step(span.history, max(revision, span.first))
+
+    def _last_arrived(self, span: RestorableRange, timestamp: int) -> int:
+        """Return the last revision that had arrived at a time within a range."""
+        for file, first, last in reversed(self.segments_until(Step(span.history, span.last))):
+            if file.history != span.history or last < span.first:
+                break
+            if isinstance(file, BaseSnapshot):
+                if first <= span.first or file.moment <= timestamp:
+                    return last
+            elif file.since <= timestamp and (arrived := bisect_right(self.index(file).moments, timestamp)):
+                return min(last, self.index(file).revisions[arrived - 1])
+        return span.first
+
+    def moment_of(self, step: Step) -> tuple[int, bool]:
+        """Return the arrival time of a step and True, or else the value of ``undated_moment`` and False."""
+        file = self.segments_until(step)[-1].file
+        if isinstance(file, BaseSnapshot):
+            return self.undated_moment(file), False
+        index = self.index(file)
+        return index.moments[min(bisect_left(index.revisions, step.revision), len(index.moments) - 1)], True
+
+    def undated_moment(self, base: BaseSnapshot) -> int:
+        """Return a time before which a snapshot's changes happened, or 0 for the first snapshot of the archive."""
+        return 0 if base == self.segments[0].file else base.moment
+
+    # -- states ------------------------------------------------------------------------------------------------------
+
+    def state(self, step: Step) -> State:
+        """Return the keys at a restorable step. If a file is corrupt, another snapshot is tried."""
+        if step not in self._states:
+            timeline, damage = self.archive.timeline, list[CorruptArchive]()
+            timeline.plan_restore(step.revision, step.history)
+            for plan in timeline.plans(step.revision, step.history):
+                try:
+                    self._states[step] = self._replay(plan)
+                    break
+                except CorruptArchive as problem:
+                    damage.append(problem)
+            else:
+                raise damage[0]
+        self._states.move_to_end(step)
+        if len(self._states) > CACHED_STATES:
+            self._states.popitem(last=False)
+        return self._states[step]
+
+    def _replay(self, plan: RestorePlan) -> State:
+        """Apply the indexes of a plan. A cached state between the snapshot and the revision replaces the snapshot."""
+        base, entries = plan.base, dict[bytes, tuple[int, int, int]]()
+        usable = [
+            each for each in self._states if (base.history, base.revision) <= each <= (base.history, plan.revision)
+        ]
+        if usable:
+            known, entries = max(usable).revision, self._states[max(usable)].entries.copy()
+        else:
+            known = min(base.revision, plan.revision)
+            self._apply(entries, base, 0, known)
+        for file in plan.changes:
+            if (last := min(file.last, plan.revision)) > known:
+                self._apply(entries, file, known + 1, last)
+                known = last
+        return State({key: entry for key, entry in entries.items() if entry[1] != DELETED})
+
+    def _apply(
+        self, entries: dict[bytes, tuple[int, int, int]], file: BaseSnapshot | ChangeFile, first: int, last: int
+    ) -> None:
+        index = self.index(file)
+        part = index.positions(first, last)
+        columns = zip(index.revisions[part], index.sizes[part], index.checksums[part], strict=True)
+        entries.update(zip(index.keys()[part], columns, strict=True))

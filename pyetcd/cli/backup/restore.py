@@ -1,0 +1,57 @@
+"""The ``pyetcd backup restore`` command, which writes a snapshot file for a point in time."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from pathlib import Path
+
+from pyetcd.backup.archive import Archive, with_archive
+from pyetcd.backup.errors import BackupError
+from pyetcd.cli.backup.archive import open_storage
+from pyetcd.cli.backup.restore_point import ProgressLine, open_requested, to_server_state, warn
+from pyetcd.server.datadir.state_at_revision import check_not_exists, write_past
+
+USUAL_BUMP = 1_000_000_000
+
+
+def restore(args: argparse.Namespace) -> int:
+    """Write the snapshot file, and explain how to use it. Raises BackupError, BrokenFile or OSError."""
+    if bool(args.bump_revision) != args.mark_compacted:
+        raise BackupError(
+            "--bump-revision and --mark-compacted must be used together, "
+            f"as in --bump-revision {USUAL_BUMP} --mark-compacted"
+        )
+    target = Path(os.path.expanduser(args.output))
+    check_not_exists(target)
+    revision, highest = with_archive(open_storage(args), lambda archive: _write(archive, args, target))
+    print(
+        f"Wrote {target}. To create a data directory from it, use 'pyetcd snapshot restore' or 'etcdutl snapshot "
+        "restore'."
+    )
+    if not args.bump_revision:
+        bump = USUAL_BUMP * (1 + (highest - revision + USUAL_BUMP // 2) // USUAL_BUMP)
+        print(
+            "If the restored cluster replaces a cluster that clients have used, add "
+            f"'--bump-revision {bump} --mark-compacted' to that command. Otherwise, clients that have seen later "
+            "revisions miss changes, and a running Kubernetes API server keeps listing objects that no longer exist."
+        )
+    elif revision + args.bump_revision <= highest:
+        warn(
+            f"the restored cluster starts at revision {revision + args.bump_revision}, but clients may have seen "
+            f"revision {highest}. Restore again with a larger --bump-revision"
+        )
+    else:
+        print(f"The restored cluster starts at revision {revision + args.bump_revision}, with no earlier history.")
+    return 0
+
+
+def _write(archive: Archive, args: argparse.Namespace, target: Path) -> tuple[int, int]:
+    """Write the file. Return the restored revision, and the highest revision in the archive."""
+    with open_requested(archive, args) as found:
+        state = to_server_state(found, ProgressLine(), is_dense=True)
+        state.bump = args.bump_revision
+        write_past(state, target)
+    timeline = archive.timeline
+    ends = [each.last for each in timeline.stored_revisions] + [each.revision for each in timeline.bases]
+    return found.revision, max(ends)

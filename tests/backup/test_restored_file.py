@@ -1,0 +1,85 @@
+"""The file that ``pyetcd backup restore`` writes is compact, and can replace a cluster that clients have used."""
+
+from __future__ import annotations
+
+import os
+from errno import EPERM
+from pathlib import Path
+
+import pytest
+from pyetcd.backup.file_names import BaseSnapshot
+
+from pyetcd.cli.main import main
+from pyetcd.server.datadir.state_at_revision import key_rows, read_revision_range, state_in, write_past
+from tests.backup.recorded import NOON, Recording, Source
+from tests.backup.restored_data import restored_etcd, values_in
+from tests.migrate.workload import Client
+
+BUMP = ["--bump-revision=1000", "--mark-compacted"]
+Output = pytest.CaptureFixture[str]
+
+
+@pytest.fixture
+def archive(tmp_path: Path) -> Path:
+    """Return an archive of revisions 2 to 11 of one key, which the source compacted at revision 10 afterward."""
+    recording = Recording(Source(), tmp_path / "archive")
+    for number in range(10):
+        recording.second((b"k", b"%d" % number))
+    recording.buffer.compacted(10)
+    recording.second()
+    return tmp_path / "archive"
+
+
+def restore(archive: Path, *options: str) -> Path:
+    target = archive.with_suffix(".db")
+    assert main(["backup", "restore", str(archive), f"--output={target}", *options]) == 0
+    return target
+
+
+@pytest.mark.parametrize(("at", "first"), [("latest", 10), (f"@{NOON // 1000 + 9}", 2)])
+def test_restored_file_omits_the_history_that_the_source_had_compacted(archive: Path, at: str, first: int) -> None:
+    assert next(key_rows(restore(archive, f"--at={at}")))[1].mod_revision == first
+
+
+def test_restore_explains_bump_revision(archive: Path, capsys: Output) -> None:
+    restore(archive, "--revision=5")
+    assert "--bump-revision 1000000000 --mark-compacted" in capsys.readouterr().out
+
+
+def test_bump_that_stays_below_an_archived_revision_causes_a_warning(archive: Path, capsys: Output) -> None:
+    assert read_revision_range(restore(archive, "--revision=5", "--bump-revision=2", "--mark-compacted")) == (7, 7)
+    assert "clients may have seen revision 11" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("option", BUMP)
+def test_bump_revision_and_mark_compacted_require_each_other(archive: Path, option: str, capsys: Output) -> None:
+    assert main(["backup", "restore", str(archive), "--at=latest", f"--output={archive}.db", option]) == 1
+    assert "must be used together" in capsys.readouterr().err
+
+
+@pytest.mark.all
+def test_etcd_starts_at_the_bumped_revision(archive: Path, tmp_path: Path) -> None:
+    with restored_etcd(restore(archive, "--revision=5", *BUMP), tmp_path / "etcd") as etcd:
+        client = Client(etcd.endpoint)
+        assert [(kv.value, kv.mod_revision) for kv in client.get_all().kvs] == [(b"3", 5)]
+        assert client.put(b"k", b"new") == 1006
+
+
+def test_snapshot_of_a_bumped_cluster_is_restored_and_has_no_nameless_key(archive: Path, tmp_path: Path) -> None:
+    bumped = Recording(Source(), tmp_path / "bumped")
+    bumped.storage.remove(BaseSnapshot(1, 1, 0, 2, NOON).name)
+    name = BaseSnapshot(1, 1005, 1005, 2, NOON).name
+    write_past(state_in(restore(archive, "--revision=5", *BUMP)), tmp_path / "bumped" / name)
+    again = restore(tmp_path / "bumped", "--at=latest")
+    assert [kv.key for _, kv in key_rows(again)] == [b"k"] and read_revision_range(again).revision == 1005
+
+
+def test_backup_and_restore_work_without_hard_links_and_chmod(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def unsupported(*_: object, **__: object) -> None:
+        raise OSError(EPERM, os.strerror(EPERM))
+
+    for name in ("link", "chmod"):
+        monkeypatch.setattr(os, name, unsupported)
+    Recording(Source(), tmp_path / "archive").second((b"k", b"v"))
+    assert values_in(restore(tmp_path / "archive", "--at=latest")) == {b"k": b"v"}
+    assert sorted(each.name for each in tmp_path.iterdir()) == ["archive", "archive.db"]

@@ -1,0 +1,106 @@
+"""The web UI shows the correct state for every point in time of an archive."""
+
+from __future__ import annotations
+
+import tempfile
+from pathlib import Path
+
+import pytest
+from hypothesis import given, settings
+from pyetcd.backup.recording.merge import merge_small_files
+from pyetcd.backup.storage.storage import Storage
+from pyetcd.backup.ui.api import ArchiveAPI
+from pyetcd.backup.ui.key_history import ChangeFinder
+from pyetcd.backup.ui.listing import PAGE, keys_at, keys_changed
+from pyetcd.backup.ui.view import ArchiveView, Step
+
+from pyetcd.server.datadir.state_at_revision import key_at, key_rows
+from tests.backup.random_histories import STEPS, replay
+from tests.backup.recorded import NOON, Recording, Source, State
+from tests.backup.restored_data import restore, values_in
+from tests.examples import examples
+
+
+class UI:
+    """The objects behind the web UI of an archive."""
+
+    def __init__(self, storage: Storage) -> None:
+        self.view = ArchiveView(storage, key_rows)
+        self.finder = ChangeFinder(self.view, key_at)
+        self.api = ArchiveAPI(str(storage), "", self.view, self.finder)
+
+    def values_at(self, step: Step) -> dict[bytes, bytes]:
+        """Return the keys and values that the web UI shows at a step."""
+        keys = keys_at(self.view, self.finder, step).keys
+        return {key: self.finder.read_value(next(self.finder.versions(key, step))) for key in keys}
+
+
+def values(state: State) -> dict[bytes, bytes]:
+    return {key: kv.value for key, kv in state.items()}
+
+
+@settings(max_examples=examples(40))
+@given(steps_made=STEPS)
+def test_ui_has_the_correct_keys_and_values_at_every_revision(steps_made: list[tuple[str, object]]) -> None:
+    with tempfile.TemporaryDirectory() as folder:
+        source, recording, lost = replay(steps_made, Path(folder, "archive"))
+        ui = UI(recording.storage)
+        for revision in range(2, source.revision + 1):
+            step = ui.view.restorable(Step(1, revision))
+            assert step.revision == revision or revision in lost
+            assert ui.values_at(step) == values(source.states[step.revision])
+            for key in {b"a", b"b", b"c"} - source.states[step.revision].keys():
+                assert all(each.is_deleted for each in list(ui.finder.versions(key, step))[:1])
+
+
+@pytest.mark.all
+def test_ui_follows_growing_archive_while_files_are_merged(tmp_path: Path) -> None:
+    recording = Recording(Source(), tmp_path / "archive")
+    ui = UI(recording.storage)
+    for number in range(230):
+        recording.second((b"k%d" % (number % 7), b"%d" % number))
+        if number % 57 == 1:
+            merge_small_files(recording.storage)
+            ui.view.list_files()
+            assert ui.values_at(ui.view.step_at(recording.source.now)) == values(recording.source.states[-1])
+    assert [ui.view.step_at(NOON + 1000 * second + 500).revision for second in (0, 50, 229)] == [1, 51, 230]
+    assert sum(ui.api.timeline({})["counts"]) == 230
+
+
+def test_ui_shows_both_timelines_and_its_commands_restore_the_shown_revision(tmp_path: Path) -> None:
+    source = Source()
+    source.write([(b"kept", b"1"), (b"changed", b"old")])
+    recording = Recording(source, tmp_path / "archive")
+    recording.second((b"changed", b"new"), (b"lost", b"1"))
+    restored = Source(source.now + 1000, source.events[:3], source.states[:3], source.times[:3])
+    restored.write([(b"changed", b"NEW")])  # the same revision and size as in the first timeline
+    recording.new_timeline(restored, is_restored=True)
+    recording.second((b"later", b"1"))
+    ui = UI(recording.storage)
+    before, last = ui.view.step_at(source.now), ui.view.step_at(restored.now)
+    assert ui.values_at(last) == {b"kept": b"1", b"changed": b"NEW", b"later": b"1"}
+    assert ui.values_at(before) == {b"kept": b"1", b"changed": b"new", b"lost": b"1"}
+    changed = {each.name: each.what for each in keys_changed(ui.view, ui.finder, before, last).page(b"")[0]}
+    assert changed == {b"changed": "changed", b"lost": "deleted", b"later": "new"}
+    assert keys_at(ui.view, ui.finder, last, with_deleted=True).describe(b"lost").what == "deleted"
+    for step in (before, last):
+        options = ui.api.keys({"step": str(step.number)})["place"]["words"].replace("n ", "n=").replace("e ", "e=")
+        assert values_in(restore(tmp_path / "archive", *options.split())) == ui.values_at(step)
+
+
+def test_key_listing_counts_prefixes_and_paginates(tmp_path: Path) -> None:
+    source, keys = Source(), [b"/registry/pods/shop/%04d" % number for number in range(2 * PAGE + 50)]
+    source.write([(key, b"x") for key in (*keys, b"/registry/pods/other")])
+    ui = UI(Recording(source, tmp_path / "archive").storage)
+    listing = keys_at(ui.view, ui.finder, Step(1, 2))
+    assert listing.descend_single_groups(b"") == b"/registry/pods/"
+    below, following = listing.page(b"/registry/pods/")
+    assert [each[:2] for each in below] == [(b"/registry/pods/other", 0), (b"/registry/pods/shop/", len(keys))]
+    assert following is None
+    names, begin = [], b""
+    while begin is not None:
+        page, begin = listing.page(b"/registry/pods/shop/", begin=begin)
+        assert len(page) <= PAGE
+        names += [each.name for each in page]
+    assert names == keys
+    assert [each.name for each in listing.page(b"", b"/0042")[0]] == [b"/registry/pods/shop/0042"]
