@@ -26,10 +26,10 @@ from .source_usage import SourceUsage, fence_effect, observe_usage
 from .v2_usage import check_v2
 
 TIMEOUT_SECONDS = 5.0  # short, because a user is waiting for the plan
-KEYS = "all keys, with their values, create and mod revisions, versions and lease IDs"
 HISTORY = "the revision history since the last compaction, so that watches can resume"
+LOST_HISTORY = "the revision history before the copy (watches cannot resume from an earlier revision)"
 PRESERVED = (
-    KEYS,
+    "all keys, with their values, create and mod revisions, versions and lease IDs",
     HISTORY,
     "leases, with their IDs, granted TTLs and remaining TTLs",
     "users, roles, permissions and password hashes",
@@ -50,6 +50,7 @@ KINE_STEPS = (
     "read kine's last revision and wait until the mirror has it",
     "make this member the primary and complete the migration; writes are not replicated back to kine",
 )
+KINE_WARNING = "kine cannot be fenced, so stop the API server before the cutover. The cutover cannot be rolled back"
 CLOCK = Finding("clock", OK, "clocks do not need to be synchronized, because lease TTLs are copied as durations")
 FENCES = {
     "auth": "revoke write access for all users except root, and enable authentication if it is disabled",
@@ -72,13 +73,15 @@ class Plan(PlanResult):
 
     @property
     def preserved(self) -> list[str]:
-        return [each for each in (KINE_PRESERVED if self.is_kine else PRESERVED) if each not in self.not_preserved]
+        if self.is_kine:
+            return list(KINE_PRESERVED)
+        return [each for each in PRESERVED if each != HISTORY or self.copy != "range"]
 
     @property
     def not_preserved(self) -> list[str]:
         if self.is_kine:
-            return [HISTORY, NOT_PRESERVED[-1]]
-        return [HISTORY, *NOT_PRESERVED] if self.copy == "range" else list(NOT_PRESERVED)
+            return [LOST_HISTORY, NOT_PRESERVED[-1]]
+        return [LOST_HISTORY, *NOT_PRESERVED] if self.copy == "range" else list(NOT_PRESERVED)
 
     @property
     def steps(self) -> list[str]:
@@ -152,8 +155,7 @@ def make_plan(
         usage, observed = _observe(source, fence)
         findings += observed
     elif fence:
-        text = "kine cannot be fenced, so stop the API server before the cutover. The cutover cannot be rolled back"
-        findings.append(Finding("fence", WARNING, text))
+        findings.append(Finding("fence", WARNING, KINE_WARNING))
     findings += _run("disk", partial(_check_size, source, data_dir, quota_bytes))
     return Plan([*findings, *check_ports(listen_urls), CLOCK], fence, copy, source.is_kine, usage)
 

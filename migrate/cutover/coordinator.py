@@ -14,7 +14,7 @@ from ..compare.verify import Verification
 from ..components import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
-from ..plan import cutover_steps
+from ..plan import KINE_STEPS, KINE_WARNING, cutover_steps
 from ..replication import Replication
 from ..source_usage import observe_usage
 from ..states import State
@@ -22,6 +22,7 @@ from .active_fence import ActiveFence
 from .cutover import Cutover
 from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, make_fence
 from .health import is_unavailable
+from .kine_cutover import can_fence_kine, cut_over_from_kine
 from .operation_lock import OperationLock
 from .options import CutoverOptions
 from .preconditions import (
@@ -61,7 +62,8 @@ class CutoverCoordinator:
         self._make_fence(options)
         if poll:
             self._wait_for_conditions(partial(self._before_cutover, options))
-        return {"steps": cutover_steps(options.fence), **conditions_as_json(self._before_cutover(options))}
+        steps = list(KINE_STEPS) if self._fence.source.is_kine else cutover_steps(options.fence)
+        return {"steps": steps, **conditions_as_json(self._before_cutover(options))}
 
     def find_clients(self, fence: str) -> dict[str, Any]:
         """Observe the source for a few seconds. Return ``warnings`` about its remaining clients, and its ``usage``."""
@@ -70,6 +72,8 @@ class CutoverCoordinator:
             return {"warnings": []}
         if is_unavailable(replication.health.there):  # A precondition says so.
             return {"warnings": []}
+        if replication.source.is_kine:
+            return {"warnings": [KINE_WARNING]}
         try:
             usage = observe_usage(replication.source, own_watches=1)
             auth_enabled = replication.member.auth().enabled
@@ -121,6 +125,8 @@ class CutoverCoordinator:
         with self._lock.switching():
             require_all(conditions())
             assert self.replication is not None  # otherwise a precondition would have failed
+            if fence is None or self._fence.source.is_kine:
+                return cut_over_from_kine(self.replication, options, fence)
             return Cutover(self.replication, options, fence).run()
 
     def forced_cutover(self) -> dict[str, Any]:
@@ -129,13 +135,15 @@ class CutoverCoordinator:
         assert self.replication is not None  # otherwise a precondition would have failed
         return force(self.replication)
 
-    def _make_fence(self, options: CutoverOptions) -> Fence:
+    def _make_fence(self, options: CutoverOptions) -> Fence | None:
         """Return the fence (the method of blocking writes to the source) that ``options`` selects.
 
-        Raises MigrateError if that fence is not available.
+        Returns None if the source is kine and cannot be fenced. Raises MigrateError if the fence is not available.
         """
         replication = self.replication
         forwarder = replication.member if replication is not None and replication.forwards else None
+        if self._fence.source.is_kine and not can_fence_kine(options, forwards=forwarder is not None):
+            return None
         wanted = options.fence, options.command, options.undo
         return make_fence(self._fence.source, self._journal, *wanted, forwarder, self._lock.ending)
 

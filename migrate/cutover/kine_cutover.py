@@ -1,0 +1,89 @@
+"""The cutover from kine, which has no users or alarms to fence it with, and accepts only Kubernetes' transactions.
+
+The cutover therefore checks that clients have stopped writing, and it completes the migration without a way back.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from pyetcd.remote_cluster.error_tracker import describe_error
+
+from ..errors import MigrateError
+from ..replication import Replication
+from ..states import State
+from .fences import Fence
+from .options import CutoverOptions
+from .promotion import promote
+
+QUIET_SECONDS = 12.0
+"""How long kine must have had no write. A running kube-apiserver renews its identity lease every 10 seconds."""
+POLL_SECONDS = 0.02
+STILL_WRITING = "clients still write to kine, which cannot be fenced. Stop the API server, and run the cutover again"
+OLD_CLUSTER = "kine is no longer updated, and writes to kine never reach this member. Stop kine"
+
+
+def can_fence_kine(options: CutoverOptions, *, forwards: bool) -> bool:
+    """Return whether the chosen fence works without the help of the source."""
+    return options.fence == "command" or (options.fence == "none" and forwards)
+
+
+def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence: Fence | None) -> dict[str, Any]:
+    """Make the mirror the primary, and return the report. Raises MigrateError, in which case kine stays the primary."""
+    try:
+        if fence is None:
+            _wait_until_quiet(replication)
+        began = time.monotonic()
+        if fence is not None:
+            fence.prepare()
+            fence.raise_()
+        revision = _drain(replication, began + options.max_pause)
+        report = {
+            "revision": revision,
+            "hash": {"equal": None, "revision": revision, "reason": "kine has no hashes"},
+            "leases": len(replication.member.leases()),
+            "fence": options.fence if fence else "none",
+            "pause_ms": round((time.monotonic() - began) * 1000),
+            "old_cluster": OLD_CLUSTER,
+        }
+        promote(replication.member, replication.journal, report)
+    except Exception as error:  # undo after any error, because clients may be waiting
+        if replication.journal.state is State.FOLLOWING:
+            replication.undo_cutover()
+        raise MigrateError(f"the cutover was undone: {describe_error(error)}") from error
+    replication.log.info("mirror: cutover finished; this member is now the primary", revision=revision)
+    return report
+
+
+def _wait_until_quiet(replication: Replication) -> None:
+    """Wait until the last put is QUIET_SECONDS old. Deletions do not count, because kine itself expires keys."""
+    lag = replication.follower.lag
+    assert lag is not None  # otherwise a precondition would have failed
+    _catch_up(replication, time.monotonic() + QUIET_SECONDS)
+    written_at = lag.written_at
+    while lag.written_at == written_at and time.monotonic() < written_at + QUIET_SECONDS:
+        replication.lock.go_on()
+        time.sleep(POLL_SECONDS)
+    if lag.written_at != written_at:
+        raise MigrateError(STILL_WRITING)
+
+
+def _drain(replication: Replication, deadline: float) -> int:
+    """Stop replication once the mirror has kine's last revision, and return that revision."""
+    last = _catch_up(replication, deadline)
+    replication.follower.stop()
+    if replication.source.revision() != last or replication.member.revision != last:
+        raise MigrateError(STILL_WRITING)
+    return last
+
+
+def _catch_up(replication: Replication, deadline: float) -> int:
+    """Wait until the mirror has the revision that kine has now, and return that revision."""
+    wanted = replication.source.revision()
+    while replication.member.revision < wanted:
+        replication.lock.go_on()
+        if time.monotonic() > deadline:
+            raise MigrateError(f"the mirror did not reach revision {wanted} in time; retry, or raise --max-pause")
+        time.sleep(POLL_SECONDS)
+    return wanted

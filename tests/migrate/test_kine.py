@@ -1,0 +1,130 @@
+"""The procedures of docs/guides/migration/kine.md, with kine on SQLite and a real Kubernetes API server."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import grpc
+import pytest
+from pyetcd.compat.kubernetes.api import Api
+
+from pyetcd.launch.kube_apiserver import KubeAPIServer
+from pyetcd.launch.program import Program
+from pyetcd.pb import rpc_pb2 as rpc
+from tests.backup.programs import from_conda
+from tests.migrate.migration_process import Mirror, run_subcommand
+from tests.migrate.workload import KV, Client, until
+from tests.servers import Server, command_under_test, free_ports
+from tests.upstream_tools import require_tool
+
+pytestmark = pytest.mark.all
+CONFIG_MAPS, EVENTS = (f"/api/v1/namespaces/default/{each}" for each in ("configmaps", "events"))
+
+
+class Kine(Program):
+    """A kine process with an SQLite database."""
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__([str(require_tool("kine"))], folder, ())
+        self.endpoint = f"127.0.0.1:{next(free_ports)}"
+
+    def arguments(self) -> list[str]:
+        addresses = [f"--listen-address={self.endpoint}", "--metrics-bind-address=0"]
+        return [*self.command, *addresses, f"--endpoint=sqlite://{self.folder}/state.db"]
+
+    def is_ready(self) -> bool:
+        try:
+            return Client(self.endpoint).revision() > 0
+        except grpc.RpcError:
+            return False
+
+    def create(self, key: bytes, lease: int = 0) -> int:
+        """Create a key with the transaction that Kubernetes uses, and return the revision."""
+        absent = rpc.Compare(target=rpc.Compare.MOD, key=key, mod_revision=0)
+        put = rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=b"value", lease=lease))
+        request = rpc.TxnRequest(compare=[absent], success=[put])
+        return int(Client(self.endpoint).call(KV + "Txn", request, rpc.TxnResponse).header.revision)
+
+
+@pytest.fixture
+def kine(tmp_path: Path) -> Iterator[Kine]:
+    with Kine(tmp_path / "kine") as found:
+        yield found
+
+
+def versions(api: Api) -> dict[str, tuple[str, str]]:
+    """Return the UID and the resource version of objects of several kinds."""
+    paths = (CONFIG_MAPS, EVENTS, "/api/v1/namespaces", "/apis/rbac.authorization.k8s.io/v1/clusterroles")
+    found = ((path, each["metadata"]) for path in paths for each in api.get(path)["items"])
+    return {f"{path}/{each['name']}": (each["uid"], each["resourceVersion"]) for path, each in found}
+
+
+def test_api_server_keeps_its_resource_versions_after_a_cutover_from_kine(kine: Kine, tmp_path: Path) -> None:
+    command, flags = [str(from_conda("kube-apiserver"))], ["--etcd-compaction-interval=5s"]
+    mirror = Mirror([kine.endpoint], tmp_path / "mirror")
+    with KubeAPIServer(f"http://{kine.endpoint}", command, tmp_path / "kubernetes", flags) as server:
+        api = Api(server.port, server.token, str(server.certificate))
+        try:
+            for name in ("kept", "deleted"):
+                api.create(CONFIG_MAPS, {"metadata": {"name": name}})
+            api.create(EVENTS, {"metadata": {"name": "event"}, "involvedObject": {"namespace": "default"}})
+            arguments = mirror.arguments()
+            assert run_subcommand("plan", mirror.data_dir, *arguments[arguments.index("start") + 1 :])["possible"]
+            mirror.start()
+            assert api.call("DELETE", f"{CONFIG_MAPS}/deleted")[0] == 200
+            later = api.create(CONFIG_MAPS, {"metadata": {"name": "later"}})
+            assert until(lambda: mirror.has(int(later["metadata"]["resourceVersion"])))
+            assert run_subcommand("verify", mirror.data_dir)["passed"]
+            assert "Stop the API server" in run_subcommand("cutover", mirror.data_dir, check=False)["stderr"]
+            before = versions(api)
+            api.forget()
+            server.kill()
+            revision = run_subcommand("cutover", mirror.data_dir)["revision"]
+            kine.kill()
+            server.etcd_url = f"http://{mirror.endpoint}"
+            server.start()
+            assert versions(api) == before
+            status, updated = api.call("PUT", f"{CONFIG_MAPS}/later", {**later, "data": {"a": "b"}})
+            assert status == 200 and int(updated["metadata"]["resourceVersion"]) > revision
+        finally:
+            api.forget()
+            mirror.kill()
+
+
+@pytest.mark.parametrize("method", ["auto", "range"])
+def test_single_copy_keeps_revisions_and_ttls_and_leaves_kine_unchanged(
+    kine: Kine, tmp_path: Path, method: str
+) -> None:
+    revisions = {key: kine.create(key, ttl) for key, ttl in ((b"/event", 3660), (b"/object", 0), (b"other", 0))}
+    copy = Server(command_under_test(), tmp_path / "copy")
+    flags = [f"--from={kine.endpoint}", f"--data-dir={copy.data_dir}", "--once", f"--copy={method}"]
+    subprocess.run([*command_under_test(), "migrate", *flags], check=True, timeout=120)
+    assert Client(kine.endpoint).revision() == revisions[b"other"]
+    try:
+        copy.start()
+        client = Client(copy.endpoint)
+        assert {kv.key: kv.mod_revision for kv in client.get_all().kvs} == {b"/registry/health": 2, **revisions}
+        lease = client.time_to_live(3660)
+        assert (lease.grantedTTL, lease.keys) == (3660, [b"/event"])
+        assert client.put(b"new", b"1") == revisions[b"other"] + 1
+    finally:
+        copy.kill()
+
+
+def test_restarted_mirror_catches_up_and_cuts_over_with_a_fence_command(kine: Kine, tmp_path: Path) -> None:
+    mirror, marker = Mirror([kine.endpoint], tmp_path / "mirror"), tmp_path / "stopped"
+    try:
+        mirror.start()
+        mirror.kill()
+        revision = kine.create(b"/event", 3660)
+        mirror.start()
+        assert until(lambda: mirror.has(revision))
+        assert run_subcommand("verify", mirror.data_dir)["passed"]
+        report = run_subcommand("cutover", mirror.data_dir, "--fence=command", f"--fence-command=touch {marker}")
+        assert marker.exists() and report["revision"] == revision
+        client = Client(mirror.endpoint)
+        assert client.time_to_live(3660).TTL > 3000 and client.put(b"new", b"1") == revision + 1
+    finally:
+        mirror.kill()
