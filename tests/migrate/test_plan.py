@@ -1,0 +1,170 @@
+"""A plan says "possible" exactly if ``start`` and ``cutover`` then succeed."""
+
+from __future__ import annotations
+
+import os
+import random
+import socket
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from pyetcd.migrate.machine_checks import check_disk, check_ports
+
+from pyetcd.launch.program import NotReady
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.remote_cluster.client import ALARM
+from tests.backup.programs import source_program
+from tests.migrate.auth_client import add_user, ask
+from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
+from tests.migrate.source_clusters import GrpcProxy
+from tests.migrate.workload import Client
+from tests.servers import etcdctl, free_ports
+
+SEEDS = int(os.environ.get("PLAN_SEEDS", "10"))
+
+
+class Situation:
+    """A source, and the flags of a migration from it. Each method adds one circumstance."""
+
+    def __init__(self, program: str, folder: Path, cleanup: ExitStack) -> None:
+        self.folder, self.cleanup = folder, cleanup
+        self.source = upstream_server(folder / "source", program=(str(source_program(program)),))
+        cleanup.callback(self.source.kill)
+        self.source.start()
+        self.client = Client(self.source.endpoint)
+        self.client.put(b"held", b"1", self.client.grant(600))
+        self.client.put(b"key", b"1")
+        self.endpoints = [self.source.endpoint]
+        self.flags: list[str] = []
+
+    def compacted(self) -> None:
+        self.client.compact(self.client.put(b"key", b"2"))
+
+    def range_copy(self) -> None:
+        self.flags.append("--copy=range")
+
+    def behind_proxy(self) -> None:
+        proxy = self.cleanup.enter_context(GrpcProxy(self.source.endpoint, self.folder / "proxy"))
+        self.endpoints = [proxy.endpoint]
+
+    def first_endpoint_down(self) -> None:
+        self.endpoints.insert(0, f"127.0.0.1:{next(free_ports)}")
+
+    def endpoint_of_other_cluster(self) -> None:
+        other = upstream_server(self.folder / "other")
+        self.cleanup.callback(other.kill)
+        other.start()
+        self.endpoints.append(other.endpoint)
+
+    def port_in_use(self) -> None:
+        taken = self.cleanup.enter_context(closing(socket.create_server(("127.0.0.1", 0))))
+        self.flags.append(f"--listen-peer-urls=http://127.0.0.1:{taken.getsockname()[1]}")
+
+    def tiny_quota(self) -> None:
+        self.flags.append("--quota-backend-bytes=1")
+
+    def locked_by_other_migration(self) -> None:
+        cluster = self.client.get_all().header.cluster_id
+        self.client.put(b"pyetcd/migrate/claim/%x" % cluster, b"another migration")
+
+    def full(self) -> None:
+        member = self.client.get_all().header.member_id
+        request = rpc.AlarmRequest(action=rpc.AlarmRequest.ACTIVATE, memberID=member, alarm=rpc.NOSPACE)
+        self.client.call(ALARM, request, rpc.AlarmResponse)
+
+    def unused_root_user(self) -> None:
+        add_user(self.client, "root", "secret")
+
+    def login(self, user: str = "root") -> None:
+        for name in ("root", "ann"):
+            add_user(self.client, name, "secret")
+        ask(self.client, "UserGrantRole", rpc.AuthUserGrantRoleRequest(user="root", role="root"))
+        ask(self.client, "AuthEnable", rpc.AuthEnableRequest())
+        self.flags += [f"--user={user}:secret"] if user else []
+
+    def login_without_root_role(self) -> None:
+        self.login("ann")
+
+    def no_login(self) -> None:
+        self.login("")
+
+
+HARMLESS = ("compacted", "range_copy", "behind_proxy", "first_endpoint_down")
+OBSTACLES = (
+    *("port_in_use", "full", "unused_root_user", "endpoint_of_other_cluster", "locked_by_other_migration"),
+    *("tiny_quota", "login_without_root_role", "no_login"),
+)
+PROGRAMS = ("etcd", "etcd-3.4", "etcd-3.5", "etcd-3.6", "pyetcd")
+
+
+@pytest.fixture
+def situation(tmp_path: Path) -> Iterator[Callable[[str, list[str]], Situation]]:
+    def build(program: str, circumstances: list[str]) -> Situation:
+        print(program, *circumstances)
+        found = Situation(program, tmp_path, cleanup)
+        for name in circumstances:
+            getattr(found, name)()
+        return found
+
+    with ExitStack() as cleanup:
+        yield build
+
+
+def plan_and_migrate(situation: Situation, fence: str) -> tuple[dict[str, Any], str]:
+    """Return the plan, and the error of the migration, which is "" if the new member accepts writes."""
+    mirror = Mirror(situation.endpoints, situation.folder / "mirror", *situation.flags)
+    situation.cleanup.callback(mirror.kill)
+    arguments = mirror.arguments()
+    plan = run_subcommand(
+        "plan", mirror.data_dir, *arguments[arguments.index("start") + 1 :], f"--fence={fence}", check=False
+    )
+    try:
+        mirror.start()
+    except (NotReady, subprocess.SubprocessError) as error:
+        return plan, str(error)
+    for command in (["verify"], ["cutover", f"--fence={fence}"]):
+        if (done := run_subcommand(command[0], mirror.data_dir, *command[1:], check=False))["exit_status"]:
+            return plan, str(done)
+    login = [each for each in situation.flags if each.startswith("--user=")]
+    return plan, etcdctl(mirror.endpoint, *login, "put", "new", "1").stderr.decode()
+
+
+@pytest.mark.all
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_migration_succeeds_whenever_the_plan_is_possible(
+    situation: Callable[[str, list[str]], Situation], seed: int
+) -> None:
+    """Each seed draws a source. Set PLAN_SEEDS to try more seeds."""
+    draw = random.Random(seed)
+    circumstances = [each for each in HARMLESS if draw.random() < 0.4]
+    circumstances += draw.choice([[], [], ["login"], ["login"], ["unused_root_user"], ["port_in_use"]])
+    fence = draw.choice(["auth", "auth", "nospace", "corrupt"])
+    plan, error = plan_and_migrate(situation(PROGRAMS[seed % len(PROGRAMS)], circumstances), fence)
+    assert plan["possible"] == (not error), (fence, plan, error)
+
+
+@pytest.mark.all
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_plan_reports_each_obstacle_that_makes_the_migration_fail(
+    situation: Callable[[str, list[str]], Situation], obstacle: str
+) -> None:
+    plan, error = plan_and_migrate(situation("etcd", [obstacle]), "auth")
+    assert error and not plan["possible"], (plan, error)
+
+
+def test_port_that_is_in_use_or_given_twice_is_a_blocker() -> None:
+    free = f"http://127.0.0.1:{next(free_ports)}"
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        used = f"http://127.0.0.1:{taken.getsockname()[1]}"
+        assert [each.level for each in check_ports([free, "unix://socket:1"])] == ["ok"]
+        blockers = [each.text.split(": ")[0] for each in check_ports([used, free, free])]
+    assert blockers == [f"cannot listen on {used}", f"cannot listen on {free}"]
+
+
+def test_data_directory_below_a_file_is_a_blocker(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    assert [check_disk(tmp_path / each / "new", 1).level for each in ("file", "missing")] == ["blocker", "ok"]
