@@ -7,7 +7,7 @@ import time
 from email.utils import parsedate_to_datetime
 from typing import Any
 
-from pyetcd.grpc_client.https import HTTPResponse
+from pyetcd.grpc_client.https import GetResponse
 from pyetcd.remote_cluster.access import Access
 
 
@@ -47,5 +47,5 @@ def _variables(url: str, access: Access) -> dict[str, Any]:
     return found if isinstance(found, dict) else {}
 
 
-def _get(url: str, path: str, access: Access) -> HTTPResponse | None:
+def _get(url: str, path: str, access: Access) -> GetResponse | None:
     return access.get(access.parse_endpoints([url])[0], path)

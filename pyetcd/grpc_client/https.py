@@ -16,7 +16,7 @@ from pyetcd.transport.tls.info import TLSInfo
 MAX_BODY_BYTES = 64 << 20
 
 
-class HTTPResponse(NamedTuple):
+class GetResponse(NamedTuple):
     """The status and body of a response, and its Date header, which is "" if it is missing."""
 
     status: int
@@ -35,10 +35,10 @@ def https_context(ca: File = None, certificate: File = None, key: File = None) -
     return ClientContexts(info).current()
 
 
-def http_get(endpoint: Endpoint, path: str, context: ssl.SSLContext | None, seconds: float) -> HTTPResponse:
+def http_get(endpoint: Endpoint, path: str, context: ssl.SSLContext | None, seconds: float) -> GetResponse:
     """Send a GET request on a new connection, with TLS if there is a ``context``. Raises OSError or HTTPException."""
     with closing(HTTPConnection("localhost")) as connection:
         connection.sock = open_socket(endpoint, context, seconds)
         connection.request("GET", path, headers={"Host": authority(endpoint)})
         with connection.getresponse() as response:
-            return HTTPResponse(response.status, response.read(MAX_BODY_BYTES), response.getheader("Date", ""))
+            return GetResponse(response.status, response.read(MAX_BODY_BYTES), response.getheader("Date", ""))

@@ -14,7 +14,7 @@ from pyetcd.command_line.redact_args import without_url_passwords
 from pyetcd.grpc_client.credentials import BadCertificate
 from pyetcd.grpc_client.diagnosis import diagnose
 from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
-from pyetcd.grpc_client.https import HTTPResponse, http_get, https_context
+from pyetcd.grpc_client.https import GetResponse, http_get, https_context
 from pyetcd.grpc_client.reloading_channels import ReloadingChannels
 
 from .errors import SourceError
@@ -65,7 +65,7 @@ class Access:
         except BadCertificate as problem:
             raise SourceError(str(problem)) from None
 
-    def get(self, endpoint: Endpoint, path: str) -> HTTPResponse | None:
+    def get(self, endpoint: Endpoint, path: str) -> GetResponse | None:
         """Send an HTTP GET request without a login, and return the response or None if there is no response."""
         try:
             return http_get(endpoint, path, self.context() if endpoint.secure else None, HTTP_SECONDS)

@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import grpc
 
 from pyetcd.grpc_client.bulk_call import BulkCall
-from pyetcd.grpc_client.https import HTTPResponse
+from pyetcd.grpc_client.https import GetResponse
 from pyetcd.pb import rpc_pb2 as rpc
 
 from . import kine
@@ -313,7 +313,7 @@ class ClusterClient:
         """The ``range_end`` of a watch on all keys."""
         return kine.END_OF_KEYS if self.is_kine else b"\0"
 
-    def http_response(self, path: str, endpoint: str = "") -> HTTPResponse | None:
+    def http_response(self, path: str, endpoint: str = "") -> GetResponse | None:
         """Send an HTTP GET request without a login, and return the response or None if there is no response."""
         return self.access.get(self._addresses[endpoint or self.endpoint], path)
 
