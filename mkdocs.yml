@@ -58,6 +58,7 @@ nav:
           - guides/disaster-recovery.md
       - Backup:
           - guides/backup/point-in-time-recovery.md
+          - guides/backup/partial-recovery.md
           - guides/backup/object-storage.md
           - guides/backup/kubernetes.md
       - Migration:

@@ -5,6 +5,7 @@
 #+                             Example: BACKUP="--seeds 20"
 #+  make backup-bench        Run the backup benchmarks of docs/concepts/benchmarks.md.
 #+                             Example: BACKUP="--only burst"
+#+  make kubernetes-schemas  Regenerate the field names of Kubernetes objects from tools/kubernetes_schemas/go.mod.
 BACKUP ?=
 
 CONDA_PEERS := .peers/conda
@@ -24,3 +25,7 @@ backup-faults: $(VENV)/.installed-test bytecode $(PEERS)/.built releases backup-
 
 backup-bench: $(VENV)/.installed-test bytecode $(PEERS)/.built backup-peers
 	$(BIN)/python -m tests.backup.bench $(BACKUP)
+
+.PHONY: kubernetes-schemas
+kubernetes-schemas:
+	cd tools/kubernetes_schemas && schemas=$$(go run .) && printf '%s\n' "$$schemas" > ../../backup/kubernetes/schemas.json

@@ -1,4 +1,4 @@
-"""Format keys and values for display: text unchanged, JSON indented, and Kubernetes objects field by field.
+"""Format keys and values for display: text unchanged, JSON indented, and Kubernetes objects as YAML.
 
 Unprintable characters are escaped, so the output cannot control a terminal.
 """
@@ -11,10 +11,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from difflib import SequenceMatcher
 
-from .kubernetes.object_format import MAGIC, object_lines
+from .kubernetes.object_format import is_object, yaml_lines
+from .kubernetes.protobuf_objects import MAGIC, decode_object
 
-_SECRETS = re.compile(rb"/?[^/]+/secrets/")
-"""Matches Kubernetes Secrets, which API servers store under /registry or under their ``--etcd-prefix``."""
+_SECRETS = re.compile(rb"^/?[^/]+/secrets/|/secrets/[^/]+/[^/]+$")
+"""Matches the key of a Kubernetes Secret, which is PREFIX/secrets/NAMESPACE/NAME for any ``--etcd-prefix``."""
 HIDDEN = "(a Secret: --show-secrets shows it)"
 CONTEXT_LINES = 3
 """The number of context lines before and after each difference."""
@@ -25,12 +26,12 @@ LINE_LENGTH = 1000
 
 def is_secret(key: bytes) -> bool:
     """Return whether a key holds a Kubernetes Secret."""
-    return bool(_SECRETS.match(key))
+    return bool(_SECRETS.search(key))
 
 
 def format_key(key: bytes) -> str:
     """Format a key on one line."""
-    return _escape_unprintable(key.decode(errors="backslashreplace"))
+    return escape_unprintable(key.decode(errors="backslashreplace"))
 
 
 def format_value(key: bytes, value: bytes, *, show_secrets: bool = False) -> list[str]:
@@ -38,22 +39,24 @@ def format_value(key: bytes, value: bytes, *, show_secrets: bool = False) -> lis
     if is_secret(key) and not show_secrets:
         return [HIDDEN]
     if value.startswith(MAGIC):
-        lines = [_escape_unprintable(line) for line in object_lines(value)]
-        return lines or [
-            f"({len(value)} bytes of protobuf data; its printable strings follow)",
-            *_printable_strings(value),
-        ]
+        with suppress(ValueError, RecursionError):
+            return [escape_unprintable(line) for line in yaml_lines(decode_object(value, keep_unknown=True).fields)]
+        return [f"({len(value)} bytes of protobuf data; its printable strings follow)", *_printable_strings(value)]
     try:
         text = value.decode()
     except UnicodeDecodeError:
         return [f"({len(value)} bytes)"]
     if text[:1] in ("{", "["):
         with suppress(ValueError, RecursionError):
-            text = json.dumps(json.loads(text), indent=1, ensure_ascii=False)
-    return [_escape_unprintable(line) for line in text.split("\n")] if text else ["(empty)"]
+            parsed = json.loads(text)
+            if is_object(parsed):
+                return [escape_unprintable(line) for line in yaml_lines(parsed)]
+            text = json.dumps(parsed, indent=1, ensure_ascii=False)
+    return [escape_unprintable(line) for line in text.split("\n")] if text else ["(empty)"]
 
 
-def _escape_unprintable(text: str) -> str:
+def escape_unprintable(text: str) -> str:
+    """Escape the characters that could control a terminal or start a new line."""
     if text.isprintable():
         return text
     return "".join(each if each.isprintable() or each == "\t" else _escape_character(each) for each in text)

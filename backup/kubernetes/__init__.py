@@ -1,1 +1,1 @@
-"""Kubernetes support for backups: running an API server, and decoding its stored objects."""
+"""Kubernetes support for backups: decoding stored objects, and running a temporary API server."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 
 from tests.servers import command_under_test
@@ -20,3 +21,13 @@ def source_program(name: str) -> Path:
     if name == "pyetcd":
         return Path(command_under_test()[0])
     return from_conda("etcd") if name == "etcd-3.4" else require_tool(name)
+
+
+def kubectl(kubeconfig: Path, argv: str, given: str = "", status: int = 0) -> str:
+    """Run kubectl with ``given`` as its input, check its exit status, and return its output."""
+    own = [f"--kubeconfig={kubeconfig}", f"--cache-dir={kubeconfig.parent}"]
+    done = subprocess.run(
+        [from_conda("kubectl"), *own, *argv.split()], input=given, capture_output=True, text=True, timeout=120
+    )
+    assert done.returncode == status, done.stderr
+    return done.stdout or done.stderr

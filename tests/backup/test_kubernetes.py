@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 import socket
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -15,8 +14,8 @@ import pytest
 from pyetcd.cli.backup.serve_process import BackupServeProcess
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.kube_apiserver import KubeAPIServer
-from tests.backup.archiver import PATIENCE, BackupProcess, backup
-from tests.backup.programs import from_conda
+from tests.backup.archiver import BackupProcess, backup
+from tests.backup.programs import from_conda, kubectl
 from tests.migrate.workload import Client, until
 from tests.upstream_tools import require_tool
 
@@ -30,15 +29,6 @@ class Accident(NamedTuple):
     kubeconfig: Path
     archive: str
     revision: int
-
-
-def kubectl(kubeconfig: Path, argv: str, given: str = "", status: int = 0) -> str:
-    own = [f"--kubeconfig={kubeconfig}", f"--cache-dir={kubeconfig.parent}"]
-    done = subprocess.run(
-        [from_conda("kubectl"), *own, *argv.split()], input=given, capture_output=True, text=True, timeout=PATIENCE
-    )
-    assert done.returncode == status, done.stderr
-    return done.stdout or done.stderr
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +62,7 @@ def past(accident: Accident) -> Iterator[Path]:
 
 def test_history_shows_the_field_that_changed(accident: Accident) -> None:
     reported = backup("history", accident.archive, "/registry/deployments/default/shop").stdout
-    assert {"apps/v1 Deployment", "metadata.name: shop", "-2.1: 2", "+2.1: 7"} <= {
+    assert {"kind: Deployment", "name: shop", "- image: shop:1", "-  replicas: 2", "+  replicas: 7"} <= {
         line.strip() for line in reported.splitlines()
     }
 

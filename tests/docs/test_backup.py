@@ -74,6 +74,19 @@ def test_deleted_keys_are_recovered_and_the_whole_cluster_is_restored(tmp_path: 
         assert Client(restored.endpoint).get_all().kvs == before
 
 
+@pytest.mark.all  # tests/backup/recovery covers the same commands.
+def test_deleted_keys_are_written_back_only_without_the_dry_run_option(tmp_path: Path) -> None:
+    with EtcdProcess(str(require_tool("etcd"))) as etcd:
+        client = Client(etcd.endpoint)
+        client.put(b"/shop/apples", b"7")
+        with GuideCommand(lines(etcd.endpoint, "")[0], tmp_path, "safe until"):
+            second = wait_for_restorable_second(tmp_path / "etcd-backup")
+            client.delete(b"/shop/apples")
+        for command, values in zip(blocks("guides/backup/partial-recovery.md", "sh"), ([], [b"7"]), strict=True):
+            GuideCommand(command.replace(EXAMPLE_TIME, second).replace("127.0.0.1:2379", etcd.endpoint), tmp_path).run()
+            assert [kv.value for kv in client.get_all().kvs] == values
+
+
 @pytest.mark.all  # tests/backup covers the same commands.
 def test_encrypted_archive_is_listed_with_its_key(tmp_path: Path) -> None:
     generate_key, start, list_archive = blocks("guides/backup/object-storage.md", "sh", "Encrypt an archive")

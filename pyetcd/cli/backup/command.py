@@ -11,6 +11,7 @@ from types import FrameType
 from typing import NoReturn
 
 from pyetcd.cli.backup.flags import build_backup_parser
+from pyetcd.cli.backup.recover_flags import usage_problem
 from pyetcd.command_line.parser import CommandParser
 
 FAILED = 1
@@ -25,6 +26,8 @@ def main(arguments: Sequence[str]) -> int:
         command.error(command.describe_unknown(flags[0]))
     if args.run is _history and args.key is None and not args.deleted:
         parser.selected_by(arguments).error("the following arguments are required: KEY")
+    if args.run is _recover and (problem := usage_problem(args)):
+        parser.selected_by(arguments).error(problem)
     args.flags = flags
     from pyetcd.backup.errors import BackupError
     from pyetcd.remote_cluster.errors import SourceError
@@ -56,6 +59,7 @@ def build_parser() -> CommandParser:
         "run": _run,
         "list": _list,
         "restore": _restore,
+        "recover": _recover,
         "serve": _serve,
         "ui": _ui,
         "history": _history,
@@ -96,6 +100,12 @@ def _restore(args: argparse.Namespace) -> int:
     from pyetcd.cli.backup.restore import restore
 
     return restore(args)
+
+
+def _recover(args: argparse.Namespace) -> int:
+    from pyetcd.cli.backup.recover import recover
+
+    return recover(args)
 
 
 def _serve(args: argparse.Namespace) -> int:

@@ -6,6 +6,7 @@ import argparse
 import shutil
 
 from pyetcd.cli.access_flags import access_flags
+from pyetcd.cli.backup.recover_flags import add_recover
 from pyetcd.command_line.parser import CommandParser
 
 SPOOL_BYTES = 1 << 30
@@ -25,7 +26,7 @@ def build_backup_parser() -> CommandParser:
         pyetcd backup restore etcd-backup --at "10 minutes ago" --output snapshot.db
         """,
     )
-    for add in (_add_run, _add_list, _add_restore, _add_serve, _add_ui, _add_history, _add_check):
+    for add in (_add_run, _add_list, _add_restore, _add_recover, _add_serve, _add_ui, _add_history, _add_check):
         add(parser)
     return parser
 
@@ -129,6 +130,12 @@ def _add_restore(group: CommandParser) -> None:
         help="Mark earlier revisions as compacted, so that watch clients reload their caches. Requires "
         "--bump-revision.",
     )
+    _archive_flags(parser)
+
+
+def _add_recover(group: CommandParser) -> None:
+    parser = add_recover(group)
+    _restore_point_flags(parser)
     _archive_flags(parser)
 
 

@@ -1,0 +1,66 @@
+"""Decrypt the objects that a Kubernetes API server has encrypted at rest with the aescbc or aesgcm provider."""
+
+from __future__ import annotations
+
+from base64 import b64decode
+from pathlib import Path
+
+import yaml
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.padding import PKCS7
+
+from ..errors import BackupError
+
+ENCRYPTED = b"k8s:enc:"
+"""An encrypted value has the form ``k8s:enc:PROVIDER:v1:KEY_NAME:DATA``."""
+PROVIDERS = ("aescbc", "aesgcm")
+
+EncryptionKeys = list[tuple[bytes, bytes]]
+"""For each key, the prefix of the values that it encrypts, and its secret."""
+
+
+def read_encryption_keys(path: Path) -> EncryptionKeys:
+    """Read the keys from an API server's EncryptionConfiguration file. Raises BackupError or OSError."""
+    try:
+        return [
+            (ENCRYPTED + f"{name}:v1:{key['name']}:".encode(), b64decode(key["secret"]))
+            for resource in yaml.safe_load(path.read_bytes())["resources"]
+            for provider in resource["providers"]
+            for name in PROVIDERS
+            for key in (provider.get(name) or {}).get("keys", ())
+        ]
+    except (yaml.YAMLError, LookupError, TypeError, AttributeError, ValueError):
+        # The parser's message could quote a secret.
+        raise BackupError(
+            f"{path} is not a valid EncryptionConfiguration. Pass the file that the API server's "
+            "--encryption-provider-config flag names"
+        ) from None
+
+
+def decrypt(key: bytes, value: bytes, encryption_keys: EncryptionKeys) -> bytes:
+    """Return the plaintext of the value of an etcd key. Raises ValueError with advice for the user."""
+    if not value.startswith(ENCRYPTED):
+        return value
+    provider = value[len(ENCRYPTED) :].partition(b":")[0][:20].decode(errors="replace")
+    if provider not in PROVIDERS:
+        raise ValueError(
+            f"the object is encrypted with the {provider} provider, which only an API server can decrypt "
+            "(see 'pyetcd backup serve --kube-apiserver')"
+        )
+    if not encryption_keys:
+        raise ValueError("the object is encrypted at rest, so pass --encryption-provider-config")
+    for prefix, secret in encryption_keys:
+        if value.startswith(prefix):
+            data = value[len(prefix) :]
+            try:
+                return AESGCM(secret).decrypt(data[:12], data[12:], key) if provider == "aesgcm" else _cbc(secret, data)
+            except (InvalidTag, ValueError):
+                continue  # Another resource may use another key with the same name.
+    raise ValueError("no key in the --encryption-provider-config file decrypts the object")
+
+
+def _cbc(secret: bytes, data: bytes) -> bytes:
+    decryptor, unpadder = Cipher(algorithms.AES(secret), modes.CBC(data[:16])).decryptor(), PKCS7(128).unpadder()
+    return unpadder.update(decryptor.update(data[16:]) + decryptor.finalize()) + unpadder.finalize()

@@ -1,0 +1,180 @@
+"""Convert the protobuf objects that the Kubernetes API server stores in etcd to their JSON form.
+
+``schemas.json`` is generated from the Go types of ``k8s.io/api`` by ``make kubernetes-schemas``. Its ``kinds`` table
+maps "API version, space, kind" to a message name. Its ``messages`` table describes each field number with three values:
+
+- The JSON name. An empty name means that the fields of the nested message belong to the enclosing object.
+- The type: a key of ``_SCALARS`` or ``_WRAPPERS``, or a message name. ``[]`` marks a list, and ``{}`` marks a map.
+- Whether JSON omits the field if it has its zero value.
+"""
+
+from __future__ import annotations
+
+import json
+from base64 import b64encode
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from functools import cache
+from importlib.resources import files
+from typing import Any, NamedTuple
+
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.message import DecodeError
+from google.protobuf.unknown_fields import UnknownFieldSet
+
+MAGIC = b"k8s\0"
+MAX_DEPTH = 50
+UNKNOWN_KIND = {"1": ["metadata", "meta/v1.ObjectMeta", False]}
+"""The fields that every kind has."""
+
+Object = dict[str, Any]
+
+
+class DecodedObject(NamedTuple):
+    """A Kubernetes object in its JSON form, and the paths of the fields that the schemas do not describe."""
+
+    fields: Object
+    unknown: list[str]
+
+
+def decode_object(value: bytes, *, keep_unknown: bool = False) -> DecodedObject:
+    """Decode a value that begins with MAGIC. Raises ValueError if the value is not a valid object.
+
+    With ``keep_unknown``, a field that the schemas do not describe appears under a name such as ``field 37``.
+    """
+    try:
+        envelope = dict(_wire_fields(value.removeprefix(MAGIC)))
+        header = dict(_wire_fields(envelope[1]))
+        version, kind = _text(header[1]), _text(header[2])
+        schema = _schemas()["messages"].get(_schemas()["kinds"].get(f"{version} {kind}"), UNKNOWN_KIND)
+        decoder = _Decoder(keep_unknown)
+        fields = decoder.message(schema, envelope.get(2, b""), ())
+    except (DecodeError, TypeError, LookupError, AttributeError, OverflowError, RecursionError) as error:
+        raise ValueError("the value is not a valid Kubernetes object") from error
+    return DecodedObject({"apiVersion": version, "kind": kind, **fields}, decoder.unknown)
+
+
+@cache
+def _schemas() -> dict[str, Any]:
+    schemas: dict[str, Any] = json.loads(files(__package__).joinpath("schemas.json").read_bytes())
+    return schemas
+
+
+class _Decoder:
+    def __init__(self, keep_unknown: bool) -> None:
+        self.unknown: list[str] = []
+        self._keep_unknown = keep_unknown
+
+    def message(self, schema: dict[str, list[Any]], data: bytes, path: tuple[str, ...]) -> Object:
+        result: Object = {}
+        for number, raw in _wire_fields(data):
+            if str(number) not in schema:
+                self._add_unknown(result, f"field {number}", raw, path)
+                continue
+            name, kind, omits_zero = schema[str(number)]
+            below = (*path, name) if name else path
+            if kind.startswith("[]"):
+                result.setdefault(name, []).append(self._value(kind[2:], raw, below))
+            elif kind.startswith("{}"):
+                entry = dict(_wire_fields(raw))
+                result.setdefault(name, {})[_text(entry.get(1, b""))] = self._value(kind[2:], entry.get(2, b""), below)
+            elif not name:
+                result |= self._value(kind, raw, below)
+            elif (value := self._value(kind, raw, below)) or (value is not None and not omits_zero):
+                result[name] = value
+        return result
+
+    def _value(self, kind: str, raw: Any, path: tuple[str, ...]) -> Any:
+        if kind in _SCALARS:
+            return _SCALARS[kind](raw or (0 if kind in ("int", "bool") else b""))
+        if kind in _WRAPPERS:
+            return _WRAPPERS[kind](_wire_fields(raw))
+        return self.message(_schemas()["messages"][kind], raw, path)
+
+    def _add_unknown(self, result: Object, name: str, raw: Any, path: tuple[str, ...]) -> None:
+        """Record a field that a newer version added. Kubernetes also stores unset fields, which are ignored."""
+        if not raw:
+            return
+        self.unknown.append(".".join((*path, name)))
+        if self._keep_unknown:
+            _add_repeatable(result, name, _guess_value(raw, len(path)))
+
+
+def _add_repeatable(result: Object, name: str, value: Any) -> None:
+    if name not in result:
+        result[name] = value
+    elif isinstance(result[name], list):
+        result[name].append(value)
+    else:
+        result[name] = [result[name], value]
+
+
+def _guess_value(raw: Any, depth: int) -> Any:
+    """Return a field of unknown type as a number, as text, as a nested message, or else as its size."""
+    if not isinstance(raw, bytes):
+        return raw if isinstance(raw, int) else "(a protobuf group)"
+    with suppress(UnicodeDecodeError):
+        if (text := raw.decode()).isprintable():
+            return text
+    with suppress(DecodeError):
+        if depth < MAX_DEPTH:
+            nested: Object = {}
+            for number, inner in _wire_fields(raw):
+                if inner:
+                    _add_repeatable(nested, f"field {number}", _guess_value(inner, depth + 1))
+            return nested
+    return f"({len(raw)} bytes)"
+
+
+WireFields = list[tuple[int, Any]]
+
+
+def _wire_fields(data: bytes) -> WireFields:
+    """Return the number and the value of each field of a message. A value is an integer or bytes."""
+    fields: Any = UnknownFieldSet(Empty.FromString(data))
+    return [(each.field_number, each.data) for each in fields]
+
+
+def _text(raw: bytes) -> str:
+    return raw.decode(errors="replace")
+
+
+def _signed(number: int) -> int:
+    return number - (1 << 64) if number >= 1 << 63 else number
+
+
+def _time(fields: WireFields, precision: str) -> str | None:
+    if not fields:
+        return None
+    parts = dict(fields)
+    elapsed = timedelta(seconds=_signed(parts.get(1, 0)), microseconds=parts.get(2, 0) // 1000)
+    return (datetime.fromtimestamp(0, UTC) + elapsed).isoformat(timespec=precision).replace("+00:00", "Z")
+
+
+def _int_or_string(fields: WireFields) -> int | str:
+    parts = dict(fields)
+    return _text(parts.get(3, b"")) if parts.get(1) else _signed(parts.get(2, 0))
+
+
+def _embedded_json(fields: WireFields) -> Any:
+    return json.loads(dict(fields).get(1) or b"null")
+
+
+_SCALARS: dict[str, Callable[[Any], Any]] = {
+    "string": _text,
+    "int": _signed,
+    "bool": bool,
+    "bytes": lambda raw: b64encode(raw).decode(),
+}
+_WRAPPERS: dict[str, Callable[[WireFields], Any]] = {
+    "Time": lambda fields: _time(fields, "seconds"),
+    "MicroTime": lambda fields: _time(fields, "microseconds"),
+    "Duration": lambda fields: f"{_signed(dict(fields).get(1, 0)) / 1e9:.9f}".rstrip("0").rstrip(".") + "s",
+    "Quantity": lambda fields: _text(dict(fields).get(1, b"0")),
+    "IntOrString": _int_or_string,
+    "RawExtension": _embedded_json,
+    "FieldsV1": _embedded_json,
+    "StringList": lambda fields: [_text(raw) for _, raw in fields],
+}
+"""The types that are messages in protobuf, but single values in JSON."""

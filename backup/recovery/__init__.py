@@ -1,0 +1,1 @@
+"""Partial recovery: copy selected keys or Kubernetes objects from an archive to a running cluster."""

@@ -1,0 +1,165 @@
+"""A small client for the Kubernetes API, which reads and writes objects of any kind as JSON."""
+
+from __future__ import annotations
+
+import json
+import socket
+import time
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException
+from typing import Any, NamedTuple
+from urllib.parse import quote, urlsplit
+
+from ..errors import BackupError
+from ..kubernetes.protobuf_objects import Object
+from .kubeconfig import KubeAccess
+
+TIMEOUT_SECONDS = 60.0
+ATTEMPTS = 5
+
+
+class RequestRefused(Exception):
+    """The API server rejected a request. The message is the server's explanation."""
+
+    def __init__(self, status: int, message: str) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+class ObjectID(NamedTuple):
+    """Identifies an object. ``namespace`` is ignored for a kind that is not namespaced."""
+
+    api_version: str
+    kind: str
+    namespace: str
+    name: str
+
+    @classmethod
+    def of(cls, fields: Object) -> ObjectID:
+        metadata = fields["metadata"]
+        return cls(fields["apiVersion"], fields["kind"], metadata.get("namespace", ""), metadata.get("name", ""))
+
+    @property
+    def group(self) -> str:
+        return self.api_version.rpartition("/")[0]
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.namespace}/{self.name}" if self.namespace else f"{self.kind} {self.name}"
+
+
+class KubernetesAPI:
+    """Sends requests to one API server. Each method raises RequestRefused, or BackupError if the connection fails."""
+
+    def __init__(self, access: KubeAccess) -> None:
+        self._access = access
+        try:
+            self._url = urlsplit(access.url if "://" in access.url else f"https://{access.url}")
+            port = self._url.port or (443 if self._url.scheme == "https" else 80)
+            self._connection = HTTPConnection(self._url.hostname or "", port, timeout=TIMEOUT_SECONDS)
+        except (ValueError, HTTPException):
+            raise BackupError(f"the server {access.url!r} in the kubeconfig file is not a valid URL") from None
+        self._resources: dict[str, list[Object]] = {}
+
+    def close(self) -> None:
+        self._connection.close()
+
+    def get(self, object_id: ObjectID) -> Object | None:
+        """Return an object, or None if the object or its kind does not exist."""
+        try:
+            return self._request("GET", self._path(object_id))
+        except RequestRefused as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+            return None
+
+    def create(self, fields: Object) -> Object:
+        return self._request("POST", self._path(ObjectID.of(fields)).rpartition("/")[0], fields)
+
+    def replace(self, fields: Object) -> Object:
+        return self._request("PUT", self._path(ObjectID.of(fields)), fields)
+
+    def patch(self, object_id: ObjectID, changes: Object, subresource: str = "") -> Object:
+        """Apply a JSON merge patch, in which None deletes a field."""
+        return self._request("PATCH", self._path(object_id) + (subresource and f"/{subresource}"), changes)
+
+    def has_status_subresource(self, object_id: ObjectID) -> bool:
+        name = self._resource(object_id)["name"]
+        return any(each["name"] == f"{name}/status" for each in self._resources[object_id.api_version])
+
+    def serves(self, object_id: ObjectID) -> bool:
+        """Return whether the API server currently knows the object's kind."""
+        try:
+            return bool(self._resource(object_id))
+        except RequestRefused as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+            return False
+
+    def _resource(self, object_id: ObjectID) -> Object:
+        """Return the discovery entry of a kind. An unknown kind is looked up again, because its CRD may be new."""
+        version = object_id.api_version
+        for is_fresh in (False, True):
+            if is_fresh:
+                self._resources[version] = self._request("GET", _group_path(version)).get("resources") or []
+            for each in self._resources.get(version, ()):
+                if each["kind"] == object_id.kind and "/" not in each["name"]:
+                    return each
+        raise RequestRefused(HTTPStatus.NOT_FOUND, f"the API server does not serve {object_id.kind} in {version}")
+
+    def _path(self, object_id: ObjectID) -> str:
+        resource = self._resource(object_id)
+        scope = ("namespaces", object_id.namespace) if resource["namespaced"] else ()
+        parts = (quote(part, safe="") for part in (*scope, resource["name"], object_id.name))
+        return "/".join((_group_path(object_id.api_version), *parts))
+
+    def _request(self, method: str, path: str, body: Object | None = None) -> Object:
+        for attempt in range(1, ATTEMPTS + 1):
+            status, data = self._exchange(method, path, body)
+            if status != HTTPStatus.TOO_MANY_REQUESTS:
+                break
+            time.sleep(attempt)
+        if status == HTTPStatus.UNAUTHORIZED:
+            raise BackupError(f"the API server at {self._access.url} rejected the credentials in the kubeconfig file")
+        try:
+            response: Any = json.loads(data)
+        except ValueError:
+            response = None
+        if isinstance(response, dict) and status < HTTPStatus.MULTIPLE_CHOICES:
+            return response
+        message = response.get("message") if isinstance(response, dict) else None
+        raise RequestRefused(status, str(message or f"{method} {path} returned HTTP status {status} without an object"))
+
+    def _exchange(self, method: str, path: str, body: Object | None) -> tuple[int, bytes]:
+        headers = {
+            "Accept": "application/json",
+            "Content-Type": "application/merge-patch+json" if method == "PATCH" else "application/json",
+            "User-Agent": "pyetcd-backup-recover",
+        }
+        if self._access.token and self._url.scheme == "https":
+            headers["Authorization"] = f"Bearer {self._access.token}"
+        try:
+            if self._connection.sock is None:
+                self._connect()
+            data = None if body is None else json.dumps(body).encode()
+            self._connection.request(method, self._url.path.rstrip("/") + path, data, headers)
+            response = self._connection.getresponse()
+            return response.status, response.read()
+        except (OSError, HTTPException) as error:
+            self.close()
+            raise BackupError(
+                f"a request to the API server at {self._access.url} failed: {error}. When the server is reachable, "
+                "run the command again to continue the recovery"
+            ) from None
+
+    def _connect(self) -> None:
+        host = self._connection.host
+        self._connection.sock = plain = socket.create_connection((host, self._connection.port), TIMEOUT_SECONDS)
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if self._url.scheme == "https":
+            self._connection.sock = self._access.tls.wrap_socket(
+                plain, server_hostname=self._access.server_name or host
+            )
+
+
+def _group_path(api_version: str) -> str:
+    return f"/apis/{quote(api_version)}" if "/" in api_version else f"/api/{quote(api_version)}"

@@ -1,0 +1,220 @@
+"""Select the archived Kubernetes objects to recover, together with the objects that they need."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Mapping
+from copy import deepcopy
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import NamedTuple
+
+from ..errors import BackupError
+from ..kubernetes.encryption import EncryptionKeys, decrypt
+from ..kubernetes.object_format import is_object
+from ..kubernetes.protobuf_objects import MAGIC, Object, decode_object
+from ..value_format import format_key
+from .kubernetes_api import ObjectID
+
+SYSTEM_NAMESPACE = b"/namespaces/kube-system"
+"""Every cluster has this key, so it reveals the API server's --etcd-prefix."""
+DEFINITIONS = b"/apiextensions.k8s.io/customresourcedefinitions/"
+VOLUMES = b"/persistentvolumes/"
+NAMESPACES = b"/namespaces/"
+IGNORED = (b"/events/", b"/masterleases/", b"/peerserverleases/", b"/ranges/")
+"""Events and the API server's internal records are never recovered."""
+
+
+class ObjectQuery(NamedTuple):
+    """The objects that the user asked for. An empty field matches every object."""
+
+    namespace: str = ""
+    kind: str = ""
+    name: str = ""
+
+    def normalized(self) -> ObjectQuery:
+        """Treat a request for a Namespace object as a request for everything in that namespace."""
+        return ObjectQuery(self.name) if self.name and self.kind.lower() in ("namespace", "namespaces") else self
+
+    def may_need(self, key: bytes) -> bool:
+        """Return whether an etcd key can hold a selected object, or an object that a selected object needs."""
+        if not self.namespace or f"/{self.namespace}/".encode() in key:
+            return True
+        suffixes = (NAMESPACES + self.namespace.encode(), SYSTEM_NAMESPACE)
+        return key.endswith(suffixes) or DEFINITIONS in key or VOLUMES in key
+
+
+@dataclass
+class ArchivedObject:
+    """An object as it was stored in etcd.
+
+    Attributes:
+        fields: The object in its JSON form.
+        unknown_fields: The paths of the protobuf fields that could not be decoded.
+        is_custom: Whether a CustomResourceDefinition defines the object's kind.
+        is_prerequisite: Whether the object is recovered only because other objects need it.
+    """
+
+    fields: Object
+    unknown_fields: list[str] = field(default_factory=list)
+    is_custom: bool = False
+    is_prerequisite: bool = False
+
+    @cached_property
+    def id(self) -> ObjectID:
+        return ObjectID.of(self.fields)
+
+    @property
+    def uid(self) -> str:
+        return str(self.fields["metadata"].get("uid", ""))
+
+    @property
+    def owners(self) -> list[Object]:
+        return list(self.fields["metadata"].get("ownerReferences") or ())
+
+
+class ObjectSelector:
+    """Finds objects among the archived etcd keys.
+
+    Attributes:
+        unreadable: For each key that may hold a selected object but cannot be decoded, the reason.
+    """
+
+    def __init__(self, values: Mapping[bytes, bytes], etcd_prefix: str, encryption_keys: EncryptionKeys) -> None:
+        """Raises BackupError if ``etcd_prefix`` is empty and cannot be detected."""
+        self._prefix = f"/{etcd_prefix.strip('/')}".rstrip("/").encode() if etcd_prefix else _detect_prefix(values)
+        paths = ((key[len(self._prefix) :], value) for key, value in values.items() if key.startswith(self._prefix))
+        self._values = {path: value for path, value in paths if path[:1] == b"/" and not path.startswith(IGNORED)}
+        self._encryption_keys = encryption_keys
+        self._decoded: dict[bytes, ArchivedObject] = {}
+        self.unreadable: dict[str, str] = {}
+
+    def select(self, query: ObjectQuery) -> list[ArchivedObject]:
+        """Return the matching objects, the objects that they own, and their prerequisites. Raises BackupError."""
+        if query.kind:
+            selected = self._with_dependents(self._matching(query))
+        else:
+            selected = list(self._in_namespace(query.namespace))
+            selected += self._prerequisite(NAMESPACES + query.namespace.encode())
+        for each in selected:
+            each.is_custom = (each.id.group, each.id.kind) in self._definition_paths
+        needed = [each for dependent in selected for each in self._prerequisites(dependent)]
+        return list({each.id: each for each in (*needed, *selected)}.values())
+
+    def _matching(self, query: ObjectQuery) -> list[ArchivedObject]:
+        kind, _, group = query.kind.lower().partition(".")
+        found = []
+        for path in self._values:
+            parts = path.decode(errors="replace").split("/")
+            if (query.name and parts[-1] != query.name) or (query.namespace and parts[-2] != query.namespace):
+                continue
+            is_plural = kind in parts[1:3]
+            # The path tells whether an object that cannot be decoded has the requested kind.
+            could_match = is_plural or any(part.startswith(kind[:-1]) for part in parts[1:3])
+            each = self._decode(path, is_required=could_match)
+            if each is None or (group and group != each.id.group):
+                continue
+            is_plural = is_plural and kind not in (each.id.namespace, each.id.name)
+            if (is_plural or each.id.kind.lower() == kind) and query.namespace in ("", each.id.namespace):
+                found.append(each)
+        if query.name and len(found) > 1:
+            raise BackupError(
+                f"several objects match: {', '.join(f'{each.id} ({each.id.api_version})' for each in found[:5])}. "
+                "Pass --namespace, or pass the kind as KIND.GROUP"
+            )
+        return found
+
+    def _in_namespace(self, namespace: str) -> Iterator[ArchivedObject]:
+        for path in self._values:
+            parts = path.split(b"/")
+            if len(parts) > 3 and parts[-2] == namespace.encode():
+                each = self._decode(path)
+                if each is not None and each.id.namespace == namespace:
+                    yield each
+
+    def _with_dependents(self, selected: list[ArchivedObject]) -> list[ArchivedObject]:
+        """Add the objects that the selected objects own, directly or indirectly, because they were deleted together."""
+        namespaces = {each.id.namespace.encode() for each in selected}
+        owned: dict[str, list[ArchivedObject]] = {}
+        for path in self._values:
+            if (b"" in namespaces or path.split(b"/")[-2] in namespaces) and (dependent := self._decode(path)):
+                for owner in dependent.owners:
+                    owned.setdefault(owner.get("uid", ""), []).append(dependent)
+        for each in selected:  # The list grows during the loop.
+            selected += owned.pop(each.uid, ())
+        return selected
+
+    def _prerequisites(self, dependent: ArchivedObject) -> Iterable[ArchivedObject]:
+        if dependent.id.namespace:
+            yield from self._prerequisite(NAMESPACES + dependent.id.namespace.encode())
+        if path := self._definition_paths.get((dependent.id.group, dependent.id.kind)):
+            yield from self._prerequisite(path)
+        if dependent.id[:2] == ("v1", "PersistentVolumeClaim"):
+            yield from self._prerequisite(VOLUMES + dependent.fields["spec"].get("volumeName", "").encode())
+
+    @cached_property
+    def _definition_paths(self) -> dict[tuple[str, str], bytes]:
+        """The path of each CustomResourceDefinition, by the group and the kind that it defines."""
+        paths = (path for path in self._values if path.startswith(DEFINITIONS))
+        specs = ((path, each.fields["spec"]) for path in paths if (each := self._decode(path, is_required=False)))
+        return {(spec["group"], spec["names"]["kind"]): path for path, spec in specs}
+
+    def _prerequisite(self, path: bytes) -> list[ArchivedObject]:
+        each = self._decode(path) if path in self._values else None
+        return [] if each is None else [ArchivedObject(each.fields, each.unknown_fields, is_prerequisite=True)]
+
+    def _decode(self, path: bytes, *, is_required: bool = True) -> ArchivedObject | None:
+        if path not in self._decoded:
+            try:
+                self._decoded[path] = _parse(decrypt(self._prefix + path, self._values[path], self._encryption_keys))
+            except ValueError as error:
+                if is_required:
+                    self.unreadable[format_key(self._prefix + path)] = str(error)
+        return self._decoded.get(path)
+
+
+def _parse(value: bytes) -> ArchivedObject:
+    """Decode a stored object. Raises ValueError."""
+    try:
+        fields, unknown = decode_object(value) if value.startswith(MAGIC) else (json.loads(value), [])
+    except (ValueError, RecursionError):
+        fields, unknown = None, []
+    if fields is None or not is_object(fields):
+        raise ValueError("the value is not a Kubernetes object in protobuf or JSON format")
+    if any("." not in path for path in unknown):
+        raise ValueError(f"pyetcd does not know the fields of {fields['kind']} in {fields['apiVersion']}")
+    if fields["apiVersion"] == "apiextensions.k8s.io/v1beta1":
+        _convert_definition(fields)
+    return ArchivedObject(fields, unknown)
+
+
+def _convert_definition(definition: Object) -> None:
+    """Convert a CustomResourceDefinition to v1. The API server stores v1beta1, but no longer accepts that version."""
+    definition["apiVersion"] = "apiextensions.k8s.io/v1"
+    spec = definition["spec"]
+    spec.pop("version", None)
+    shared = {name: spec.pop(name, None) for name in ("subresources", "additionalPrinterColumns", "selectableFields")}
+    shared["schema"] = spec.pop("validation", None)
+    for version in spec["versions"]:
+        for name, value in shared.items():
+            if value is not None:
+                version.setdefault(name, deepcopy(value))
+        for column in version.get("additionalPrinterColumns", ()):
+            column["jsonPath"] = column.pop("JSONPath")
+    conversion = spec.get("conversion") or {}
+    webhook = {
+        "clientConfig": conversion.pop("webhookClientConfig", None),
+        "conversionReviewVersions": conversion.pop("conversionReviewVersions", None),
+    }
+    if conversion.get("strategy") == "Webhook":
+        conversion["webhook"] = webhook
+
+
+def _detect_prefix(keys: Iterable[bytes]) -> bytes:
+    prefixes = sorted(key.removesuffix(SYSTEM_NAMESPACE) for key in keys if key.endswith(SYSTEM_NAMESPACE))
+    if not prefixes:
+        raise BackupError("the archive has no Kubernetes data at this revision. To recover other keys, use --prefix")
+    if len(prefixes) > 1:
+        names = ", ".join(map(format_key, prefixes))
+        raise BackupError(f"the archive has the data of several Kubernetes clusters ({names}). Pass --etcd-prefix")
+    return prefixes[0]

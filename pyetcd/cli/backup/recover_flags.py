@@ -1,0 +1,92 @@
+"""The options of ``pyetcd backup recover``."""
+
+from __future__ import annotations
+
+import argparse
+
+from pyetcd.cli.access_flags import access_flags
+from pyetcd.command_line.parser import CommandParser
+
+KEY_OPTIONS = ("prefix", "to", "leased_keys")
+OBJECT_OPTIONS = (
+    *("kubeconfig", "context", "namespace", "kind", "name"),
+    *("etcd_prefix", "encryption_provider_config", "skip_unreadable"),
+)
+
+
+def add_recover(group: CommandParser) -> CommandParser:
+    """Add the subcommand, and return its parser without the options that select the archive and the time."""
+    parser = group.add_command(
+        "recover",
+        "Copy selected keys or Kubernetes objects back to a running cluster",
+        """Copy part of the data from a given time or revision to a running cluster. The command never deletes anything,
+        and it replaces existing data only with --overwrite. Use --dry-run to list the changes first.
+
+        With --prefix and --to, the command writes keys to etcd. With --kubeconfig, it creates Kubernetes objects
+        through the API server, restores their owner references, and binds their volume claims again.""",
+        """
+        pyetcd backup recover etcd-backup --at 10:31 --prefix /config/ \\
+          --to http://127.0.0.1:2379 --dry-run
+
+        # Recover a deleted Kubernetes namespace.
+        pyetcd backup recover etcd-backup --at "10 minutes ago" \\
+          --namespace shop --kubeconfig admin.conf
+        """,
+    )
+    add = parser.add_argument
+    add("--dry-run", action="store_true", help="List what would change, without changing anything.")
+    add("--overwrite", action="store_true", help="Also replace keys or objects that now have other contents.")
+    add("--json", action="store_true", help="Print the result as JSON.")
+
+    add = parser.add_argument_group("options for keys").add_argument
+    add("--prefix", metavar="PREFIX", help="Recover the keys that begin with PREFIX. An empty prefix selects all keys.")
+    add("--to", metavar="URL[,URL]", help="Client URLs of the cluster to write the keys to.")
+    add(
+        "--leased-keys",
+        choices=("skip", "new-lease", "permanent"),
+        help="What to do with a key whose lease no longer exists: skip the key, attach it to a new lease with the same "
+        "TTL, or write it without a lease (default: skip).",
+    )
+
+    add = parser.add_argument_group("options for Kubernetes objects").add_argument
+    add("--kubeconfig", metavar="FILE", help="Kubeconfig file of the cluster in which to create the objects.")
+    add("--context", metavar="NAME", help="Context in the kubeconfig file (default: its current context).")
+    add("--namespace", "-n", metavar="NAME", help="Recover this namespace and its objects, or only those of --kind.")
+    add(
+        "--kind",
+        metavar="KIND",
+        help="Recover the objects of this kind, such as Deployment or widgets.example.com, and the objects they own.",
+    )
+    add("--name", metavar="NAME", help="Recover only the object of --kind that has this name.")
+    add("--etcd-prefix", metavar="PREFIX", help="The API server's --etcd-prefix (default: detected from the archive).")
+    add(
+        "--encryption-provider-config",
+        metavar="FILE",
+        help="The API server's EncryptionConfiguration file, if the cluster encrypts objects with aescbc or aesgcm.",
+    )
+    add(
+        "--skip-unreadable",
+        action="store_true",
+        default=None,
+        help="Recover the other objects even if some objects in the archive cannot be decrypted or decoded.",
+    )
+    access_flags(parser, "", "the --to cluster")
+    return parser
+
+
+def usage_problem(args: argparse.Namespace) -> str:
+    """Return why the options cannot be combined, or "" if they can."""
+    for_keys, for_objects = (
+        [f"--{name.replace('_', '-')}" for name in names if getattr(args, name) is not None]
+        for names in (KEY_OPTIONS, OBJECT_OPTIONS)
+    )
+    if for_keys and for_objects:
+        return f"{for_keys[0]} recovers keys and {for_objects[0]} recovers Kubernetes objects, so use only one of them"
+    if not for_objects:
+        is_complete = args.prefix is not None and args.to
+        return "" if is_complete else "pass --prefix and --to, or pass --kubeconfig with --namespace or --kind"
+    if not args.kubeconfig:
+        return f"{for_objects[0]} requires --kubeconfig"
+    if args.name and not args.kind:
+        return "--name requires --kind"
+    return "" if args.namespace or args.kind else "--kubeconfig requires --namespace or --kind"
