@@ -72,6 +72,7 @@ from .core.transactions import (
     value,
     version,
 )
+from .core.unused_locks import LockNotAcquiredWarning
 from .sync.client import Client, Txn
 from .sync.resources import Lease, LiveMapping, Lock, Observation, Office, Registration, Watch
 
@@ -124,6 +125,7 @@ __all__ = [
     "LeaseTTLTooLarge",
     "LiveMapping",
     "Lock",
+    "LockNotAcquiredWarning",
     "NoLeader",
     "NoSpace",
     "NotAcquired",

@@ -78,12 +78,11 @@ def test_observer_stops_when_closed_by_another_thread(client: Client) -> None:
         assert rest.result(TIMEOUT) == []
 
 
-def test_closed_watch_or_observer_cannot_be_entered_again(client: Client) -> None:
-    for held in (client.watch("a"), client.observe("a")):
-        with held:
-            pass
-        with pytest.raises(ClientClosed, match="make another one"), held:
-            pass
+def test_closed_observer_cannot_be_entered_again(client: Client) -> None:
+    with client.observe("a") as leaders:
+        pass
+    with pytest.raises(ClientClosed, match="make another one"), leaders:
+        pass
 
 
 def test_async_observer_yields_leaders_and_stops_when_closed(client: Client, etcd: EtcdProcess) -> None:

@@ -322,8 +322,6 @@ def test_mappings_and_registrations_are_reusable(client: Client) -> None:
                 client.put("app/a", number)
                 assert config.wait_for(lambda number=number: config["a"] == number, TIMEOUT)  # type: ignore[misc]
                 assert web.wait_for(lambda: len(web) == 1, TIMEOUT)
-                with pytest.raises(RuntimeError, match="another `with`"):
-                    config.__enter__()
             assert web.wait_for(lambda: not web, TIMEOUT)
             assert config["a"] == number  # the last contents remain readable
 

@@ -18,6 +18,7 @@ from pyetcd.client.core.store import Store, commit
 from pyetcd.client.core.transactions import Outcome, TxnBuilder
 from pyetcd.client.core.watching import ResumingWatch
 
+from .local_mutex import running_task
 from .resources import (
     AsyncLease,
     AsyncLiveMapping,
@@ -100,6 +101,7 @@ class AsyncClient(Store):
                     endpoint_set.targets,
                     build_credentials(user, password),
                     seconds(timeout, "timeout"),
+                    lambda: id(running_task()),
                 ),
                 KeyCodec(prefix),
             )

@@ -7,6 +7,14 @@ import asyncio
 from pyetcd.client.core.transport import limit
 
 
+def running_task() -> asyncio.Task[object] | None:
+    """Return the current asyncio task, or None if this thread runs no event loop."""
+    try:
+        return asyncio.current_task()
+    except RuntimeError:
+        return None
+
+
 class TaskGate:
     """An in-process mutex that one asyncio task can hold at a time."""
 

@@ -25,7 +25,7 @@ from pyetcd.client.core.transactions import Condition
 from pyetcd.client.core.watching import ResumingWatch
 
 from .bodies import Body
-from .local_mutex import TaskGate
+from .local_mutex import TaskGate, running_task
 
 V = TypeVar("V")
 
@@ -65,10 +65,14 @@ class AsyncResource:
 
 
 class AsyncReusable(AsyncResource):
-    """A resource that is opened by ``await`` or ``async with``, and that can be opened again after ``close``."""
+    """A resource that is opened by ``await`` or ``async with``, and that can be opened again after ``close``.
+
+    If several ``async with`` blocks use the resource, the last block that exits closes it.
+    """
 
     _is_open = False
-    _within = False
+    _is_shareable = True
+    _blocks = 0  # the number of ``async with`` blocks that use this resource
 
     def __init__(self, space: Namespace) -> None:
         self._session = space.session
@@ -101,33 +105,36 @@ class AsyncReusable(AsyncResource):
         await self._end()
 
     async def __aenter__(self) -> Self:
-        if self._within:
+        if self._blocks and not self._is_shareable:
             raise RuntimeError(
                 f"this {type(self).__name__} is already in use by another `async with` block. "
                 "Create a separate object for each block"
             )
-        self._within = True
+        self._blocks += 1
         try:
             return await self
         except BaseException:
-            self._within = False
+            self._blocks -= 1
             raise
 
     async def __aexit__(self, *_: object) -> None:
-        try:
+        self._blocks = max(0, self._blocks - 1)  # ``AsyncExitStack.push_async_exit`` exits without entering
+        if not self._blocks:
             await self.close()
-        finally:
-            self._within = False
 
 
 class AsyncWatch(AsyncResource):
     """An asynchronous iterator over the changes of watched keys, returned by ``AsyncClient.watch``.
 
-    The watch starts when it is awaited, entered or iterated over.
+    The watch starts when it is awaited, entered or iterated over. A closed watch stays closed in a later ``async with``
+    block.
     """
 
     def __init__(self, watching: ResumingWatch) -> None:
         self._watching = watching
+
+    async def __aenter__(self) -> Self:
+        return await self
 
     async def _open(self) -> None:
         await self._watching.open()
@@ -188,6 +195,8 @@ class AsyncLease(AsyncReusable):
 
     An ``async with`` statement keeps the lease alive and revokes it on exit.
     """
+
+    _is_shareable = False
 
     def __init__(self, space: Namespace, ttl: int) -> None:
         super().__init__(space)
@@ -282,15 +291,15 @@ class AsyncLock:
         self._wait = wait
         self._body: Body | None = None  # the ``async with`` block that holds the lock
         self._bodies: dict[asyncio.Task[object] | None, Body] = {}
-        self._acquiring_task: asyncio.Task[object] | None = (
-            None  # the task that awaited the lock and may still enter it
-        )
+        self._acquiring_task: asyncio.Task[object] | None = None  # awaited the lock and may still enter it
+        self._creating_task = running_task()
 
     @property
     def lost(self) -> asyncio.Event:
         """An event that is set when the lock is lost.
 
         The lock is lost if no server can be reached before its lease expires, or if the client is closed.
+        Reading this property before any attempt to acquire the lock issues ``LockNotAcquiredWarning``.
         """
         return self._locking.lost
 
@@ -356,14 +365,24 @@ class AsyncLock:
         return self._acquire_once().__await__()
 
     async def _acquire_once(self) -> Self:
-        task = asyncio.current_task()
-        if self._acquiring_task is not task or not self._locking.is_taken:
+        if not self._was_awaited_by_current_task():
             await self._locking.take(self._wait)
-            self._acquiring_task = task
+        self._acquiring_task = asyncio.current_task()
         return self
 
+    def _was_awaited_by_current_task(self) -> bool:
+        """Return whether the current task holds the lock through ``await lock``.
+
+        ``asyncio.gather``, and ``asyncio.wait_for`` in Python 3.11, await the lock in a task of their own. When that
+        task has finished, the lock belongs to the task that created the lock object.
+        """
+        acquirer, task = self._acquiring_task, asyncio.current_task()
+        if acquirer is None or not self._locking.is_taken:
+            return False
+        return acquirer is task or (acquirer.done() and task is self._creating_task)
+
     async def __aenter__(self) -> Self:
-        if not self._locking.is_taken or self._acquiring_task is None:
+        if not self._was_awaited_by_current_task():
             await self._locking.take(self._wait)
         self._acquiring_task, self._locking.inside = None, True
         self._body = self._bodies[asyncio.current_task()] = body = Body()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Generic, Protocol, TypeVar
-from warnings import warn
 
 from .arguments import seconds, validate_int
 from .failures import LeaseLost, NotAcquired, NotHeld
@@ -70,7 +69,7 @@ class ReusableLock(Generic[E]):
         self.is_taken = False
         self.inside = False  # whether a ``with`` block holds the lock and will release it
         self._closings = 0
-        self._is_new = True
+        self._unused = space.session.unused_locks.add(self)
 
     @property
     def leader(self) -> Candidate:
@@ -80,14 +79,11 @@ class ReusableLock(Generic[E]):
             raise NotHeld(NEVER_TAKEN)
         return self._latest
 
-    def check_taken(self) -> None:
-        """Raise NotHeld if the lock has never been acquired."""
-        if self._latest is None:
-            raise NotHeld(NEVER_TAKEN)
-
     @property
     def lost(self) -> E:
+        """The event of the latest acquisition, or of the first acquisition if there has been none yet."""
         self._space.session.check_process()
+        self._unused.warn()
         return self._lost
 
     @property
@@ -98,7 +94,7 @@ class ReusableLock(Generic[E]):
 
     async def take(self, wait: float | None, *, inside: bool = False) -> None:
         """Acquire the lock. Raises EtcdError, such as NotAcquired after ``wait`` seconds or after ``close``."""
-        self._is_new = False
+        self._unused.cancel()
         self._space.session.check_process()
         now, closings = self._space.session.transport.now, self._closings
         until = now() + seconds(wait, "wait")
@@ -149,8 +145,7 @@ class ReusableLock(Generic[E]):
 
     async def close(self) -> None:
         """Release the lock, and interrupt every caller that is waiting for it through this object."""
-        if self._is_new:
-            warn(NEVER_TAKEN, RuntimeWarning, stacklevel=4)
+        self._unused.warn()
         self._closings += 1
         if self._waiting_candidate is not None:
             await self._waiting_candidate.close()

@@ -14,6 +14,7 @@ from .failures import NO_RESPONSE, ClientClosed, RetryAction, classify_failure, 
 from .key_codec import KeyCodec
 from .methods import RANGE, Message, Method
 from .transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Transport
+from .unused_locks import UnusedLocks
 
 A = TypeVar("A")
 PAUSE = 0.1  # minimum time for one attempt, in seconds
@@ -24,13 +25,22 @@ ANY_KEY = rpc.RangeRequest(key=b"\0", limit=1, keys_only=True).SerializeToString
 class Session:
     """Sends requests, with failover between members and renewal of expired auth tokens.
 
-    ``timeout`` limits each request, including all retries, in seconds.
+    ``timeout`` limits each request, including all retries, in seconds. ``caller`` identifies the current thread or
+    task.
     """
 
-    def __init__(self, transport: Transport, endpoints: Sequence[str], login: Login | None, timeout: float) -> None:
+    def __init__(
+        self,
+        transport: Transport,
+        endpoints: Sequence[str],
+        login: Login | None,
+        timeout: float,
+        caller: Callable[[], int] = lambda: 0,
+    ) -> None:
         self.transport = transport
         self.endpoints = list(endpoints)
         self.timeout = timeout
+        self.unused_locks = UnusedLocks(transport.now, caller)
         self._tokens = Tokens(transport, login, timeout)
         self._current = 0
         self._outage = Outage(transport, self._probe_members)

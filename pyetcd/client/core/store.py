@@ -123,6 +123,7 @@ class Store:
 
         A false result means that the key was not written.
         """
+        self._session.unused_locks.warn_before_write()
         if ttl is None:
             return await write(None)
         if put.lease:
@@ -177,6 +178,7 @@ class Store:
 
     async def _delete(self, keys: Range) -> int:
         request = rpc.DeleteRangeRequest(key=keys.key, range_end=keys.end)
+        self._session.unused_locks.warn_before_write()
         return (await self._session.call(DELETE, request)).deleted
 
     async def change(self, key: Text, function: Callable[[bytes | None], V | Awaitable[V]]) -> V:
@@ -196,6 +198,7 @@ class Store:
         Raises:
             OutcomeUnknown: If the write was sent and no response arrived.
         """
+        self._session.unused_locks.warn_before_write()
         full = self._names.full(key)
         current = (await self._session.call(RANGE, rpc.RangeRequest(key=full))).kvs
         while True:
@@ -238,7 +241,10 @@ class Store:
 async def commit(space: Namespace, draft: TxnBuilder) -> Outcome:
     """Execute a transaction."""
     request = draft.request(space.names)
-    response = await space.session.call(READING_TXN if only_reads(request) else TXN, request)
+    method = READING_TXN if only_reads(request) else TXN
+    if method is TXN:
+        space.session.unused_locks.warn_before_write()
+    response = await space.session.call(method, request)
     return to_outcome(response, space.names)
 
 

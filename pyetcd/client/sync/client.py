@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Self, TypeVar, overload
 
@@ -92,7 +93,11 @@ class Client:
         self._transport = SyncTransport(endpoint_set)
         self._space = Namespace(
             Session(
-                self._transport, endpoint_set.targets, build_credentials(user, password), seconds(timeout, "timeout")
+                self._transport,
+                endpoint_set.targets,
+                build_credentials(user, password),
+                seconds(timeout, "timeout"),
+                threading.get_ident,
             ),
             KeyCodec(prefix),
         )

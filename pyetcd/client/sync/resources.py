@@ -48,14 +48,19 @@ class Resource:
 
 
 class Reusable(Resource):
-    """A resource that is opened by ``open`` or ``with``, and that can be opened again after ``close``."""
+    """A resource that is opened by ``open`` or ``with``, and that can be opened again after ``close``.
+
+    If several ``with`` blocks use the resource, the last block that exits closes it.
+    """
 
     _is_open = False
+    _is_shareable = True
 
     def __init__(self, space: Namespace) -> None:
         self._session = space.session
         self._opening = threading.Lock()
-        self._within = threading.Lock()  # held while a ``with`` block uses this resource
+        self._blocks = 0  # the number of ``with`` blocks that use this resource
+        self._counting = threading.Lock()
 
     def _is_active(self) -> bool:
         return self._is_open
@@ -81,33 +86,35 @@ class Reusable(Resource):
         self._end()
 
     def __enter__(self) -> Self:
-        if not self._within.acquire(blocking=False):
-            raise RuntimeError(
-                f"this {type(self).__name__} is already in use by another `with` block. "
-                "Create a separate object for each block"
-            )
-        try:
-            return self.open()
-        except BaseException:
-            self._within.release()
-            raise
+        with self._counting:
+            if self._blocks and not self._is_shareable:
+                raise RuntimeError(
+                    f"this {type(self).__name__} is already in use by another `with` block. "
+                    "Create a separate object for each block"
+                )
+            self.open()
+            self._blocks += 1
+        return self
 
     def __exit__(self, *_: object) -> None:
-        try:
-            self.close()
-        finally:
-            self._within.release()
+        with self._counting:
+            self._blocks = max(0, self._blocks - 1)  # ``ExitStack.push`` exits without entering
+            if not self._blocks:
+                self.close()
 
 
 class Watch(Resource):
     """An iterator over the changes of watched keys, returned by ``Client.watch``.
 
-    Calling ``close`` from any thread ends the iteration.
+    Calling ``close`` from any thread ends the iteration. A closed watch stays closed in a later ``with`` block.
     """
 
     def __init__(self, watching: ResumingWatch) -> None:
         self._watching = watching
         run(watching.open())
+
+    def __enter__(self) -> Self:
+        return self
 
     def close(self) -> None:
         """Cancel the watch and end any iteration over it."""
@@ -149,6 +156,8 @@ class Lease(Reusable):
     The lease is granted when this object is created. A ``with`` statement keeps the lease alive and revokes it on exit.
     Each later ``with`` statement grants a new lease.
     """
+
+    _is_shareable = False
 
     def __init__(self, space: Namespace, ttl: int) -> None:
         super().__init__(space)
@@ -246,11 +255,8 @@ class Lock(Resource):
         """An event that is set when the lock is lost.
 
         The lock is lost if no server can be reached before its lease expires, or if the client is closed.
-
-        Raises:
-            NotHeld: If the lock has never been acquired.
+        Reading this property before any attempt to acquire the lock issues ``LockNotAcquiredWarning``.
         """
-        self._locking.check_taken()
         return self._locking.lost
 
     def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:

@@ -1,0 +1,75 @@
+"""Warn about a lock object that a program creates but never acquires. Such a lock excludes nobody."""
+
+from __future__ import annotations
+
+import os
+import sys
+import warnings
+import weakref
+from collections.abc import Callable
+
+WARNING = (
+    "this lock or campaign was created but never taken, so it provides no mutual exclusion. "
+    "Use it in a `with` or `async with` statement, or call `acquire`"
+)
+GRACE_SECONDS = 1.0
+"""How long the creator of a lock has to enter it before a write by another thread or task causes the warning."""
+
+
+class LockNotAcquiredWarning(RuntimeWarning):
+    """A lock or campaign was created, but the program never tried to acquire it.
+
+    Each lock object warns at most once. The warning points to the line that created the object.
+    """
+
+
+class UnusedLock:
+    """The pending warning for one lock object. Garbage collection of ``lock`` issues the warning."""
+
+    def __init__(self, lock: object, pending: set[UnusedLock], creator: int, now: float) -> None:
+        frame = sys._getframe()
+        while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("pyetcd.client."):
+            frame = frame.f_back
+        self._file, self._line = frame.f_code.co_filename, frame.f_lineno
+        self._module = frame.f_globals.get("__name__", "<unknown>")
+        self._registry = frame.f_globals.setdefault("__warningregistry__", {})
+        self._process = os.getpid()
+        self.creator, self.created_at = creator, now
+        self._pending = pending
+        self._once = weakref.finalize(lock, self._issue)
+        pending.add(self)
+
+    def warn(self) -> None:
+        """Issue the warning, unless it was already issued or canceled."""
+        self._once()
+
+    def cancel(self) -> None:
+        self._once.detach()
+        self._pending.discard(self)
+
+    def _issue(self) -> None:
+        self._pending.discard(self)
+        if os.getpid() == self._process:  # the parent of a forked child can still acquire the lock
+            warnings.warn_explicit(
+                WARNING, LockNotAcquiredWarning, self._file, self._line, self._module, self._registry
+            )
+
+
+class UnusedLocks:
+    """The lock objects of one client that nobody has tried to acquire yet.
+
+    ``caller`` returns a number that identifies the current thread or task.
+    """
+
+    def __init__(self, now: Callable[[], float], caller: Callable[[], int]) -> None:
+        self._now, self._caller = now, caller
+        self._pending: set[UnusedLock] = set()
+
+    def add(self, lock: object) -> UnusedLock:
+        return UnusedLock(lock, self._pending, self._caller(), self._now())
+
+    def warn_before_write(self) -> None:
+        """Warn about each lock that the caller might believe to protect its write."""
+        for lock in self._pending.copy():
+            if lock.creator == self._caller() or self._now() - lock.created_at > GRACE_SECONDS:
+                lock.warn()

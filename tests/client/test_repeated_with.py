@@ -1,0 +1,72 @@
+"""Resources in nested, repeated and concurrent ``with`` blocks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+
+import pytest
+
+from pyetcd.client import AsyncLock, NotAcquired
+from pyetcd.testing import Etcd
+
+TIMEOUT = 60
+
+
+@pytest.fixture
+def server() -> Iterator[Etcd]:
+    with Etcd() as running:
+        yield running
+
+
+def test_mapping_and_registration_stay_open_until_the_outer_block_exits(server: Etcd) -> None:
+    client = server.client()
+    with client.mapping("app/") as config, client.register("web", "10.0.0.1:80") as registration:
+        with config as inner, registration:
+            assert inner is config
+        client.put("app/a", "1")
+        assert config.wait_for(lambda: "a" in config, TIMEOUT)
+        assert client.count("web/") == 1
+    assert client.count("web/") == 0
+
+
+def test_closed_watch_can_be_entered_again_and_yields_no_new_changes(server: Etcd) -> None:
+    client = server.client()
+    with client.watch("a") as changes:
+        pass
+    client.put("a", "1")
+    with changes as again:
+        assert list(again) == []
+
+
+def test_async_mapping_can_be_nested_and_async_watch_can_be_entered_again(server: Etcd) -> None:
+    async def scenario() -> None:
+        async with server.async_client() as client, client.mapping("app/") as config:
+            async with config, client.watch("app/") as changes:
+                pass
+            await client.put("app/a", "1")
+            assert await config.wait_for(lambda: "a" in config, TIMEOUT)
+            async with changes:
+                assert [change async for change in changes] == []
+
+    asyncio.run(scenario())
+
+
+async def enter(lock: AsyncLock) -> int:
+    async with lock:
+        return lock.token
+
+
+@pytest.mark.parametrize("through_gather", [False, True])
+def test_only_the_task_that_awaited_a_lock_can_enter_it(server: Etcd, through_gather: bool) -> None:
+    async def scenario() -> None:
+        async with server.async_client() as client:
+            lock = client.lock("jobs", wait=0)
+            await (asyncio.gather(lock) if through_gather else lock)
+            token = lock.token
+            with pytest.raises(NotAcquired):
+                await asyncio.create_task(enter(lock))
+            assert await enter(lock) == token
+            assert await asyncio.create_task(enter(lock)) > token
+
+    asyncio.run(scenario())

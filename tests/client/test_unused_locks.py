@@ -1,0 +1,117 @@
+"""The warning about a lock or campaign that a program creates but never acquires."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import math
+import warnings
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from pyetcd.client import AsyncClient, Client, LockNotAcquiredWarning, get, put
+from pyetcd.client.core import unused_locks
+from pyetcd.testing import Etcd
+
+Warnings = list[warnings.WarningMessage]
+WRITES: dict[str, Callable[[Client], object]] = {
+    "put": lambda client: client.put("a", "1"),
+    "put_if_absent": lambda client: client.put_if_absent("a", "1", ttl=60),
+    "delete": lambda client: client.delete("a"),
+    "delete_prefix": lambda client: client.delete_prefix("a"),
+    "change": lambda client: client.change("a", lambda _: "1"),
+    "txn": lambda client: client.txn().then(put("a", "1")).commit(),
+}
+
+
+@pytest.fixture
+def server() -> Iterator[Etcd]:
+    with Etcd() as running:
+        yield running
+
+
+@pytest.fixture
+def issued() -> Iterator[Warnings]:
+    """Record the warnings about the locks that this file creates, and no other warnings."""
+    with warnings.catch_warnings(record=True) as recorded:
+        warnings.simplefilter("ignore")
+        warnings.filterwarnings("always", category=LockNotAcquiredWarning, module=__name__)
+        yield recorded
+
+
+@pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
+def test_first_write_warns_once_and_points_to_the_caller(
+    server: Etcd, issued: Warnings, write: Callable[[Client], object]
+) -> None:
+    client = server.client()
+    lock = client.lock("jobs")
+    client.get("a")
+    client.txn().then(get("a")).commit()
+    assert not issued
+    write(client)
+    assert [warning.filename for warning in issued] == [__file__]
+    write(client)
+    lock.close()
+    del lock
+    assert len(issued) == 1
+
+
+def test_discarded_campaign_warns_without_a_write(server: Etcd, issued: Warnings) -> None:
+    server.client().campaign("scheduler", "node-1")
+    assert len(issued) == 1
+
+
+def test_warning_as_error_prevents_the_write(server: Etcd) -> None:
+    client = server.client()
+    lock = client.lock("jobs")
+    with warnings.catch_warnings(), pytest.raises(LockNotAcquiredWarning):
+        warnings.simplefilter("error", LockNotAcquiredWarning)
+        client.put("a", "1")
+    assert client.get("a") is None and not lock.locked()
+
+
+def test_locks_that_were_entered_or_tried_do_not_warn(server: Etcd, issued: Warnings) -> None:
+    client = server.client()
+    first, second, refused = client.lock("a"), client.lock("b"), client.lock("a")
+    with first, second:
+        assert not refused.acquire(blocking=False)
+        client.put("result", "1")
+    del first, second, refused
+    assert not issued
+
+
+def test_write_by_another_thread_warns_only_after_the_grace_period(
+    server: Etcd, issued: Warnings, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client = server.client()
+    lock = client.lock("jobs")
+    with ThreadPoolExecutor(1) as pool:
+        for grace, count in ((math.inf, 0), (-1, 1)):
+            monkeypatch.setattr(unused_locks, "GRACE_SECONDS", grace)
+            pool.submit(client.put, "a", "1").result()
+            assert len(issued) == count
+    assert not lock.locked()
+
+
+def test_async_lock_warns_at_a_write_or_at_garbage_collection(server: Etcd, issued: Warnings) -> None:
+    async def scenario() -> None:
+        async with server.async_client() as client:
+            lock = client.lock("jobs")
+            await client.put("a", "1")
+            assert len(issued) == 1 and not lock.locked()
+            client.campaign("scheduler", "node-1")
+            gc.collect()
+            assert len(issued) == 2
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_lost_before_acquisition_warns_and_returns_an_unset_event(
+    kind: type[Client | AsyncClient], issued: Warnings
+) -> None:
+    lock = kind("127.0.0.1:1").lock("jobs")
+    assert not lock.lost.is_set()
+    assert len(issued) == 1
