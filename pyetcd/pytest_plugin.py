@@ -1,10 +1,15 @@
-"""The pytest fixtures (docs/guides/testing/pytest.md). The server is not imported until a test uses a fixture."""
+"""The pytest fixtures (docs/guides/testing/pytest.md). The server is not imported until a test uses a fixture.
+
+pytest loads this plugin into every project that has pyetcd installed. The plugin therefore has no private fixtures,
+which a project could override by accident.
+"""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -13,32 +18,98 @@ if TYPE_CHECKING:
     from pyetcd.testing import Etcd, EtcdCluster, EtcdProcess
 
 RELEASE = "3.7"
+OPTIONS = {
+    "endpoint": (
+        "URL",
+        "URL of an existing server for the etcd fixture to use. Each test gets its own key prefix (default: start a "
+        "new server for each test).",
+    ),
+    "release": (
+        "3.5,3.6,3.7",
+        "Comma-separated list of etcd versions to emulate. Tests that use an etcd fixture run once per version "
+        f"(default: {RELEASE}).",
+    ),
+    "command": (
+        "COMMAND",
+        "Command that the etcd_process fixture runs, such as the path of an etcd binary (default: pyetcd).",
+    ),
+}
+"""The metavariable and the help text of each option."""
+OPTIONS_PLUGIN = "pyetcd-options"
+PROCESSES = pytest.StashKey[dict[str, "EtcdProcess"]]()
 
 
-def pytest_addoption(parser: pytest.Parser) -> None:
-    group = parser.getgroup("etcd")
-    group.addoption(
-        "--etcd-endpoint",
-        metavar="URL",
-        help="URL of an existing server for the etcd fixture to use. Each test gets its own key prefix (default: "
-        "start a new server for each test).",
-    )
-    group.addoption(
-        "--etcd-release",
-        metavar="3.5,3.6,3.7",
-        help="Comma-separated list of etcd versions to emulate. Tests that use an etcd fixture run once per version "
-        "(default: "
-        f"{RELEASE}).",
-    )
-    group.addoption(
-        "--etcd-command",
-        metavar="COMMAND",
-        help="Command that the etcd_process fixture runs, such as the path of an etcd binary (default: pyetcd).",
-    )
+class Options:
+    """Defines each option as ``--pyetcd-NAME``, and as ``--etcd-NAME`` unless the project has an option of that name.
+
+    pytest rejects a second option with the same name. The ``--etcd-NAME`` options are therefore added after the
+    project's initial conftest.py files, and are withdrawn before pytest loads the remaining conftest.py files.
+    pytest has no public API to list or remove options.
+    """
+
+    def __init__(self, parser: pytest.Parser) -> None:
+        self._parser, self._group = parser, parser.getgroup("pyetcd")
+        self._short_names: set[str] = set()  # the names for which --etcd-NAME belongs to this plugin
+        self._config: pytest.Config | None = None
+        for name, (metavar, _) in OPTIONS.items():
+            self._group.addoption(f"--pyetcd-{name}", metavar=metavar, help=f"Same as pyetcd's --etcd-{name} option.")
+
+    def value(self, config: pytest.Config, name: str) -> str | None:
+        value: str | None = config.getoption(f"pyetcd_{name}", None)
+        return value or (config.getoption(f"etcd_{name}", None) if name in self._short_names else None)
+
+    def add_short_names(self) -> None:
+        for name, (metavar, text) in OPTIONS.items():
+            if self._option_of_project(name) is None:
+                self._group.addoption(f"--etcd-{name}", metavar=metavar, help=text)
+                self._short_names.add(name)
+
+    def _option_of_project(self, name: str) -> Any:
+        groups = [group for group in (*self._parser._groups, self._parser._anonymous) if group is not self._group]
+        options = (option for group in groups for option in group.options)
+        return next((one for one in options if f"--etcd-{name}" in one.names() or one.dest == f"etcd_{name}"), None)
+
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_load_initial_conftests(self, early_config: pytest.Config, args: list[str]) -> Iterator[None]:
+        # pytest does not know the options yet, so it has taken the value in "--etcd-command PATH" for a test path.
+        paths = early_config.known_args_namespace.file_or_dir
+        for flag, value in pairwise(args):
+            if flag in [f"--etcd-{name}" for name in OPTIONS] and value in paths:
+                paths.remove(value)
+        yield
+        self.add_short_names()
+
+    def pytest_configure(self, config: pytest.Config) -> None:
+        self._config = config
+        flags = {f"--etcd-{name}" for name in self._short_names}
+        self._group.options[:] = [option for option in self._group.options if flags.isdisjoint(option.names())]
+        for flag in flags:
+            self._parser.optparser._option_string_actions.pop(flag, None)
+
+    def pytest_plugin_registered(self) -> None:
+        """Give an option to a conftest.py that defines it during collection, and apply that file's default."""
+        for name in list(self._short_names):
+            if self._config is not None and (option := self._option_of_project(name)) is not None:
+                self._short_names.remove(name)
+                if self._config.getoption(option.dest, None) is None:
+                    setattr(self._config.option, option.dest, option.attrs().get("default"))
+
+
+def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
+    options = Options(parser)
+    pluginmanager.register(options, OPTIONS_PLUGIN)
+    if any(name.endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
+        options.add_short_names()  # a conftest.py lists this plugin in pytest_plugins, so the hook is already running
+
+
+def _option(config: pytest.Config, name: str) -> str | None:
+    options = config.pluginmanager.get_plugin(OPTIONS_PLUGIN)
+    assert isinstance(options, Options)
+    return options.value(config, name)
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    releases = metafunc.config.getoption("--etcd-release")
+    releases = _option(metafunc.config, "release")
     if releases and "etcd_release" in metafunc.fixturenames:
         metafunc.parametrize("etcd_release", releases.split(","), scope="session")
 
@@ -49,19 +120,18 @@ def etcd_release() -> str:
     return RELEASE
 
 
-@pytest.fixture
-def _reachable() -> Iterator[None]:
+def _bypass_proxy(request: pytest.FixtureRequest) -> None:
     """Exempt 127.0.0.1 from any proxy in the environment, so that every client in the test can reach the server."""
     from pyetcd.launch.proxies import exceptions
 
-    with pytest.MonkeyPatch.context() as changed:
-        for name, value in exceptions(os.environ).items():
-            changed.setenv(name, value)
-        yield
+    changed = pytest.MonkeyPatch()
+    request.addfinalizer(changed.undo)
+    for name, value in exceptions(os.environ).items():
+        changed.setenv(name, value)
 
 
 @pytest.fixture
-def etcd_factory(_reachable: None, etcd_release: str, request: pytest.FixtureRequest) -> Iterator[Callable[..., Etcd]]:
+def etcd_factory(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[Callable[..., Etcd]]:
     """A function that starts any number of servers, which are stopped after the test.
 
     The function accepts the arguments of ``pyetcd.testing.Etcd`` and returns the running server. Its additional
@@ -69,6 +139,7 @@ def etcd_factory(_reachable: None, etcd_release: str, request: pytest.FixtureReq
     the test is skipped.
     """
     _skip_with_existing_server(request)
+    _bypass_proxy(request)
     from pyetcd.testing import Etcd
 
     with ExitStack() as started:
@@ -83,12 +154,13 @@ def etcd_factory(_reachable: None, etcd_release: str, request: pytest.FixtureReq
 
 
 @pytest.fixture
-def etcd(_reachable: None, etcd_release: str, request: pytest.FixtureRequest) -> Iterator[Etcd]:
+def etcd(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[Etcd]:
     """A new in-memory server (``pyetcd.testing.Etcd``) for each test.
 
     With ``--etcd-endpoint``, the fixture uses that server instead and gives each test its own key prefix.
     """
-    if url := request.config.getoption("--etcd-endpoint"):
+    _bypass_proxy(request)
+    if url := _option(request.config, "endpoint"):
         yield from _existing(url)
         return
     from pyetcd.testing import Etcd
@@ -98,7 +170,7 @@ def etcd(_reachable: None, etcd_release: str, request: pytest.FixtureRequest) ->
 
 
 def _skip_with_existing_server(request: pytest.FixtureRequest) -> None:
-    if request.config.getoption("--etcd-endpoint"):
+    if _option(request.config, "endpoint"):
         pytest.skip("this test starts its own server, so it cannot run with --etcd-endpoint")
 
 
@@ -115,34 +187,41 @@ def _existing(url: str) -> Iterator[Any]:
 
 
 @pytest.fixture
-def etcd_cluster(_reachable: None, etcd_release: str, request: pytest.FixtureRequest) -> Iterator[EtcdCluster]:
+def etcd_cluster(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[EtcdCluster]:
     """A new three-member cluster (``pyetcd.testing.EtcdCluster``). With ``--etcd-endpoint``, the test is skipped."""
     _skip_with_existing_server(request)
+    _bypass_proxy(request)
     from pyetcd.testing import EtcdCluster
 
     with EtcdCluster(release=etcd_release) as cluster:
         yield cluster
 
 
-@pytest.fixture(scope="session")
-def _process(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[EtcdProcess]:
+def _shared_process(release: str, request: pytest.FixtureRequest) -> EtcdProcess:
+    """Return the session's server process for this release. The process is closed when the session ends."""
     from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 
-    command = request.config.getoption("--etcd-command")
-    with EtcdProcess(command) if command else EtcdProcess(PYETCD, flags=[f"--compat-release={etcd_release}"]) as etcd:
-        yield etcd
+    processes = request.session.stash.setdefault(PROCESSES, {})
+    if release not in processes:
+        command = _option(request.config, "command")
+        etcd = EtcdProcess(command) if command else EtcdProcess(PYETCD, flags=[f"--compat-release={release}"])
+        request.session.addfinalizer(etcd.close)
+        processes[release] = etcd
+    return processes[release]
 
 
 @pytest.fixture
-def etcd_process(_reachable: None, _process: EtcdProcess) -> EtcdProcess:
+def etcd_process(etcd_release: str, request: pytest.FixtureRequest) -> EtcdProcess:
     """A server subprocess with its data on disk (``pyetcd.testing.EtcdProcess``), shared by all tests.
 
     Before each test, the fixture starts the process if it is not running and deletes all keys.
     """
+    _bypass_proxy(request)
     from pyetcd.client import Client
 
-    if _process.process is None or _process.process.poll() is not None:
-        _process.start()
-    with Client(_process.endpoint) as client:
+    etcd = _shared_process(etcd_release, request)
+    if etcd.process is None or etcd.process.poll() is not None:
+        etcd.start()
+    with Client(etcd.endpoint) as client:
         client.delete_all("")
-    return _process
+    return etcd

@@ -62,10 +62,10 @@ def test_nothing_is_imported():
 """
 
 
-def run(folder: Path, source: str, *options: str) -> str:
+def run(folder: Path, source: str, *options: str, plugin: tuple[str, ...] = ("-p", "pyetcd.pytest_plugin")) -> str:
     """Run pytest on a file that contains ``source``, and return the output."""
     (folder / "test_file.py").write_text(source)
-    command = [sys.executable, "-m", "pytest", "-p", "pyetcd.pytest_plugin", "-p", "no:cacheprovider", "-rs", *options]
+    command = [sys.executable, "-m", "pytest", *plugin, "-p", "no:cacheprovider", "-rs", *options]
     environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     ran = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=300)
     return ran.stdout + ran.stderr
@@ -128,3 +128,57 @@ def test_unused_plugin_imports_no_server_modules(tmp_path: Path) -> None:
 @pytest.mark.parametrize("option", ["--etcd-endpoint", "--etcd-release", "--etcd-command"])
 def test_pytest_help_lists_plugin_options(tmp_path: Path, option: str) -> None:
     assert option in run(tmp_path, "", "--help")
+
+
+OWN_OPTION = """
+def pytest_addoption(parser):
+    parser.getgroup("etcd").addoption("--etcd-endpoint", default="the default of the project")
+"""
+READ_OWN_OPTION = """
+def test_option(etcd, request):
+    assert request.config.getoption("--etcd-endpoint") == {expected!r}
+    etcd.restart()
+"""
+
+
+@pytest.mark.all
+@pytest.mark.parametrize("given", [(), ("--etcd-endpoint", "a value")])
+def test_project_keeps_its_own_etcd_endpoint_option(tmp_path: Path, given: tuple[str, ...]) -> None:
+    (tmp_path / "conftest.py").write_text(OWN_OPTION)
+    source = READ_OWN_OPTION.format(expected=given[1] if given else "the default of the project")
+    assert "1 passed" in run(tmp_path, source, *given)
+
+
+@pytest.mark.all
+def test_conftest_that_loads_during_collection_keeps_its_own_option(tmp_path: Path) -> None:
+    (tmp_path / "package").mkdir()
+    (tmp_path / "package/conftest.py").write_text(OWN_OPTION)
+    (tmp_path / "package/test_inner.py").write_text(READ_OWN_OPTION.format(expected="the default of the project"))
+    assert "1 passed" in run(tmp_path, "")
+
+
+@pytest.mark.all
+def test_pyetcd_endpoint_option_works_when_the_project_owns_the_short_name(tmp_path: Path) -> None:
+    (tmp_path / "conftest.py").write_text(OWN_OPTION)
+    with Etcd() as etcd:
+        source = f"def test_url(etcd): assert etcd.url == {etcd.url!r}"
+        assert "1 passed" in run(tmp_path, source, f"--pyetcd-endpoint={etcd.url}")
+
+
+@pytest.mark.all
+def test_path_after_etcd_command_option_does_not_hide_the_conftest_of_the_project(tmp_path: Path) -> None:
+    (tmp_path / "conftest.py").write_text(OWN_OPTION)
+    options = ("--rootdir=.", "--etcd-command", sys.executable, "--etcd-endpoint=a value")
+    assert "1 passed" in run(tmp_path, READ_OWN_OPTION.format(expected="a value"), *options)
+
+
+@pytest.mark.all
+def test_options_exist_when_a_conftest_loads_the_plugin(tmp_path: Path) -> None:
+    (tmp_path / "conftest.py").write_text('pytest_plugins = ["pyetcd.pytest_plugin"]')
+    assert "2 passed" in run(tmp_path, "def test_it(etcd_release): pass", "--etcd-release=3.5,3.7", plugin=())
+
+
+@pytest.mark.all
+def test_project_fixtures_with_private_names_do_not_affect_the_plugin(tmp_path: Path) -> None:
+    fixtures = "".join(f"@pytest.fixture\ndef {name}(): raise KeyError\n" for name in ("_process", "_reachable"))
+    assert "2 passed" in run(tmp_path, "import pytest\n" + fixtures + TEST + KILL.format("process"))
