@@ -71,7 +71,8 @@ def _run_all(arguments: argparse.Namespace, cases: list[Case], target: Target, c
         if len(results) >= MAX_UNRESPONSIVE_CASES and all(
             one.broken and not one.steps for one in results[-MAX_UNRESPONSIVE_CASES:]
         ):
-            raise CannotTest(f"the server stopped responding after {len(results)} cases: {result.broken}")
+            ran = sum(not one.skipped for one in results)
+            raise CannotTest(f"the server stopped responding after {ran} cases: {result.broken}")
     return results
 
 

@@ -2,11 +2,17 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 from rich.console import Console
 
 
+@cache
 def terminal() -> Console:
-    """Return a console that prints server responses literally, without markup, highlighting or emoji codes."""
+    """Return the console, which prints server responses literally, without markup, highlighting or emoji codes.
+
+    All output shares one console, because a console can keep its lines apart only from its own progress bar.
+    """
     return Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
 
 

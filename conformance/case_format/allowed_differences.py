@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from google.protobuf.message import Message
+from pyetcd.pb.fields import is_repeated
 
 SOURCE = Path(__file__).parent.with_name("declared.toml")
 
@@ -45,13 +46,14 @@ class AllowedDifference:
 class ComparisonContext:
     """The conditions that determine which differences a comparison permits.
 
-    The conditions are shifted counters, captured values, two running servers, and a multi-node cluster.
+    The conditions are shifted counters, captured values, two running servers, a multi-node cluster, and TLS.
     """
 
     rebased: bool = False
     captured: bool = False
     live: bool = False
     several: bool = False
+    tls: bool = False
 
 
 @cache
@@ -85,7 +87,7 @@ def _copy_allowed_fields(
                 used.append(entry)
         elif descriptor.message_type is None or descriptor.message_type.GetOptions().map_entry:
             continue
-        elif descriptor.is_repeated:
+        elif is_repeated(descriptor):
             for left, right in zip(old, new, strict=False):
                 _copy_allowed_fields(left, right, known, used, live)
         elif recorded.HasField(descriptor.name) and actual.HasField(descriptor.name):
@@ -97,7 +99,7 @@ def _allowed(entry: AllowedDifference, descriptor: Any, old: object, new: object
         return True
     if isinstance(old, int) and isinstance(new, int):
         return entry.permits(old, new, live)
-    assert entry.how == "order" and descriptor.is_repeated
+    assert entry.how == "order" and is_repeated(descriptor)
     return sorted(map(_key, old)) == sorted(map(_key, new))  # type: ignore[call-overload]
 
 
@@ -111,7 +113,7 @@ def _key(item: object) -> bytes:
 def _copy(source: Message, target: Message, descriptor: Any) -> None:
     target.ClearField(descriptor.name)
     value = getattr(source, descriptor.name)
-    if descriptor.is_repeated:
+    if is_repeated(descriptor):
         getattr(target, descriptor.name).extend(value)
     else:
         setattr(target, descriptor.name, value)

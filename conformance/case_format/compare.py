@@ -7,6 +7,7 @@ import json
 from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError, Message
+from pyetcd.pb.fields import is_repeated
 
 from .allowed_differences import ComparisonContext, apply_allowed_differences
 from .case import Outcome, ResponseMessage, Status
@@ -43,13 +44,15 @@ def compare(
     numbers: NumberMapping,
     any_order: bool,
     live: bool = False,
+    tls: bool = False,
 ) -> Comparison:
     """Compare the expected and the actual result of a test step, which consist of response messages and a status.
 
     ``kind`` is the message class, or None for HTTP bodies. ``live`` means that both outcomes come from running servers.
+    ``tls`` means that a server was reached over TLS.
     """
     several = bool(numbers.members) or numbers.one_of_several
-    where = ComparisonContext(numbers.shifted, bool(numbers.variables), live, several)
+    where = ComparisonContext(numbers.shifted, bool(numbers.variables), live, several, tls)
     found = Comparison()
     pairs = [(normalize(response, kind, numbers), is_canonical(response, kind)) for response in actual.answers]
     if any_order:
@@ -135,6 +138,12 @@ def parse_http_response(body: bytes) -> tuple[str, list[str]]:
     return head.decode(errors="replace"), [_compact(line) for line in rest.decode("utf-8", "replace").split("\n")]
 
 
+def _without_relayed_headers(body: bytes) -> tuple[list[str], list[str]]:
+    """Parse an HTTP response, and drop the headers that etcd's gateway relays from its internal gRPC connection."""
+    head, lines = parse_http_response(body)
+    return [line for line in head.split("\n") if not line.startswith(("Grpc-Metadata-", "Grpc-Trailer-"))], lines
+
+
 def _compact(line: str) -> str:
     try:
         return normalize_spaces(json.dumps(json.loads(line), ensure_ascii=False))
@@ -171,6 +180,9 @@ def _compare_answers(
         if parse_http_response(left.body) == parse_http_response(right.body):
             found.declared.append("JSON blanks")
             return
+        if where.tls and _without_relayed_headers(left.body) == _without_relayed_headers(right.body):
+            found.declared.append("gateway headers over TLS")
+            return
         found.differences.append(
             Difference(prefix + "body", left.body.decode(errors="replace"), right.body.decode(errors="replace"))
         )
@@ -194,7 +206,7 @@ def field_differences(old: Message, new: Message, prefix: str = "") -> list[Diff
     for descriptor in old.DESCRIPTOR.fields:
         path = prefix + descriptor.name
         left, right = getattr(old, descriptor.name), getattr(new, descriptor.name)
-        if descriptor.is_repeated:
+        if is_repeated(descriptor):
             found += _repeated(list(left), list(right), path, descriptor.message_type is not None)
         elif descriptor.message_type is not None:
             if old.HasField(descriptor.name) != new.HasField(descriptor.name):

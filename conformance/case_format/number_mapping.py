@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import DecodeError, Message
+from pyetcd.pb.fields import is_repeated
 
 from .text import CLUSTER_ID, MEMBER_ID
 
@@ -222,7 +223,7 @@ def scalar_fields(message: Message) -> list[tuple[Message, FieldDescriptor, obje
     for descriptor, value in message.ListFields():
         if descriptor.message_type is not None and descriptor.message_type.GetOptions().map_entry:
             continue
-        for item in value if descriptor.is_repeated else [value]:
+        for item in value if is_repeated(descriptor) else [value]:
             if descriptor.message_type is not None:
                 found += scalar_fields(item)
             else:
@@ -231,7 +232,7 @@ def scalar_fields(message: Message) -> list[tuple[Message, FieldDescriptor, obje
 
 
 def _store(holder: Message, descriptor: FieldDescriptor, old: object, new: object) -> None:
-    if descriptor.is_repeated:
+    if is_repeated(descriptor):
         items = getattr(holder, descriptor.name)
         items[list(items).index(old)] = new
     else:

@@ -13,6 +13,7 @@ from typing import Any
 from google.protobuf import text_format
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
+from pyetcd.pb.fields import is_repeated
 
 CLUSTER_ID = 14841639068965178418
 MEMBER_ID = 10276657743932975437
@@ -80,7 +81,7 @@ def pieces(message: Message) -> list[str]:
     """
     found = []
     for field, value in message.ListFields():
-        for item in value if field.is_repeated else [value]:
+        for item in value if is_repeated(field) else [value]:
             part = type(message)()
             _set(part, field, item)
             text = _names(text_format.MessageToString(part, as_one_line=True).strip())
@@ -100,7 +101,7 @@ def _names(text: str) -> str:
 def _set(part: Message, field: FieldDescriptor, item: Any) -> None:
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
         raise TypeError("a map field cannot be split into separate values")
-    if field.is_repeated:
+    if is_repeated(field):
         getattr(part, field.name).append(item)
     elif field.message_type is not None:
         getattr(part, field.name).CopyFrom(item)

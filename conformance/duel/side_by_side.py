@@ -57,7 +57,8 @@ class SideBySideRunner:
         kind = self._reference.kind(step)
         outcome = _normal(left.actual, kind, self._reference.numbers, step.sorts)
         numbers = self._mapping_to_reference()
-        found = compare(outcome, right.actual, kind, numbers, step.sorts, live=True)
+        tls = self._reference.tls or self._endpoint.tls
+        found = compare(outcome, right.actual, kind, numbers, step.sorts, live=True, tls=tls)
         divergence = (
             None if found.same else Divergence(at, step, left.method, outcome, found.normal or right.actual, found)
         )

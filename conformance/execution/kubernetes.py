@@ -9,7 +9,6 @@ from pyetcd.pb.rpc_pb2 import TxnResponse
 from ..case_format.compare import Difference
 from .step_runner import StepResult
 
-NOT_USED_BY_KUBERNETES = "Kubernetes does not send these requests"
 COMPACTOR_KEY = "compact_rev_key"
 UNREAD = re.compile(r"(cluster_id|member_id|raft_term|watch_id|cancel_reason|version|prev_kv\.lease)$")
 UNREAD_BY_COMPACTOR = re.compile(r"(cluster_id|member_id|raft_term|_revision|response_range\.header\.revision)$")

@@ -11,13 +11,14 @@ import grpc
 from pyetcd.launch.program import NotReady
 
 from ..case_format.case import Case, Step
+from ..skip_reasons import NEEDS_FLAGS, NEEDS_MANAGED_SERVER, NEEDS_NEW_SERVER, NOT_USED_BY_KUBERNETES
 from ..targets.external.step_filter import StepSelection, filter_steps
 from ..targets.server_process import has_placeholders
 from ..targets.target import ManagedTarget, RemoteTarget, Session, Target
 from ..terminal import pluralize
 from ..wire.client import to_status
 from ..wire.probe import ServerInUse
-from .kubernetes import NOT_USED_BY_KUBERNETES, ignore_unread_fields
+from .kubernetes import ignore_unread_fields
 from .machine_pause import MachinePause
 from .step_runner import StepResult, StepRunner
 
@@ -88,7 +89,7 @@ def _play(case: Case, target: Target, recording: bool) -> CaseResult:
         return result
     try:
         if "fresh" in case.needs and session.numbers.shifted:
-            result.skipped = "the case requires a newly started server"
+            result.skipped = NEEDS_NEW_SERVER
         else:
             _run_steps(selection.steps, session, result, recording)
     finally:
@@ -100,9 +101,9 @@ def _play(case: Case, target: Target, recording: bool) -> CaseResult:
 def select_steps(case: Case, target: Target) -> StepSelection:
     """Return the steps of a test case that can run on the server ``target``."""
     if "managed" in case.needs and not target.managed:
-        return StepSelection([], skipped="the case requires a server that is started with --server")
+        return StepSelection([], skipped=NEEDS_MANAGED_SERVER)
     if isinstance(target, ManagedTarget) and has_placeholders(target.command) and (case.flags or case.members > 1):
-        return StepSelection([], skipped="the case requires a server that accepts etcd's flags")
+        return StepSelection([], skipped=NEEDS_FLAGS)
     if isinstance(target, RemoteTarget) and target.borrowed is not None:
         return filter_steps(case, target.borrowed.survey)
     return StepSelection(case.steps)

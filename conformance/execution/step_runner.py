@@ -83,8 +83,13 @@ class StepRunner:
                 "this step has no recorded response. Run 'pyetcd conformance record' with upstream etcd first"
             )
         else:
-            result.comparison = compare(step.outcome, outcome, self.kind(step), self.numbers, step.sorts)
+            result.comparison = compare(step.outcome, outcome, self.kind(step), self.numbers, step.sorts, tls=self.tls)
         return result
+
+    @property
+    def tls(self) -> bool:
+        """Whether the steps are sent over TLS."""
+        return self.session.credentials is not None and not self.session.credentials.plain
 
     def close(self) -> None:
         for call, _ in self._calls.values():

@@ -7,8 +7,8 @@ from html import escape
 from pathlib import Path
 
 from ..case_format.allowed_differences import entries
-from ..execution.kubernetes import NOT_USED_BY_KUBERNETES
 from ..execution.runner import CaseResult
+from ..skip_reasons import NOT_USED_BY_KUBERNETES
 from .coverage_matrix import Cell, matrix
 from .differences import differences
 from .totals import Report
@@ -100,10 +100,8 @@ def _cases(report: Report) -> str:
     rows = "".join(
         f"<tr class={'same' if result.same else 'different'}><td>{escape(result.case.name)}</td>"
         f"<td>{escape(result.case.title)}</td><td>{len(result.compared_steps)}</td><td>{result.seconds:.1f}</td></tr>"
-        for result in report.results
-        if not result.skipped
+        for result in report.ran
     )
     head = "<tr><th>Case</th><th>Description</th><th>Steps</th><th>Seconds</th></tr>"
-    return (
-        f"<details><summary>All {len(report.results)} cases</summary><table class=where>{head}{rows}</table></details>"
-    )
+    title = f"Cases that ran ({len(report.ran)})"
+    return f"<details><summary>{title}</summary><table class=where>{head}{rows}</table></details>"

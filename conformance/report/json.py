@@ -8,6 +8,7 @@ from typing import Any
 from ..case_format.write import render_outcome
 from ..execution.runner import CaseResult
 from ..execution.step_runner import StepResult
+from ..skip_reasons import IDENTIFIERS
 from .totals import Report
 
 
@@ -34,8 +35,8 @@ def _case(result: CaseResult) -> dict[str, Any]:
         "title": result.case.title,
         "kubernetes": result.case.kubernetes,
         "same": result.same,
-        "skipped": result.skipped,
-        "left_out": dict(result.left_out),
+        "skipped": result.skipped and IDENTIFIERS[result.skipped],
+        "left_out": {IDENTIFIERS[reason]: count for reason, count in result.left_out.items()},
         "broken": result.broken,
         "seconds": round(result.seconds, 3),
         "steps": len(result.compared_steps),

@@ -30,6 +30,10 @@ class Report:
         return [step for result in self.results for step in result.compared_steps]
 
     @property
+    def ran(self) -> list[CaseResult]:
+        return [result for result in self.results if not result.skipped]
+
+    @property
     def skipped(self) -> list[CaseResult]:
         return [result for result in self.results if result.skipped]
 
@@ -39,7 +43,7 @@ class Report:
 
     @property
     def same(self) -> bool:
-        return all(result.same for result in self.results if not result.skipped)
+        return all(result.same for result in self.ran)
 
     def declared(self) -> Counter[str]:
         """Count how often each permitted difference from declared.toml occurred, by field path."""
@@ -51,7 +55,7 @@ class Report:
         equal = sum(1 for step in steps if step.comparison and step.comparison.same)
         share = 100.0 * equal / len(steps) if steps else 0.0
         text = f"{self.name} ({self.version}): {equal} of {len(steps)} steps match ({share:.2f}%)"
-        text += f" in {pluralize(len(self.results), 'case')}"
+        text += f" in {pluralize(len(self.ran), 'case')}"
         if self.skipped:
             text += f", {pluralize(len(self.skipped), 'case')} skipped"
         if self.broken:

@@ -13,7 +13,8 @@ from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
-from pyetcd.conformance.case_format.case import Case
+from pyetcd.conformance.case_format.case import Case, StepKind
+from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.case_format.parse import parse_step
 from pyetcd.conformance.case_format.schema import RPCS
 from pyetcd.conformance.cli import main
@@ -59,8 +60,8 @@ def test_run_removes_no_member_of_three_member_cluster(
     assert "members, users, roles and alarms are unchanged, and the store is empty" in output
     assert "skipped because the request would change the cluster's membership: " in output
     cases = {case["name"]: case for case in json.loads(found.read_text())["cases"]}
-    assert "lock out other clients" in cases["auth/order_of_checks"]["skipped"]
-    assert cases["traps/25_error_texts"]["left_out"]["the request would change the cluster's membership"] == 2
+    assert "lock others out" in cases["auth/order_of_checks"]["skipped"]
+    assert cases["traps/25_error_texts"]["left_out"]["it would change who belongs to the cluster"] == 2
     skipped = ElementTree.parse(xml).getroot().findall("testcase/skipped")
     assert any("lock out other clients" in each.attrib["message"] for each in skipped)
 
@@ -286,6 +287,14 @@ def test_cases_that_could_lock_out_clients_are_skipped_when_run_with_a_root_user
     assert main(run) == 0, capsys.readouterr().err
     assert "which could lock out other clients: 2 cases" in capsys.readouterr().err
     assert with_tls.read_state() == before
+
+
+@pytest.mark.all
+def test_upstream_etcd_matches_its_own_http_recordings_over_tls(
+    with_tls: ExternalCluster, capsys: pytest.CaptureFixture[str]
+) -> None:
+    names = [case.name for case in load_all() if any(step.verb is StepKind.HTTP for step in case.steps)]
+    assert main(["run", "--endpoint", with_tls.url, *with_tls.tls, *only(*names)]) == 0, capsys.readouterr().err
 
 
 def test_endpoints_are_parsed_as_etcdctl_parses_them(

@@ -12,22 +12,11 @@ from typing import Any
 from google.protobuf.message import Message
 from pyetcd.pb import rpc_pb2
 
+from ... import skip_reasons
 from ...case_format.case import Step, StepKind
 from ...case_format.requests import decode_request
 from ...case_format.schema import Rpc
 from .preflight import Survey
-
-MEMBERSHIP = "the request would change the cluster's membership"
-LEADER = "the request would transfer leadership"
-DOWNGRADE = "the request would start or cancel a downgrade"
-ALARM = "the request would raise or clear an alarm, which affects all clients"
-DEFRAGMENT = "defragmentation would block a member that other clients use"
-LOCKED_OUT = "the request would enable or disable authentication, which could lock out other clients"
-OWN_USERS = "the request concerns users and roles, and the cluster has existing users or roles"
-OWN_TOKEN = "the request has its own auth token, and the cluster already requires authentication"
-ONE_MEMBER = "the recorded response is valid only for a single-node cluster"
-NO_HTTP = "HTTP/1.1 requests are not tested over a Unix socket or with authentication enabled"
-UNKNOWN = "the request is not known to be safe"
 
 Condition = Callable[[Survey, Any], str]
 """Returns why a request may not be sent, or an empty string. The request is None if it cannot be parsed."""
@@ -39,37 +28,37 @@ def _always_allowed(survey: Survey, request: Message | None) -> str:
 
 def unclassified(survey: Survey, request: Message | None) -> str:
     """Reject an RPC that has no safety rule, although the other RPCs of its service have individual rules."""
-    return UNKNOWN
+    return skip_reasons.UNKNOWN
 
 
 def _membership(survey: Survey, request: Message | None) -> str:
-    return MEMBERSHIP
+    return skip_reasons.MEMBERSHIP
 
 
 def _single_node_only(survey: Survey, request: Message | None) -> str:
-    return "" if survey.alone else ONE_MEMBER
+    return "" if survey.alone else skip_reasons.ONE_MEMBER
 
 
 def _leader(survey: Survey, request: Message | None) -> str:
-    return "" if survey.alone else LEADER
+    return "" if survey.alone else skip_reasons.LEADER
 
 
 def _downgrade(survey: Survey, request: rpc_pb2.DowngradeRequest | None) -> str:
-    return "" if request is not None and request.action == rpc_pb2.DowngradeRequest.VALIDATE else DOWNGRADE
+    return "" if request is not None and request.action == rpc_pb2.DowngradeRequest.VALIDATE else skip_reasons.DOWNGRADE
 
 
 def _alarm(survey: Survey, request: rpc_pb2.AlarmRequest | None) -> str:
     if request is not None and request.action == rpc_pb2.AlarmRequest.GET:
         return ""
-    return "" if survey.unused and request is not None and request.alarm != rpc_pb2.CORRUPT else ALARM
+    return "" if survey.unused and request is not None and request.alarm != rpc_pb2.CORRUPT else skip_reasons.ALARM
 
 
 def _defragment(survey: Survey, request: Message | None) -> str:
-    return "" if survey.unused else DEFRAGMENT
+    return "" if survey.unused else skip_reasons.DEFRAGMENT
 
 
 def _users(survey: Survey, request: Message | None) -> str:
-    return OWN_USERS if survey.has_users else ""
+    return skip_reasons.OWN_USERS if survey.has_users else ""
 
 
 def _toggle_auth(survey: Survey, request: Message | None) -> str:
@@ -77,7 +66,7 @@ def _toggle_auth(survey: Survey, request: Message | None) -> str:
 
     With authentication enabled, a client certificate identifies a user. The recordings were made without one.
     """
-    return "" if survey.unused and not survey.credentials.certificate else LOCKED_OUT
+    return "" if survey.unused and not survey.credentials.certificate else skip_reasons.LOCKED_OUT
 
 
 TABLE: Mapping[str, Condition] = {
@@ -106,9 +95,9 @@ TABLE: Mapping[str, Condition] = {
 def skip_reason(survey: Survey, step: Step) -> str:
     """Return why this step is not safe to run on the server, or an empty string if it is safe."""
     if step.verb is StepKind.HTTP and (survey.user or survey.unix):
-        return NO_HTTP
+        return skip_reasons.NO_HTTP
     if survey.user and "token" in step.options:
-        return OWN_TOKEN
+        return skip_reasons.OWN_TOKEN
     rpc, request = decode_request(step)
     return _condition(rpc)(survey, request) if rpc is not None else ""
 

@@ -6,6 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from ...case_format.case import RECORDED_KINDS, Case, Step, StepKind
+from ...skip_reasons import ENTRIES
 from .preflight import Survey
 from .safe_requests import skip_reason
 
@@ -21,7 +22,6 @@ WITHOUT_EFFECT = frozenset(
 )
 """Requests that can be skipped without affecting the later steps of a case."""
 COUNTS_ENTRIES = "Maintenance.Status"
-ENTRIES = "the recorded Raft index includes the entries of skipped steps"
 
 
 @dataclass

@@ -1,0 +1,40 @@
+"""The reasons why a test case or a step is skipped."""
+
+from __future__ import annotations
+
+MEMBERSHIP = "the request would change the cluster's membership"
+LEADER = "the request would transfer leadership"
+DOWNGRADE = "the request would start or cancel a downgrade"
+ALARM = "the request would raise or clear an alarm, which affects all clients"
+DEFRAGMENT = "defragmentation would block a member that other clients use"
+LOCKED_OUT = "the request would enable or disable authentication, which could lock out other clients"
+OWN_USERS = "the request concerns users and roles, and the cluster has existing users or roles"
+OWN_TOKEN = "the request has its own auth token, and the cluster already requires authentication"
+ONE_MEMBER = "the recorded response is valid only for a single-node cluster"
+NO_HTTP = "HTTP/1.1 requests are not tested over a Unix socket or with authentication enabled"
+UNKNOWN = "the request is not known to be safe"
+ENTRIES = "the recorded Raft index includes the entries of skipped steps"
+NOT_USED_BY_KUBERNETES = "Kubernetes does not send these requests"
+NEEDS_NEW_SERVER = "the case requires a newly started server"
+NEEDS_MANAGED_SERVER = "the case requires a server that is started with --server"
+NEEDS_FLAGS = "the case requires a server that accepts etcd's flags"
+
+IDENTIFIERS = {
+    MEMBERSHIP: "it would change who belongs to the cluster",
+    LEADER: "it would have another member lead",
+    DOWNGRADE: "it would begin or end a downgrade",
+    ALARM: "it would raise or clear an alarm, which stops the cluster for everybody",
+    DEFRAGMENT: "it would stop a member that others use for a while",
+    LOCKED_OUT: "it would switch authentication on or off, which could lock others out",
+    OWN_USERS: "it is about users and roles, and the cluster has its own",
+    OWN_TOKEN: "it comes with a token of its own, and the cluster asks everybody for one",
+    ONE_MEMBER: "its recorded answer tells of a member alone",
+    NO_HTTP: "it goes over HTTP/1.1, which is not judged on a Unix socket or with authentication on",
+    UNKNOWN: "nobody knows what such a call does",
+    ENTRIES: "it counts the log entries of steps that were left out",
+    NOT_USED_BY_KUBERNETES: "Kubernetes does not make these calls",
+    NEEDS_NEW_SERVER: "it needs a freshly started server",
+    NEEDS_MANAGED_SERVER: "it needs a server started by this tool",
+    NEEDS_FLAGS: "it needs a server that takes etcd's flags",
+}
+"""The text that identifies each reason in the JSON report. Programs match these texts, so never reword them."""

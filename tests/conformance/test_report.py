@@ -1,0 +1,65 @@
+"""The totals, the JSON report and the terminal output of ``pyetcd conformance run``."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+
+import pytest
+from pyetcd.conformance import commands, skip_reasons
+from pyetcd.conformance.case_format.case import Outcome, ResponseMessage
+from pyetcd.conformance.case_format.case_files import load_all
+from pyetcd.conformance.case_format.compare import compare
+from pyetcd.conformance.case_format.number_mapping import NumberMapping
+from pyetcd.conformance.execution.runner import CaseResult
+from pyetcd.conformance.report import Report, write_html, write_json
+from pyetcd.conformance.terminal import terminal
+
+
+@pytest.fixture
+def report() -> Report:
+    first, second = load_all(only=["traps/01*", "traps/02*"])
+    results = [
+        CaseResult(first, left_out=Counter({skip_reasons.LEADER: 2})),
+        CaseResult(second, skipped=skip_reasons.NEEDS_NEW_SERVER),
+    ]
+    return Report("etcd", "3.7.1", results)
+
+
+def test_totals_do_not_count_skipped_cases_as_run(report: Report) -> None:
+    assert report.summary().endswith("in 1 case, 1 case skipped")
+    assert "Cases that ran (1)" in write_html(report)
+
+
+def test_json_report_identifies_skip_reasons_by_their_stable_texts(report: Report) -> None:
+    first, second = json.loads(write_json(report))["cases"]
+    assert (first["skipped"], first["left_out"]) == ("", {"it would have another member lead": 2})
+    assert second["skipped"] == "it needs a freshly started server"
+    assert "would transfer leadership" in "".join(report.left_out())
+
+
+def test_every_skip_reason_has_an_identifier() -> None:
+    reasons = {text for name, text in vars(skip_reasons).items() if name.isupper() and isinstance(text, str)}
+    assert reasons == set(skip_reasons.IDENTIFIERS)
+
+
+def test_notice_erases_the_progress_bar_before_it_is_printed(
+    report: Report, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], request: pytest.FixtureRequest
+) -> None:
+    for name, value in {"TTY_COMPATIBLE": "1", "TERM": "xterm"}.items():
+        monkeypatch.setenv(name, value)
+    terminal.cache_clear()
+    request.addfinalizer(terminal.cache_clear)
+    for _ in commands._progress(terminal(), [report.results[0].case], CaseResult, 1):
+        terminal().print("a notice")
+    assert "\r\x1b[2Ka notice\n" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("header", "tls", "same"),
+    [("Grpc-Metadata-Trailer", True, True), ("Grpc-Metadata-Trailer", False, False), ("Server", True, False)],
+)
+def test_relayed_gateway_headers_are_ignored_only_over_tls(header: str, tls: bool, same: bool) -> None:
+    bodies = (b"200 OK\n\n{}", f"200 OK\n{header}: x\n\n{{}}".encode())
+    recorded, actual = (Outcome((ResponseMessage(body, len(body)),), None) for body in bodies)
+    assert compare(recorded, actual, None, NumberMapping(), False, tls=tls).same is same
