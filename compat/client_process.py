@@ -9,6 +9,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
@@ -17,6 +18,7 @@ from .model import Line, NotRun, Target, Transcript
 LINE = re.compile(r"([a-z][a-z0-9-]*): (.*)")
 CANNOT_RUN = 77
 MAX_UNPARSED_LINES = 6
+CLEANUP_SECONDS = 30.0
 
 Mask = tuple[re.Pattern[str], str]
 
@@ -43,19 +45,24 @@ def run_program(
         except OSError as error:
             raise NotRun(f"{command[0]} cannot be started: {error.strerror}") from None
     reader = _Reader(target, masks)
-    watchdog = threading.Timer(seconds, _kill_group, [process.pid])
+    timed_out = threading.Event()
+
+    def time_out() -> None:
+        timed_out.set()
+        _stop(process)
+
+    watchdog = threading.Timer(seconds, time_out)
     watchdog.start()
     try:
         reader.read(process)
         status = process.wait()
     finally:
-        late = not watchdog.is_alive()
         watchdog.cancel()
-        _kill_group(process.pid)
+        _stop(process)
     noise = _unparsed_output(reader.noise, errors)
     if status == CANNOT_RUN:
         raise NotRun(noise[-1] if noise else "the test program exited with status 77, so it cannot run on this machine")
-    failure = f"timed out after {seconds:.0f} s" if late else _failure(status, noise)
+    failure = f"timed out after {seconds:.0f} s" if timed_out.is_set() else _failure(status, noise)
     return Transcript(tuple(reader.lines), failure, time.monotonic() - started_at, reader.measures)
 
 
@@ -130,9 +137,10 @@ def _unparsed_output(stdout: Sequence[str], errors: Path) -> list[str]:
     return [line[:300] for line in [*stdout, *output] if line.strip()]
 
 
-def _kill_group(pid: int) -> None:
-    """Kill the program and all its children. The program is the leader of its own session."""
-    try:
-        os.killpg(pid, signal.SIGKILL)
-    except ProcessLookupError:
-        return
+def _stop(process: subprocess.Popen[str]) -> None:
+    """Let the program clean up, and then kill its process group. The program is the leader of its own session."""
+    process.terminate()
+    with suppress(subprocess.TimeoutExpired):
+        process.wait(CLEANUP_SECONDS)
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)

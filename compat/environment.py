@@ -101,6 +101,19 @@ def _none(folder: Path, environment: Path, settings: Settings) -> None:
 
 def _python(folder: Path, environment: Path, settings: Settings) -> None:
     _run([*python_module("venv"), str(environment)], folder)
+    _install_requirements(folder, environment)
+
+
+def _conda(folder: Path, environment: Path, settings: Settings) -> None:
+    """Install packages from conda-forge, and then install requirements.txt with the Python among those packages."""
+    environment.rmdir()  # micromamba creates the directory
+    options = ["--yes", "--quiet", "--prefix", str(environment), "--override-channels", "--channel", "conda-forge"]
+    _run(["micromamba", "create", *options, *settings["packages"]], folder)
+    if (folder / "requirements.txt").exists():
+        _install_requirements(folder, environment)
+
+
+def _install_requirements(folder: Path, environment: Path) -> None:
     pip = [
         *python_module("pip", str(environment / "bin" / "python")),
         "install",
@@ -166,6 +179,7 @@ Build = Callable[[Path, Path, Settings], None]
 KINDS: dict[str, tuple[tuple[str, ...], Build]] = {
     "none": ((), _none),
     "python": (("requirements.txt",), _python),
+    "conda": (("requirements.txt",), _conda),
     "go": (("go.mod", "go.sum", "**/*.go"), _go),
     "node": (("package.json", "package-lock.json"), _node),
     "rust": (("Cargo.toml", "Cargo.lock", "src/**/*.rs"), _rust),

@@ -8,6 +8,7 @@ import subprocess
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import Any
 
 STOP_SECONDS = 40.0
 TICKS = os.sysconf("SC_CLK_TCK")
@@ -28,16 +29,21 @@ def wait_until(holds: Callable[[], bool], what: str, seconds: float, pause: floa
 
 
 class Process:
-    """A command whose output goes to ``log``. It can be started again after it has exited."""
+    """A command whose output goes to ``log``. It can be started again after it has exited.
 
-    def __init__(self, command: Sequence[str], log: Path) -> None:
-        self.command, self.log = list(command), log
+    ``options`` are additional arguments for ``subprocess.Popen``.
+    """
+
+    def __init__(self, command: Sequence[str], log: Path, **options: Any) -> None:
+        self.command, self.log, self.options = list(command), log, options
         self.cpu_before = 0.0
         self._process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
         with self.log.open("ab") as log:
-            self._process = subprocess.Popen(self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self._process = subprocess.Popen(
+                self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **self.options
+            )
 
     @property
     def running(self) -> bool:

@@ -67,6 +67,19 @@ def test_failing_hanging_and_skipped_programs_are_reported(tmp_path: Path) -> No
         run_script(tmp_path, "import sys; print('no compiler', file=sys.stderr); sys.exit(77)")
 
 
+def test_interrupted_run_lets_the_program_clean_up(tmp_path: Path) -> None:
+    def interrupt() -> None:
+        raise KeyboardInterrupt
+
+    text = (
+        "import os, signal\nsignal.signal(signal.SIGTERM, signal.default_int_handler)\n"
+        "try:\n    print('!restart', flush=True)\n    input()\nfinally:\n    os.mkdir('cleaned')"
+    )
+    with pytest.raises(KeyboardInterrupt):
+        run_script(tmp_path, text, restart=interrupt)
+    assert (tmp_path / "cleaned").exists()
+
+
 def lines(*texts: str, failure: str = "") -> Transcript:
     from pyetcd.compat.model import Line
 

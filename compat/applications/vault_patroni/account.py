@@ -1,0 +1,58 @@
+"""Choose the account that runs PostgreSQL, which refuses to run as root."""
+
+from __future__ import annotations
+
+import json
+import os
+import pwd
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple
+
+
+class Account(NamedTuple):
+    """An installation that the account can run, a directory that it can write, and arguments for ``Popen``."""
+
+    programs: Path
+    home: Path
+    popen_options: dict[str, Any]
+
+
+@contextmanager
+def unprivileged_account(programs: Path) -> Iterator[Account]:
+    """Use the current user, or the user nobody in place of root.
+
+    The user nobody cannot enter root's cache directory, so that user gets a temporary installation of its own.
+    """
+    with tempfile.TemporaryDirectory(prefix="compat-postgresql-") as directory:
+        home = Path(directory) / "home"
+        home.mkdir(mode=0o700)
+        if os.geteuid() != 0:
+            yield Account(programs, home, {})
+            return
+        nobody = pwd.getpwnam("nobody")
+        os.chmod(directory, 0o755)
+        os.chown(home, nobody.pw_uid, nobody.pw_gid)
+        copy = Path(directory) / "programs"
+        _install_again(programs, copy)
+        yield Account(copy, home, {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []})
+
+
+def _install_again(programs: Path, target: Path) -> None:
+    """Install the same packages, except Vault, from micromamba's cache. Raises CalledProcessError.
+
+    A plain copy does not work, because PostgreSQL's binaries contain their installation path.
+    """
+    packages = [json.loads(path.read_text()) for path in programs.glob("conda-meta/*.json")]
+    listing = target.with_suffix(".txt")
+    listing.write_text("\n".join(["@EXPLICIT", *(one["url"] for one in packages if one["name"] != "vault")]))
+    command = ["micromamba", "create", "--yes", "--quiet", "--no-pyc", "--prefix", str(target), "--file", str(listing)]
+    subprocess.run(command, stdin=subprocess.DEVNULL, stdout=sys.stderr, check=True)
+    for path in programs.glob("lib/python3*/site-packages/*"):  # the packages that pip installed
+        if not (copy := target / path.relative_to(programs)).exists():
+            (shutil.copytree if path.is_dir() else shutil.copy)(path, copy)

@@ -1,0 +1,120 @@
+"""Check that Vault and Patroni keep their locks through both migration methods and through a leader failure.
+
+Each of the two scenarios starts on three upstream etcd members. If the target is upstream etcd, the cluster is not
+migrated, and the output is the baseline. If $COMPAT_LOGS names a directory, the logs are copied to that directory.
+
+usage: program.py ENVIRONMENT
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import signal
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from itertools import takewhile
+from pathlib import Path
+
+from pyetcd.compat.kubernetes.processes import ScenarioFailed
+from pyetcd.compat.model import BROKEN
+from pyetcd.launch.command import words_of
+
+from .account import Account, unprivileged_account
+from .cluster import Cluster, MigratingCluster
+from .locks import is_kept, read_lock
+from .postgresql import Patroni
+from .vault import Vault
+
+Application = Vault | Patroni
+
+
+def check_step(
+    feature: str,
+    action: Callable[[], None],
+    cluster: Cluster,
+    holders: Sequence[Application],
+    restarted: Sequence[Application] = (),
+) -> None:
+    """Run ``action``. All applications must keep their data, and ``holders`` must also keep their locks."""
+    before = [(one, read_lock(cluster.urls, one.lock_prefix), one.leader()) for one in holders]
+    try:
+        action()
+        for one, lock, leader in before:
+            if lock is None or not is_kept(cluster.urls, one.lock_prefix, lock) or one.leader() != leader:
+                raise ScenarioFailed(f"{one.name} lost its lock")
+            print(f"{feature}: {one.name} kept its lock and renews its lease")
+        for one in (*holders, *restarted):
+            if not one.write_and_read_back(feature):
+                raise ScenarioFailed(f"{one.name} rejected a write or lost data")
+            print(f"{feature}: {one.name} accepts a write and has all earlier writes")
+    except ScenarioFailed as failure:
+        print(f"{feature}: {BROKEN} {' '.join(str(failure).split())}")
+        raise
+
+
+def replace_and_kill_leader(cluster: Cluster, vault: Vault, patroni: Patroni) -> None:
+    check_step("replace", cluster.replace_members, cluster, (vault, patroni))
+    check_step("leader-failure", cluster.kill_leader, cluster, (vault, patroni))
+
+
+def move_clients_and_cut_over(cluster: Cluster, vault: Vault, patroni: Patroni) -> None:
+    def move_clients() -> None:
+        cluster.start_mirror()
+        vault.move(cluster.urls)
+        patroni.move(cluster.urls)
+
+    # Vault reads its endpoints only at startup, and an active node releases its lock when it shuts down.
+    check_step("move-clients", move_clients, cluster, (patroni,), restarted=(vault,))
+    check_step("cutover", cluster.cut_over, cluster, (vault, patroni))
+
+
+def run(scenario: Callable[[Cluster, Vault, Patroni], None], programs: Path, account: Account) -> None:
+    folder = Path(os.environ["COMPAT_FOLDER"]) / scenario.__name__
+    folder.mkdir()
+    with ExitStack() as stack:
+        stack.callback(_keep_logs, folder)
+        cluster, vault, patroni = _cluster(folder), Vault(programs, folder), Patroni(account, folder)
+        for part in (cluster, vault, patroni):
+            stack.callback(part.stop)
+        cluster.start()
+        for one in (vault, patroni):
+            one.start(cluster.urls)
+            if not one.write_and_read_back("start"):
+                raise ScenarioFailed(f"{one.name} rejected its first write")
+        scenario(cluster, vault, patroni)
+
+
+def _cluster(folder: Path) -> Cluster:
+    server = os.environ["COMPAT_SERVER"]
+    if os.environ["COMPAT_TARGET"] == "official":
+        return Cluster(server, folder)
+    pyetcd = list(takewhile(lambda word: not word.startswith("--"), words_of(server)))
+    return MigratingCluster(shlex.quote(str(Path(os.environ["COMPAT_TOOLS"]) / "etcd")), folder, pyetcd)
+
+
+def _keep_logs(folder: Path) -> None:
+    if wanted := os.environ.get("COMPAT_LOGS"):
+        target = Path(wanted) / os.environ["COMPAT_TARGET"] / folder.name
+        target.mkdir(parents=True, exist_ok=True)
+        for log in (*folder.glob("*.log"), *folder.glob("migration/*.log")):
+            shutil.copy(log, target)
+
+
+def main() -> int:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # stop the servers that left the process group
+    programs, status = Path(sys.argv[1]), 0
+    with unprivileged_account(programs) as account:
+        for scenario in (replace_and_kill_leader, move_clients_and_cut_over):
+            try:
+                run(scenario, programs, account)
+            except ScenarioFailed as failure:
+                print(failure, file=sys.stderr)
+                status = 1
+    return status
+
+
+if __name__ == "__main__":
+    sys.exit(main())

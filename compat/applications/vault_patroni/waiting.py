@@ -1,0 +1,25 @@
+"""Wait for a result during the scenario."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeVar
+
+from pyetcd.compat.kubernetes.processes import wait_until
+
+T = TypeVar("T")
+WAIT_SECONDS = 120.0
+
+
+def wait_for(attempt: Callable[[], T | None], what: str) -> T:
+    """Call ``attempt`` until it returns something other than None or False. Raises ScenarioFailed."""
+    results: list[T] = []
+
+    def succeeded() -> bool:
+        result = attempt()
+        if result is not None and result is not False:
+            results.append(result)
+        return bool(results)
+
+    wait_until(succeeded, what, WAIT_SECONDS, pause=0.3)
+    return results[0]
