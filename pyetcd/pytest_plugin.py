@@ -39,7 +39,7 @@ OPTIONS_PLUGIN = "pyetcd-options"
 PROCESSES = pytest.StashKey[dict[str, "EtcdProcess"]]()
 
 
-class Options:
+class PluginOptions:
     """Defines each option as ``--pyetcd-NAME``, and as ``--etcd-NAME`` unless the project has an option of that name.
 
     pytest rejects a second option with the same name. The ``--etcd-NAME`` options are therefore added after the
@@ -96,7 +96,7 @@ class Options:
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
-    options = Options(parser)
+    options = PluginOptions(parser)
     pluginmanager.register(options, OPTIONS_PLUGIN)
     if any(name.endswith("conftest.py") for name, _ in pluginmanager.list_name_plugin()):
         options.add_short_names()  # a conftest.py lists this plugin in pytest_plugins, so the hook is already running
@@ -104,7 +104,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 
 def _option(config: pytest.Config, name: str) -> str | None:
     options = config.pluginmanager.get_plugin(OPTIONS_PLUGIN)
-    assert isinstance(options, Options)
+    assert isinstance(options, PluginOptions)
     return options.value(config, name)
 
 
