@@ -36,6 +36,7 @@
 #+  make kubernetes          Run kube-apiserver and its storage tests against etcd and pyetcd.
 #+                             Example: KUBERNETES="--only script"
 #+  make operators           Run the example tests for Kubernetes operators. Builds Kubernetes first.
+#+  make oldest              Run a representative set of tests with the oldest supported version of each dependency.
 #+  make mixed               Test clusters that mix pyetcd with etcd 3.5, 3.6 and 3.7.
 #+                             Example: MIXED="--only 3.6"
 #+  make round-trip          Move 200,000 keys from etcd to pyetcd and back, using snapshots and data directories.
@@ -142,6 +143,10 @@ check: $(VENV)/.installed-dev
 	$(BIN)/python -m pytest -p no:cacheprovider \
 	  tests/repository/test_architecture.py tests/repository/test_tracked_files.py tests/repository/test_citations.py
 	$(BIN)/python -m tools.long_files
+
+.PHONY: oldest
+oldest: $(VENV)/.installed $(ENGINE)
+	$(BIN)/python -m tools.oldest $(PYTEST)
 
 .PHONY: docs
 docs: $(VENV)/.installed-docs

@@ -2,7 +2,8 @@
 
 Other packages (etcd3, aetcd and grpcio-health) register files named ``rpc.proto`` or packages named ``etcdserverpb`` in
 protobuf's default pool. The generated modules use ``pyetcd.pb.pool.POOL`` instead, so that those packages can be
-imported in the same process.
+imported in the same process. The check of the runtime version is removed, so that the modules load in every protobuf
+version that pyproject.toml allows. ``make oldest`` tests the oldest of those versions.
 
 usage: python protos/generate.py [--check]
 
@@ -42,7 +43,11 @@ def adapt(text: str, *, stub: bool) -> str:
         return text
     text = re.sub(r"^from google\.protobuf import runtime_version.*\n", "", text, flags=re.M)
     text = re.sub(r"^_runtime_version\.Validate[^)]*\)\n", "", text, flags=re.M)
-    text = text.replace("from google.protobuf import descriptor_pool as _descriptor_pool\n", "from .pool import POOL\n")
+    text = re.sub(r"^.*_symbol_database.*\n", "", text, flags=re.M)
+    text = re.sub(
+        r"^_builder\.BuildTopDescriptorsAndMessages.*", "define_types(DESCRIPTOR, _globals)", text, flags=re.M
+    )
+    text = re.sub(r"^from .* as _descriptor_pool$", "from .pool import POOL, define_types", text, flags=re.M)
     return text.replace("_descriptor_pool.Default()", "POOL")
 
 

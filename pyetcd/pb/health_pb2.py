@@ -5,12 +5,10 @@
 # Protobuf Python Version: 7.35.1
 """Generated protocol buffer code."""
 from google.protobuf import descriptor as _descriptor
-from .pool import POOL
-from google.protobuf import symbol_database as _symbol_database
+from .pool import POOL, define_types
 from google.protobuf.internal import builder as _builder
 # @@protoc_insertion_point(imports)
 
-_sym_db = _symbol_database.Default()
 
 
 
@@ -19,7 +17,7 @@ DESCRIPTOR = POOL.AddSerializedFile(b'\n\x11\x65tcd/health.proto\x12\x0egrpc.hea
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
-_builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'etcd.health_pb2', _globals)
+define_types(DESCRIPTOR, _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_HEALTHLISTRESPONSE_STATUSESENTRY']._loaded_options = None

@@ -5,12 +5,10 @@
 # Protobuf Python Version: 7.35.1
 """Generated protocol buffer code."""
 from google.protobuf import descriptor as _descriptor
-from .pool import POOL
-from google.protobuf import symbol_database as _symbol_database
+from .pool import POOL, define_types
 from google.protobuf.internal import builder as _builder
 # @@protoc_insertion_point(imports)
 
-_sym_db = _symbol_database.Default()
 
 
 
@@ -19,7 +17,7 @@ DESCRIPTOR = POOL.AddSerializedFile(b'\n\retcd/kv.proto\x12\x06mvccpb\"u\n\x08Ke
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
-_builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'etcd.kv_pb2', _globals)
+define_types(DESCRIPTOR, _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_KEYVALUE']._serialized_start=25

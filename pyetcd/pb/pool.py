@@ -1,7 +1,33 @@
 """The private descriptor pool of the generated messages (see protos/generate.py for the reason)."""
 
-from typing import Final
+from typing import Any, Final
 
+from google.protobuf.descriptor import Descriptor, FileDescriptor
 from google.protobuf.descriptor_pool import DescriptorPool
+from google.protobuf.internal.enum_type_wrapper import EnumTypeWrapper
+from google.protobuf.message_factory import GetMessageClass
 
 POOL: Final = DescriptorPool()
+
+
+def define_types(file: FileDescriptor, module: dict[str, Any]) -> None:
+    """Define the enums and message classes of a file in the namespace of its generated module.
+
+    protoc's own code also registers each class globally. In pure-Python protobuf, that registration adds the class to
+    the default pool, where it conflicts with the classes of other etcd clients.
+    """
+    for name, descriptor in (*file.enum_types_by_name.items(), *file.services_by_name.items()):
+        module[f"_{name.upper()}"] = descriptor  # with pure-Python protobuf, the rest of the module uses these names
+    for name, enum in file.enum_types_by_name.items():
+        module[name] = EnumTypeWrapper(enum)
+        module.update({value.name: value.number for value in enum.values})
+    for name, message in file.message_types_by_name.items():
+        module[name] = _message_class(message, module["__name__"], name)
+
+
+def _message_class(descriptor: Descriptor, module_name: str, qualified_name: str) -> type:
+    kind = GetMessageClass(descriptor)
+    kind.__module__, kind.__qualname__ = module_name, qualified_name
+    for name, nested in descriptor.nested_types_by_name.items():
+        setattr(kind, name, _message_class(nested, module_name, f"{qualified_name}.{name}"))
+    return kind

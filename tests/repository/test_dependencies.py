@@ -56,8 +56,8 @@ def test_server_does_not_import_dependencies_of_other_commands() -> None:
 
 MINIMUM_VERSIONS = {
     "bcrypt": (4, 3),  # Earlier versions crash the process on a truncated password hash.
-    "opentelemetry-sdk": (1, 43),  # Earlier versions conflict with the required protobuf version.
-    "opentelemetry-exporter-otlp-proto-grpc": (1, 43),
+    "opentelemetry-sdk": (1, 27),  # This is the last version that works with protobuf 4.
+    "opentelemetry-exporter-otlp-proto-grpc": (1, 27),
     "PyYAML": (6, 0, 1),  # Earlier versions do not install on Python 3.12.
 }
 

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
+from pyetcd.pb.invalid_strings import is_invalid_string
 from pyetcd.pb.varint_overflow import overflows
 from pyetcd.transport.http2.method import Code
 
@@ -24,8 +25,8 @@ def decode(call: Call, kind: type[M], body: bytes, prefix: str = UNARY) -> M | N
     """Decode ``body`` as a message of class ``kind``. If it is invalid, fail the call and return None."""
     try:
         message = kind.FromString(body)
-    except DecodeError as error:
-        call.fail(Code.INTERNAL, prefix + (BAD_STRING if "UTF-8" in str(error) else WIRE_FORMAT))
+    except (DecodeError, UnicodeDecodeError) as error:  # pure-Python protobuf can raise either
+        call.fail(Code.INTERNAL, prefix + (BAD_STRING if is_invalid_string(error, body, kind) else WIRE_FORMAT))
         return None
     if overflows(body, kind):
         call.fail(Code.INTERNAL, prefix + WIRE_FORMAT)

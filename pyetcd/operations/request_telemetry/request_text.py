@@ -11,6 +11,8 @@ from typing import Any
 
 from google.protobuf.descriptor import FieldDescriptor
 
+from pyetcd.pb.fields import is_repeated
+
 _HIDDEN = {
     "lease_grant": lambda r: f"ttl:{r.TTL}-second id:{_hex(r.ID)}",
     "lease_revoke": lambda r: f"id:{_hex(r.ID)}",
@@ -35,7 +37,7 @@ def text(message: Any) -> str:
     """Format a message as one line of protobuf text."""
     parts = []
     for field, value in message.ListFields():
-        for each in value if field.is_repeated else (value,):
+        for each in value if is_repeated(field) else (value,):
             parts.append(f"{field.name}:{_value(field, each)}")
     return "  ".join(parts)
 

@@ -13,6 +13,7 @@ from typing import Any
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
+from pyetcd.pb.fields import is_repeated
 from pyetcd.pb.varint import varint
 
 _KINDS = {
@@ -56,7 +57,7 @@ class Field:
         self.json_name: str = field.json_name
         self.number: int = field.number
         self.kind = _KINDS[field.type]
-        self.repeated: bool = field.is_repeated
+        self.repeated: bool = is_repeated(field)
         self.oneof: str | None = field.containing_oneof.full_name if field.containing_oneof else None
         self._message_type = field.message_type
         values = field.enum_type.values if field.enum_type else ()
