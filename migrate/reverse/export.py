@@ -8,10 +8,11 @@ match the source, but it has its own revision numbers.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 import grpc
+from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient, details
@@ -252,7 +253,7 @@ class Export:
         batches.
         """
         decoded = [mirror.MirrorRequest.FromString(body) for body in requests]
-        changes = [(each.revision, selected) for each in decoded if (selected := self._select(each))]
+        changes = [(each.revision, selected) for each in decoded if (selected := self._select(each.events))]
         if self.lockstep:
             changes = self._write_in_lockstep(changes)
         for revision in write_merged(self.target, self.leases, changes):
@@ -260,9 +261,9 @@ class Export:
         self.position = max([self.position, *(each.revision for each in decoded)])  # including skipped transactions
         return []
 
-    def _select(self, request: mirror.MirrorRequest) -> Changes:
-        events = (event for event in request.events if event.kv.key.startswith(self.prefix))
-        return [(event.type == DELETE, event.kv.SerializeToString()) for event in events]
+    def _select(self, events: Iterable[kvpb.Event]) -> Changes:
+        exported = (event for event in events if event.kv.key.startswith(self.prefix))
+        return [(event.type == DELETE, event.kv.SerializeToString()) for event in exported]
 
     def hash_kv(self, revision: int) -> tuple[int, int]:
         request = rpc.HashKVRequest(revision=revision)

@@ -125,6 +125,15 @@ def test_one_time_copy_of_a_busy_source_catches_up_a_stopped_mirror(source: Serv
 
 
 @pytest.mark.all
+def test_resumed_one_time_copy_starts_over_if_the_source_has_compacted(source: Server, mirror: Mirror) -> None:
+    mirror.kill()
+    old = Client(source.endpoint)
+    revision = [old.put(b"k", b"%d" % n) for n in range(5)][-1]
+    old.compact(revision)
+    assert copy_once(mirror.folder, f"--from={source.url}", f"--data-dir={mirror.data_dir}")["revision"] == revision
+
+
+@pytest.mark.all
 def test_one_time_copy_includes_users_and_reads_tls_files_from_the_environment(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

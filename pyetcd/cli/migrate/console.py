@@ -96,13 +96,14 @@ def exit_on_interrupt(message: str) -> Iterator[None]:
             os.write(2, (SHOW_CURSOR * os.isatty(2) + (message and f"{message}\n")).encode())
         os._exit(INTERRUPTED)
 
-    previous = signal.getsignal(signal.SIGINT)
-    if previous is signal.default_int_handler:  # An ignored signal stays ignored, as in a background job.
-        signal.signal(signal.SIGINT, leave)
+    if signal.getsignal(signal.SIGINT) is not signal.default_int_handler:  # A background job ignores the signal.
+        yield
+        return
+    signal.signal(signal.SIGINT, leave)
     try:
         yield
     finally:
-        signal.signal(signal.SIGINT, previous)
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, serves: str, *, forwards: bool) -> str:

@@ -159,8 +159,8 @@ class Start:
 
     def _save_choices(self) -> None:
         """Save what a later run must choose again, and open the log file next to the state file."""
-        values = {"ports": {**self._journal.get("ports", {}), **self._choices.ports} or None}
-        values["once"] = self._options.once or None
+        ports = {**self._journal.get("ports", {}), **self._choices.ports}
+        values = {"ports": ports or None, "once": self._options.once or None}
         is_changed = any(self._journal.get(name) != value for name, value in values.items())
         if is_changed or (self._log_file is not None and not self._journal.path.exists()):
             self._journal.note(**values)
