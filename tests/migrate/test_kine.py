@@ -40,12 +40,13 @@ class Kine(Program):
         except grpc.RpcError:
             return False
 
-    def create(self, key: bytes, lease: int = 0) -> int:
-        """Create a key with the transaction that Kubernetes uses, and return the revision."""
-        absent = rpc.Compare(target=rpc.Compare.MOD, key=key, mod_revision=0)
-        put = rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=b"value", lease=lease))
-        request = rpc.TxnRequest(compare=[absent], success=[put])
-        return int(Client(self.endpoint).call(KV + "Txn", request, rpc.TxnResponse).header.revision)
+
+def create(endpoint: str, key: bytes, lease: int = 0) -> int:
+    """Create a key with the transaction that Kubernetes uses, and return the revision."""
+    absent = rpc.Compare(target=rpc.Compare.MOD, key=key, mod_revision=0)
+    put = rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=b"value", lease=lease))
+    request = rpc.TxnRequest(compare=[absent], success=[put])
+    return int(Client(endpoint).call(KV + "Txn", request, rpc.TxnResponse).header.revision)
 
 
 @pytest.fixture
@@ -97,7 +98,9 @@ def test_api_server_keeps_its_resource_versions_after_a_cutover_from_kine(kine: 
 def test_single_copy_keeps_revisions_and_ttls_and_leaves_kine_unchanged(
     kine: Kine, tmp_path: Path, method: str
 ) -> None:
-    revisions = {key: kine.create(key, ttl) for key, ttl in ((b"/event", 3660), (b"/object", 0), (b"other", 0))}
+    revisions = {
+        key: create(kine.endpoint, key, ttl) for key, ttl in ((b"/event", 3660), (b"/object", 0), (b"other", 0))
+    }
     copy = Server(command_under_test(), tmp_path / "copy")
     flags = [f"--from={kine.endpoint}", f"--data-dir={copy.data_dir}", "--once", f"--copy={method}"]
     subprocess.run([*command_under_test(), "migrate", *flags], check=True, timeout=120)
@@ -118,7 +121,7 @@ def test_restarted_mirror_catches_up_and_cuts_over_with_a_fence_command(kine: Ki
     try:
         mirror.start()
         mirror.kill()
-        revision = kine.create(b"/event", 3660)
+        revision = create(kine.endpoint, b"/event", 3660)
         mirror.start()
         assert until(lambda: mirror.has(revision))
         assert run_subcommand("verify", mirror.data_dir)["passed"]
@@ -126,5 +129,17 @@ def test_restarted_mirror_catches_up_and_cuts_over_with_a_fence_command(kine: Ki
         assert marker.exists() and report["revision"] == revision
         client = Client(mirror.endpoint)
         assert client.time_to_live(3660).TTL > 3000 and client.put(b"new", b"1") == revision + 1
+    finally:
+        mirror.kill()
+
+
+def test_writes_that_the_mirror_forwards_to_kine_continue_after_the_cutover(kine: Kine, tmp_path: Path) -> None:
+    mirror = Mirror([kine.endpoint], tmp_path / "mirror", "--forward-writes")
+    try:
+        mirror.start()
+        revision = create(mirror.endpoint, b"/before")
+        assert Client(kine.endpoint).revision() == revision and run_subcommand("verify", mirror.data_dir)["passed"]
+        run_subcommand("cutover", mirror.data_dir, "--fence=none")
+        assert create(mirror.endpoint, b"/after") == revision + 1 and Client(kine.endpoint).revision() == revision
     finally:
         mirror.kill()

@@ -148,6 +148,18 @@ def test_migration_succeeds_whenever_the_plan_is_possible(
 
 
 @pytest.mark.all
+@pytest.mark.parametrize(
+    ("program", "circumstances"),
+    [("etcd", ["behind_proxy", "login"]), ("etcd-3.4", ["login"]), ("etcd-3.5", ["range_copy", "login"])],
+)
+def test_default_fence_works_with_a_login(
+    situation: Callable[[str, list[str]], Situation], program: str, circumstances: list[str]
+) -> None:
+    plan, error = plan_and_migrate(situation(program, circumstances), "auth")
+    assert plan["possible"] and not error, (plan, error)
+
+
+@pytest.mark.all
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 def test_plan_reports_each_obstacle_that_makes_the_migration_fail(
     situation: Callable[[str, list[str]], Situation], obstacle: str

@@ -92,8 +92,9 @@ def test_source_behind_grpc_proxy_is_cut_over_and_rolled_back(source: Server, tm
             mirror.kill()
 
 
-def test_surviving_member_without_quorum_is_copied_once(tmp_path: Path) -> None:
+def test_surviving_member_without_quorum_is_copied_once_or_mirrored_and_promoted(tmp_path: Path) -> None:
     members, copy = three_member_cluster(require_tool("etcd"), tmp_path), Server(command_under_test(), tmp_path / "new")
+    standby = Mirror([members[2].endpoint], tmp_path / "standby")
     try:
         for member in members:
             member.launch()
@@ -109,8 +110,11 @@ def test_surviving_member_without_quorum_is_copied_once(tmp_path: Path) -> None:
         assert pyetcd("migrate", source, f"--data-dir={copy.data_dir}", "--once").returncode == 0
         copy.start()
         assert [(kv.key, kv.mod_revision) for kv in Client(copy.endpoint).get_all().kvs] == [(b"held", revision)]
+        standby.start()
+        assert run_subcommand("cutover", standby.data_dir, "--force")["revision"] == revision
+        assert Client(standby.endpoint).put(b"new", b"1") == revision + 1
     finally:
-        for server in (*members, copy):
+        for server in (*members, copy, standby):
             server.kill()
 
 

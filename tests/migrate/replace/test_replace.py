@@ -41,6 +41,7 @@ def test_replacement_and_rollback_resume_after_random_kills(kinds: str, tmp_path
         with Load(replacing.old) as load:
             text = replacing.run_killed("start", [chance.uniform(0.5, 6) for _ in kinds * 2], *replacing.flags)
             assert "finished: all members have been replaced" in text
+            assert f"log in {replacing.data_dir}/p0.log" in text and "No process supervisor" in text
             assert set(replacing.status()["members"]) == {f"p{number}" for number in range(len(kinds))}
             load.settle([*replacing.new, *replacing.old])
         with Load(replacing.old) as load:
