@@ -120,9 +120,9 @@ def local_path(text: str) -> str:
 
 
 def _bucket(url: str, local: SpoolDirectory, notify: Callable[[str], object]) -> Bucket:
-    if "@" in url or "?" in url:
+    if re.search(r"[@?#]", url):
         raise BackupError(
-            "an archive URL must not contain credentials or a query string. "
+            "an archive URL must not contain credentials, a query string or a fragment. "
             "Set credentials and options in environment variables"
         )
     if not url.startswith(SCHEMES) or not re.fullmatch(r"[\w.-]+", url.partition("://")[2].partition("/")[0], re.ASCII):

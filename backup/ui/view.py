@@ -108,7 +108,7 @@ class ArchiveView:
 
     def segments_until(self, step: Step) -> list[Segment]:
         """Return the segments that start at or before a step. The last segment is cut off at the step."""
-        found = self.segments[: bisect_right(self.segments, step, key=lambda each: (each.file.history, each.first))]
+        found = self.segments[: bisect_right(self.segments, step, key=lambda each: Step(each.file.history, each.first))]
         if found and found[-1].file.history == step.history and found[-1].last > step.revision:
             found[-1] = found[-1]._replace(last=step.revision)
         return found

@@ -17,10 +17,10 @@ from tests.upgrades.record_archive import ARCHIVES, STATES, key_of
 from tests.upstream_tools import require_tool
 
 VERSIONS = sorted(path.name.removesuffix(".tar.xz") for path in ARCHIVES.glob("*.tar.xz"))
-
+OLDEST = "8a20715"
 
 pytestmark = pytest.mark.parametrize(
-    "version", [VERSIONS[0], *(pytest.param(each, marks=pytest.mark.all) for each in VERSIONS[1:])]
+    "version", [OLDEST, *(pytest.param(each, marks=pytest.mark.all) for each in VERSIONS if each != OLDEST)]
 )
 
 
@@ -45,6 +45,7 @@ def test_archive_of_earlier_version_restores_every_revision(archive: Path, key: 
 def test_backup_continues_archive_of_earlier_version(
     archive: Path, version: str, key: list[str], tmp_path: Path
 ) -> None:
+    has_manifest = (archive / "manifest.json").exists()  # Only a manifest reveals a restore of the newest revision.
     with EtcdProcess(str(require_tool("etcd")), tmp_path / "source", advertised=LOCALHOST) as etcd:
         etcd.stop()
         etcd.data_dir.rename(tmp_path / "new")
@@ -60,5 +61,5 @@ def test_backup_continues_archive_of_earlier_version(
         etcd.start()
         with BackupProcess(etcd.url, archive, key=key_of(version)) as archiver:
             archiver.wait_for(Client(etcd.endpoint).put(b"new", b"1"))
-    (whole,) = archiver.read().timeline.restorable_ranges()
-    assert (whole.first, whole.last) == (1, max(STATES) + 1)
+    *earlier, newest = archiver.read().timeline.restorable_ranges()
+    assert (newest.first, newest.last) == (1, max(STATES) + 1) and len(earlier) <= has_manifest

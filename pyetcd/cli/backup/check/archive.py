@@ -58,7 +58,8 @@ def check_archive(archive: Archive, findings: Findings) -> None:
 
 def _missing_files(archive: Archive, gaps: list[Gap]) -> Iterator[str]:
     losses = archive.timeline.losses
-    for file in (*losses.snapshots, *losses.empty_files):
+    files: list[BaseSnapshot | ChangeFile] = [*losses.snapshots, *losses.empty_files]
+    for file in files:
         yield f"{archive.path_of(file.name)} is missing"
     for span in losses.revisions:
         yield f"the change file with revisions {span.first} to {span.last} is missing"
