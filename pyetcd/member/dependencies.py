@@ -8,6 +8,7 @@ from typing import Protocol
 
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import EtcdError
+from pyetcd.event_loop import EventLoop, WaitingCall
 from pyetcd.log_interface import NO_LOG, LineLog
 from pyetcd.state.apply.state_machine import StateMachine
 from pyetcd.state.mvcc.backend import Backend
@@ -78,3 +79,15 @@ class Events:
     no_space: Callable[[], object] = bool
     log: LineLog = NO_LOG
     raft_log: LineLog = NO_LOG
+
+
+class Loop(EventLoop, Protocol):
+    """An event loop that logs exceptions from scheduled work."""
+
+    @property
+    def failed(self) -> Callable[[Exception, WaitingCall | None], object]:
+        """The callback that reports an exception in work for a request. It logs the exception and fails the request.
+
+        Work that serves several requests reports each failure separately, so that the other requests are still served.
+        Exceptions in separately scheduled work reach the loop automatically (event_loop.for_call).
+        """

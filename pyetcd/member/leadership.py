@@ -25,10 +25,9 @@ from pyetcd.errors import ApplyWaitTimeout, EtcdError, NotPrimaryLessor, Timeout
 from pyetcd.event_loop import WaitingCall
 from pyetcd.log_interface import LineLog
 from pyetcd.member.consensus import Consensus
-from pyetcd.member.dependencies import Limits
+from pyetcd.member.dependencies import Limits, Loop
 from pyetcd.member.election_log import ElectionLog
 from pyetcd.member.lease_revoker import LeaseRevoker
-from pyetcd.member.loop import Loop
 from pyetcd.member.pending_proposals import Pending
 from pyetcd.member.proposal import Done
 from pyetcd.member.reads import Action, QuorumCheck

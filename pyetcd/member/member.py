@@ -22,9 +22,8 @@ from pyetcd.event_loop import WaitingCall, for_call
 from pyetcd.member.applier import Applier
 from pyetcd.member.commit_broadcast import CommitBroadcaster
 from pyetcd.member.consensus import Consensus, Successor
-from pyetcd.member.dependencies import Events, Limits, State, Wal
+from pyetcd.member.dependencies import Events, Limits, Loop, State, Wal
 from pyetcd.member.leadership import Leadership
-from pyetcd.member.loop import Loop
 from pyetcd.member.peers import NoPeers, PeerAccess
 from pyetcd.member.pending_proposals import Pending
 from pyetcd.member.phase import Availability, Event

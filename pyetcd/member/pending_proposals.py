@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from pyetcd.errors import DeadlineExceeded, EtcdError, LeaderFailed, NoLeader, NotPrimaryLessor, Timeout
 from pyetcd.member.consensus import Consensus
-from pyetcd.member.loop import Loop
+from pyetcd.member.dependencies import Loop
 from pyetcd.member.proposal import LeaderProposal, Proposal, Result
 from pyetcd.member.timings import RequestTimings
 

@@ -15,7 +15,7 @@ from pyetcd.event_loop import WaitingCall
 from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.log_interface import NO_LOG, LineLog
 from pyetcd.member.consensus import Consensus
-from pyetcd.member.loop import Loop
+from pyetcd.member.dependencies import Loop
 
 Action = Callable[[EtcdError | None], object]
 

@@ -15,7 +15,7 @@ import pytest
 from pyetcd.cli import main as command
 from pyetcd.cli.serve import run_server
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.server.process.systemd_notify import notify_ready
+from pyetcd.server.process.operating_system import notify_ready
 
 SILENT = Logger(LogOutput([]))
 
@@ -114,7 +114,7 @@ def test_stop_signal_wakes_an_idle_event_loop(loop: str) -> None:
     script = """
         import sys
         from pyetcd.server.process.signals import end_by_signal, on_stop_signals
-        from pyetcd.transport.net.reactor.loops import new_loop
+        from pyetcd.transport.net.reactor.reactor import new_loop
         loop = new_loop(sys.argv[1])
         seen = []
         def stop(number):

@@ -15,7 +15,7 @@ import pytest
 from twisted.internet import tcp
 
 from pyetcd.launch.ports import BLOCK, BLOCKS, free_port
-from pyetcd.transport.net.reactor.loops import new_loop
+from pyetcd.transport.net.reactor.reactor import new_loop
 
 GRPC_POLLERS = ("anon_inode:[eventpoll]", "anon_inode:[eventfd]")
 """gRPC opens these descriptors for the whole process.  A leaked channel or event loop also holds a socket."""

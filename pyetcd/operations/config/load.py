@@ -7,6 +7,7 @@ configured logger does not exist yet. Configuration warnings come before the mes
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from importlib.util import find_spec
 
 from pyetcd.command_line.redact_args import without_secrets
 from pyetcd.errors import ConfigError
@@ -17,7 +18,6 @@ from pyetcd.operations.config.default_host import default_host, with_default_hos
 from pyetcd.operations.config.environment import apply_environment
 from pyetcd.operations.config.logging_flags import build_logger
 from pyetcd.operations.config.settings import FatalExit, Settings, UnsetAdvertiseClientUrls
-from pyetcd.operations.config.tracing_packages import check_packages
 from pyetcd.operations.config.urls import Url
 from pyetcd.operations.config.validate import check_settings
 from pyetcd.operations.logs.logger import Logger
@@ -50,7 +50,7 @@ def load_config(
             log = instead or build_logger(settings)
             _check(settings, log)
         if settings.on("enable-distributed-tracing"):
-            check_packages()
+            _check_tracing_packages()
     except ConfigError as error:
         config_error = error
     log.info("Running: ", args=without_secrets(command))
@@ -124,3 +124,17 @@ def _build(settings: Settings, log: Logger) -> Config:
     if used:
         log.info("detected default host for advertise", host=host)
     return config
+
+
+def _check_tracing_packages() -> None:
+    """Raise ConfigError if the optional tracing libraries are not installed."""
+    for name in ("opentelemetry.sdk.trace", "opentelemetry.exporter.otlp.proto.grpc.trace_exporter"):
+        try:
+            found = find_spec(name) is not None
+        except ModuleNotFoundError:
+            found = False
+        if not found:
+            raise ConfigError(
+                "--enable-distributed-tracing requires the optional `tracing` dependencies. "
+                'Install "pyetcd-server[tracing]" with pip'
+            )

@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, TypedDict
 
-from pyetcd.consensus.raft.conf_change import bootstrap_entries, decode_conf_change
+from pyetcd.consensus.raft.conf_change import ConfChange, bootstrap_entries, decode_conf_change
 from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.extension import StaleExtension
 from pyetcd.consensus.raft.records import Entry, EntryType, HardState
 from pyetcd.consensus.raft.single_node_engine import SoloEngine
-from pyetcd.errors import ConfigError
+from pyetcd.errors import ConfigError, EtcdError
 from pyetcd.member.applier import TERM
 from pyetcd.operations.config.config import Config
-from pyetcd.server.peers.single_voter import is_only_voter
+from pyetcd.state.cluster import changes
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.mvcc.backend import Backend, Bucket
+from pyetcd.state.mvcc.memory import MemoryBackend
 
 if TYPE_CHECKING:
     from pyetcd.consensus.raft.cluster_engine import ClusterEngine
@@ -118,3 +120,23 @@ def _cluster_engine() -> type[ClusterEngine]:
             "Install Rust 1.85 or later, and then reinstall pyetcd"
         ) from None
     return ClusterEngine
+
+
+def is_only_voter(own_id: int, applied: Membership, entries: Sequence[Entry], commit: int) -> bool:
+    """Return whether this member is the only voter from index ``commit`` onward.
+
+    Such a member can run without the Raft extension. A learner, a rejected addition or --force-new-cluster must not
+    prevent it from serving its data. The changes in ``entries`` are applied to a copy of the membership.
+    """
+    trial = Membership(MemoryBackend(), 0, applied.max_learners, False, dict(applied.members), set(applied.removed))
+    for entry in (entry for entry in entries if entry.type == EntryType.CONF_CHANGE):
+        if entry.index > commit and set(trial.conf_state().voters) - {own_id}:
+            return False
+        _apply_if_valid(trial, decode_conf_change(entry.data))
+    return set(trial.conf_state().voters) == {own_id}
+
+
+def _apply_if_valid(trial: Membership, change: ConfChange) -> None:
+    with suppress(EtcdError):
+        changes.check(trial, change)
+        changes.apply(trial, change)

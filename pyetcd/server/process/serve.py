@@ -17,15 +17,12 @@ from twisted.internet.defer import Deferred
 from pyetcd.errors import DiskFailure
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs import messages
-from pyetcd.operations.logs.library_log import adopt_library_log
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.operations.logs.loop_errors import adopt_loop_errors
-from pyetcd.operations.logs.twisted_log import adopt_twisted_log
+from pyetcd.operations.logs.redirect import adopt_library_log, adopt_loop_errors, adopt_twisted_log
 from pyetcd.server.bootstrap import StartError
 from pyetcd.server.ports.listeners import ListenError, OwnCertificateError, ServingError
-from pyetcd.server.process.file_limit import raise_file_limit
+from pyetcd.server.process.operating_system import lock_memory, notify_ready, raise_file_limit
 from pyetcd.server.process.signals import end_at_once, end_within, go_name, on_stop_signals
-from pyetcd.server.process.systemd_notify import notify_ready
 from pyetcd.server.server import Server, build
 from pyetcd.server.startup_log import closing_fields
 from pyetcd.storage.directory_handle import readable
@@ -90,8 +87,6 @@ class Process:
     async def _serve(self, server: ServerLike) -> None:
         """Serve until stop() is called."""
         if self.config.memory_mlock:
-            from pyetcd.server.process.memory_lock import lock_memory
-
             lock_memory()
         freeze_garbage_collector()
         await server.start()

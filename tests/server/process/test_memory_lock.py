@@ -36,8 +36,8 @@ def test_memory_mlock_flag_locks_the_process_memory(tmp_path: Path) -> None:
 def test_denied_memory_lock_error_names_the_flag() -> None:
     """The process is unprivileged, and its RLIMIT_MEMLOCK is 0."""
     script = (
-        "import os, resource\n"
-        "from pyetcd.server.process.memory_lock import lock_memory\n"
+        "import ctypes, os, resource\n"  # The unprivileged user may be unable to read the standard library.
+        "from pyetcd.server.process.operating_system import lock_memory\n"
         "resource.setrlimit(resource.RLIMIT_MEMLOCK, (0, 0))\n"
         "if os.geteuid() == 0: os.setuid(65534)\n"
         "try: lock_memory()\n"

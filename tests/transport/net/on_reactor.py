@@ -8,8 +8,7 @@ from typing import Any, Literal, TypeVar
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
-from pyetcd.transport.net.reactor.loops import new_loop
-from pyetcd.transport.net.reactor.reactor import LoopReactor
+from pyetcd.transport.net.reactor.reactor import LoopReactor, new_loop
 
 T = TypeVar("T")
 Kind = Literal["uvloop", "asyncio"]

@@ -13,8 +13,7 @@ import threading
 from pyetcd.transport.http2.connection import Connection
 from pyetcd.transport.net.address import bind, parse_url
 from pyetcd.transport.net.listener import listen_on
-from pyetcd.transport.net.reactor.loops import new_loop
-from pyetcd.transport.net.reactor.reactor import LoopReactor
+from pyetcd.transport.net.reactor.reactor import LoopReactor, new_loop
 from tests.transport.http2.peer import EchoRouter
 from tests.transport.net.page import page_site
 

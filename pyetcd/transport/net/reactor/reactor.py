@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import sys
 from collections.abc import Callable
 from functools import partial
 from threading import Thread
-from typing import Any
+from typing import Any, Literal, cast
 
 from twisted.internet.asyncioreactor import AsyncioSelectorReactor
 from twisted.internet.error import CannotListenError
@@ -20,7 +21,6 @@ from twisted.python.threadpool import ThreadPool
 
 from pyetcd.transport.net.reactor.connector import LoopConnector, Open
 from pyetcd.transport.net.reactor.listening_port import LoopPort
-from pyetcd.transport.net.reactor.loops import new_loop
 from pyetcd.transport.net.reactor.resolver import NameResolver
 from pyetcd.transport.net.reactor.timer import LoopTimer
 from pyetcd.transport.net.reactor.transport import LoopTransport, to_twisted_address
@@ -130,3 +130,15 @@ def install(loop: asyncio.AbstractEventLoop | None = None) -> None:
     reactor = LoopReactor(loop)
     reactor._registerAsIOThread = True
     installReactor(reactor)
+
+
+def new_loop(prefer: Literal["uvloop", "asyncio"] = "uvloop") -> asyncio.AbstractEventLoop:
+    """Create a uvloop event loop if uvloop is installed, and otherwise asyncio's own loop."""
+    if prefer == "uvloop" and sys.platform != "win32":
+        try:
+            import uvloop
+        except ImportError:
+            pass
+        else:
+            return cast(asyncio.AbstractEventLoop, uvloop.new_event_loop())
+    return asyncio.SelectorEventLoop()

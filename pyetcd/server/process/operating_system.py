@@ -1,0 +1,70 @@
+"""Raises the open file limit, locks memory and notifies systemd when the server process starts."""
+
+from __future__ import annotations
+
+import os
+import resource
+import socket
+from collections.abc import Mapping
+
+from pyetcd.operations.logs.logger import Logger
+
+_MCL_CURRENT, _MCL_FUTURE = 1, 2
+MIN_OPEN_FILES = 150
+_OPEN_MAX = 10_240
+"""The actual maximum on macOS when it reports that there is no limit."""
+
+
+def raise_file_limit(log: Logger) -> bool:
+    """Raise the limit on open files to the hard limit, as Go programs do.
+
+    If the limit is still too low for a member, log etcd's message and return False.
+    """
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    except ValueError:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (_OPEN_MAX, hard_limit))
+    enough = hard_limit == resource.RLIM_INFINITY or hard_limit > MIN_OPEN_FILES
+    if not enough:
+        text = "file descriptor limit of etcd process is too low; please set higher"
+        log.fatal(text, limit=hard_limit, recommended_limit=MIN_OPEN_FILES)
+    return enough
+
+
+def lock_memory() -> None:
+    """Prevent the member's memory from being swapped out (--memory-mlock).
+
+    etcd locks the memory map of its database. pyetcd keeps the latest values on its heap, so it locks all of its
+    current memory. Future allocations are also locked, unless a limit could make an allocation fail during a write.
+
+    Raises OSError unless the process has CAP_IPC_LOCK or a high enough limit.
+    """
+    import ctypes
+
+    limit, _ = resource.getrlimit(resource.RLIMIT_MEMLOCK)
+    unlimited = limit == resource.RLIM_INFINITY or os.geteuid() == 0
+    libc = ctypes.CDLL(None, use_errno=True)
+    if libc.mlockall(_MCL_CURRENT | _MCL_FUTURE if unlimited else _MCL_CURRENT):
+        number = ctypes.get_errno()
+        raise OSError(number, f"--memory-mlock: cannot lock the server's memory: {os.strerror(number)}")
+
+
+def notify_ready(log: Logger | None = None, environ: Mapping[str, str] = os.environ) -> bool:
+    """Notify the service manager, if there is one, that the server is ready. Return whether it was notified."""
+    log = log or Logger()
+    log.info("notifying init daemon")
+    address = environ.get("NOTIFY_SOCKET", "")
+    notified = False
+    if address:
+        if address.startswith("@"):
+            address = "\0" + address[1:]  # an abstract socket
+        try:
+            with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as channel:
+                channel.sendto(b"READY=1", address)
+            notified = True
+        except OSError as error:
+            log.error("failed to notify systemd for readiness", error=str(error))
+            return False
+    log.info("successfully notified init daemon")
+    return notified
