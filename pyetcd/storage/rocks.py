@@ -26,7 +26,7 @@ from rocksdict import AccessType, CompactOptions, Rdict, WriteBatch, WriteOption
 
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.histogram import Histogram
-from pyetcd.state.mvcc.backend import Bucket, Rows, scan_columns
+from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, scan_columns, take_batch
 from pyetcd.storage.bbolt_size import COUNTED, SHARES, SMALL, PageAccount, share, shares
 from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.linked_files import LinkedDirectory, link_tables
@@ -146,6 +146,21 @@ class RocksBackend:
         merged.update((k, v) for k, v in changed.items() if v is not None and (complete or k <= last))
         found = [(key[1:], merged[key]) for key in sorted(merged)]
         return found[:limit] if limit else found
+
+    def batch(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int) -> Batch:
+        low = _PREFIX[bucket] + start
+        high = self._end(bucket) if end is None else _PREFIX[bucket] + end
+        if low >= high:
+            return [], None
+        rows, following = self._tables.batch(low, high, limit)
+        covered = following or high
+        changed = {key: value for key, value in self._pending.items() if low <= key < covered} if self._pending else {}
+        if changed:
+            merged = {key: value for key, value in rows if key not in changed}
+            merged.update({key: value for key, value in changed.items() if value is not None})
+            rows, sooner = take_batch(iter(sorted(merged.items())), limit)
+            following = sooner or following
+        return [(key[1:], value) for key, value in rows], None if following is None else following[1:]
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
         """Return a bucket as batches of keys and values for bulk loading. The keys include the bucket's prefix byte."""

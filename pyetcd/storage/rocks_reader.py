@@ -16,7 +16,7 @@ from typing import Any, Final
 from rocksdict import Rdict, ReadOptions
 
 from pyetcd.errors import DamagedState
-from pyetcd.state.mvcc.backend import Rows
+from pyetcd.state.mvcc.backend import Batch, Rows, in_batches, take_batch
 from pyetcd.storage.directory_handle import readable
 
 _READAHEAD: Final = 1 << 20
@@ -55,6 +55,14 @@ class RocksReader:
             self._check_exhausted(rows[-1][0] + b"\0" if rows else low, high)
         return rows
 
+    def batch(self, low: bytes, high: bytes, limit: int) -> Batch:
+        """Return the first rows of ``[low, high)``, as Backend.batch does."""
+        items: Any = self._db.items(from_key=low, read_opt=_below(high))
+        rows, following = take_batch(items, limit)
+        if following is None:
+            self._check_exhausted(rows[-1][0] + b"\0" if rows else low, high)
+        return rows, following
+
     def columns(self, low: bytes, high: bytes, size: int) -> Iterator[Rows]:
         """Yield all rows of ``[low, high)`` as key and value columns, up to ``size`` rows at a time.
 
@@ -63,9 +71,9 @@ class RocksReader:
         options = _below(high)
         options.set_readahead_size(_READAHEAD)
         items: Any = self._db.items(from_key=low, read_opt=options)
-        while rows := list(islice(items, size)):
+        for rows in in_batches(items, size):
             keys, values = zip(*rows, strict=True)
-            del rows
+            rows.clear()
             yield keys, values
             low = keys[-1] + b"\0"
         self._check_exhausted(low, high)

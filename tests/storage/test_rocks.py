@@ -73,6 +73,15 @@ class RocksTwin(RuleBasedStateMachine):
     def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int) -> None:
         assert self.rocks.scan(bucket, start, end, limit) == self.twin.scan(bucket, start, end, limit)
 
+    @rule(bucket=buckets, start=keys, end=st.none() | keys, limit=st.integers(1, 4))
+    def batches(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int) -> None:
+        found, following = [], start
+        while following is not None:
+            rows, following = self.rocks.batch(bucket, following, end, limit)
+            assert len(rows) <= limit
+            found += rows
+        assert found == self.twin.scan(bucket, start, end)
+
     def teardown(self) -> None:
         for bucket in Bucket:
             assert self.rocks.scan(bucket, b"", None) == self.twin.scan(bucket, b"", None)

@@ -16,13 +16,12 @@ import re
 import shutil
 import tempfile
 from collections.abc import Iterator, Sequence
-from itertools import islice
 from operator import itemgetter
 
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.server.datadir.raft_members import members_at, newest_snapshot
 from pyetcd.state.cluster.membership import MemberInfo
-from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.backend import Bucket, in_batches
 from pyetcd.state.mvcc.record import key_of_body
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key
 from pyetcd.storage.bbolt.page import Row
@@ -223,8 +222,7 @@ def read_tail(wal: str, after: int, applied: int = 0) -> tuple[WalContents, Torn
 
 def checked_rows(reader: BboltReader, bucket: Bucket) -> Iterator[list[Row]]:
     """Yield the rows of a bucket in batches. Raises BrokenFile if a row of the ``key`` bucket is invalid."""
-    rows = reader.rows(bucket)
-    while batch := list(islice(rows, _BATCH)):
+    for batch in in_batches(reader.rows(bucket), _BATCH):
         if bucket is Bucket.KEY:
             raws, bodies = zip(*batch, strict=True)
             check_revisions(reader.path, raws, bodies)

@@ -6,11 +6,16 @@ implementation. ``storage/rocks.py`` stores the data on disk, and ``memory.py`` 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum
-from typing import Protocol
+from itertools import islice
+from typing import Final, Protocol
 
 Rows = tuple[Sequence[bytes], Sequence[bytes]]  # a column of keys, and one of their values
+Batch = tuple[list[tuple[bytes, bytes]], bytes | None]  # rows, and the key at which to continue, or None at the end
+
+BATCH_BYTES: Final = 2 << 20
+"""A batch of rows ends when its values reach this size, so that large values cannot make a step slow."""
 
 
 class Bucket(StrEnum):
@@ -78,8 +83,16 @@ class Backend(Protocol):
         If ``end`` is None, the scan continues to the end of the bucket. A ``limit`` of 0 means no limit.
         """
 
+    def batch(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int) -> Batch:
+        """Return the first entries of ``[start, end)``: at most ``limit`` entries, and about BATCH_BYTES at most.
+
+        Use this method instead of ``scan`` for the ``key`` bucket, whose values can be large.
+        """
+
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
         """Read an entire bucket in ascending order, as lists of keys and of values with up to ``size`` rows each.
+
+        Each list also holds about BATCH_BYTES at most.
 
         The first result is the number of internal prefix bytes to skip in each key. Stripping them here would copy
         every key. The backend must not be written during the iteration.
@@ -97,10 +110,31 @@ class Backend(Protocol):
         """
 
 
+def take_batch(rows: Iterator[tuple[bytes, bytes]], limit: int) -> Batch:
+    """Take rows from an iterator until there are ``limit`` rows or their values have BATCH_BYTES."""
+    taken: list[tuple[bytes, bytes]] = []
+    size = 0
+    for row in islice(rows, limit):
+        taken.append(row)
+        size += len(row[1])
+        if size >= BATCH_BYTES:
+            break
+    is_full = len(taken) == limit or size >= BATCH_BYTES
+    return taken, taken[-1][0] + b"\0" if is_full else None
+
+
+def in_batches(rows: Iterable[tuple[bytes, bytes]], limit: int) -> Iterator[list[tuple[bytes, bytes]]]:
+    """Yield all rows in batches that ``take_batch`` limits."""
+    remaining = iter(rows)
+    while taken := take_batch(remaining, limit)[0]:
+        yield taken
+
+
 def scan_columns(backend: Backend, bucket: Bucket, size: int) -> Iterator[Rows]:
-    """Implement ``Backend.columns`` with repeated calls to ``scan``. The keys have no prefix bytes to skip."""
-    rows = backend.scan(bucket, b"", None, size)
-    while rows:
-        keys, values = zip(*rows, strict=True)
-        yield keys, values
-        rows = backend.scan(bucket, keys[-1] + b"\0", None, size)
+    """Implement ``Backend.columns`` with repeated calls to ``batch``. The keys have no prefix bytes to skip."""
+    start: bytes | None = b""
+    while start is not None:
+        rows, start = backend.batch(bucket, start, None, size)
+        if rows:
+            keys, values = zip(*rows, strict=True)
+            yield keys, values

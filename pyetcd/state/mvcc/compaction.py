@@ -17,7 +17,7 @@ from typing import Final
 
 from pyetcd.errors import Compacted, FutureRevision
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.state.mvcc.hashes import Entries, HashCache, Hasher, HashResult, live_at
+from pyetcd.state.mvcc.hashes import HashCache, Hasher, HashResult, live_at
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.revision import after, from_key, main_key
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet
@@ -166,19 +166,18 @@ class Compaction:
 
     def _backend_step(self, hasher: Hasher, batch_limit: int) -> None:
         backend = self._index.backend
-        entries: Entries = backend.scan(Bucket.KEY, self._cursor, main_key(self.revision + 1), batch_limit)
+        entries, following = backend.batch(Bucket.KEY, self._cursor, main_key(self.revision + 1), batch_limit)
         drop = self._drop
         dropped = [entry for entry in entries if entry[0] in drop]
         for key, value in dropped:
             backend.delete(Bucket.KEY, key, value)
         self.deleted += len(dropped)
         hasher.feed(entries)
-        if len(entries) < batch_limit:
+        if following is None:
             self._finish(hasher)
         else:
-            last = entries[-1][0]
-            drop.forget([key for key, _ in dropped], last)
-            self._cursor = last + b"\0"
+            drop.forget([key for key, _ in dropped], following[:-1])
+            self._cursor = following
 
     def _finish(self, hasher: Hasher) -> None:
         self._index.backend.put(Bucket.META, FINISHED, main_key(self.revision))

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Generator, Iterable, Iterator
-from itertools import chain, islice
+from itertools import chain
 from typing import Final, NamedTuple
 
 import google_crc32c
 
 from pyetcd.errors import Compacted, FutureRevision
-from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.backend import Bucket, in_batches
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, main_key, to_key
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet
@@ -112,11 +112,11 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
     hasher = Hasher(compacted, skip)
     at, stop = bytes(17), main_key(revision + 1)
     while True:
-        entries = index.backend.scan(Bucket.KEY, at, stop, BATCH)
+        entries, following = index.backend.batch(Bucket.KEY, at, stop, BATCH)
         hasher.feed(entries)
-        if len(entries) < BATCH:
+        if following is None:
             return HashResult(hasher.crc, compacted, revision)
-        at = entries[-1][0] + b"\0"
+        at = following
         yield
 
 
@@ -208,8 +208,7 @@ def hash_buckets(open_rows: Callable[[], Rows]) -> Iterator[int | None]:
     crc, rows_of = 0, open_rows()
     for bucket in sorted(Bucket, key=lambda b: b.value):
         crc = google_crc32c.extend(crc, bucket.value.encode())
-        rows = iter(rows_of(bucket))
-        while part := list(islice(rows, ENTRIES_PER_STEP)):
+        for part in in_batches(rows_of(bucket), ENTRIES_PER_STEP):
             kept = [k + v for k, v in part if not (bucket is Bucket.META and k in IGNORED)]
             crc = google_crc32c.extend(crc, b"".join(kept))
             yield None

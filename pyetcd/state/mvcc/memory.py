@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 
-from pyetcd.state.mvcc.backend import Bucket, Rows, scan_columns
+from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, scan_columns, take_batch
 
 Undo = list[tuple[Bucket, bytes, bytes | None]]
 
@@ -112,6 +112,9 @@ class MemoryBackend:
 
     def scan(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int = 0) -> list[tuple[bytes, bytes]]:
         return self._tables[bucket].scan(start, end, limit)
+
+    def batch(self, bucket: Bucket, start: bytes, end: bytes | None, limit: int) -> Batch:
+        return take_batch(iter(self.scan(bucket, start, end, limit)), limit)
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
         return 0, scan_columns(self, bucket, size)

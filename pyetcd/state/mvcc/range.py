@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator
-from functools import partial
 from typing import Final
 
 from pyetcd.errors import Compacted
+from pyetcd.state.mvcc.backend import BATCH_BYTES
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.ordering import filter_by_revision, sort_steps
 from pyetcd.state.mvcc.query import TARGET_KEY, TARGET_VALUE, Query, RangeResult
@@ -24,6 +24,7 @@ from pyetcd.state.mvcc.tree import LiveTree
 PIECE: Final = 256  # the number of keys read per slice
 SLICE: Final = 400  # the number of entries processed per slice
 IDLE: Final = 50  # the work of reading an empty part, in entries
+ENTRY_BYTES: Final = 4096  # reading this many bytes from the backend is as much work as one entry
 
 Entry = bytes | int  # a framed KeyValue that is in memory, or the packed revision of one in the backend
 
@@ -100,8 +101,8 @@ def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[N
         source: Iterable[Chunk] = _pinned(index.live, key, end, min(wanted or count, count))
     else:
         count = -1
-        source = map(partial(fetch_entries, index), walk(index, key, end, revision, wanted or PIECE))
-    entries, seen = yield from _gather(q, source, wanted)
+        source = _fetched(index, walk(index, key, end, revision, min(wanted or PIECE, PIECE)), wanted)
+    entries, seen = yield from _gather(q, source, wanted, is_fetched=revision != current)
     if count < 0:
         count = seen
         if wanted and seen >= wanted:
@@ -119,10 +120,13 @@ def _pinned(live: LiveTree, key: bytes, end: bytes | None, n: int) -> Iterable[C
     return live.rope(start, live.advance(start, n)).chunks
 
 
-def _gather(q: Query, source: Iterable[Chunk], wanted: int) -> Generator[None, None, tuple[list[bytes], int]]:
+def _gather(
+    q: Query, source: Iterable[Chunk], wanted: int, *, is_fetched: bool
+) -> Generator[None, None, tuple[list[bytes], int]]:
     """Collect the entries of ``source`` that pass the query's filters, and return them with the number of entries read.
 
-    Stop after ``wanted`` entries, unless ``wanted`` is 0.
+    Stop after ``wanted`` entries, unless ``wanted`` is 0. With ``is_fetched``, the entries come from the backend, so
+    their size counts as work.
     """
     entries: list[bytes] = []
     seen = work = 0
@@ -131,7 +135,7 @@ def _gather(q: Query, source: Iterable[Chunk], wanted: int) -> Generator[None, N
         entries += filter_by_revision(q, list(part)) if q.filtered else part
         if wanted and seen >= wanted:
             return entries[:wanted], seen
-        work += len(part) + IDLE
+        work += len(part) + IDLE + (sum(map(len, part)) // ENTRY_BYTES if is_fetched else 0)
         if work > SLICE:
             yield
             work = 0
@@ -165,7 +169,11 @@ def exclusive_end(key: bytes, end: bytes) -> bytes | None:
 
 
 def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int = PIECE) -> Iterator[list[Entry]]:
-    """Yield the entries of [key, end) at ``revision`` in ascending order, in batches that may be empty."""
+    """Yield the entries of [key, end) at ``revision`` in ascending order, in batches that may be empty.
+
+    The first batch covers ``piece`` keys. Later batches grow to PIECE keys, so that a small limit does not make a long
+    run of deleted keys slow.
+    """
     while end is None or key < end:
         live, dead = index.live, index.history.dead
         i, a = live.position(key)
@@ -181,7 +189,7 @@ def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int 
         yield _piece(index, i, a, b, dead_keys, revision)
         if stop is None:
             return
-        key = stop
+        key, piece = stop, min(2 * piece, PIECE)
 
 
 def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revision: int) -> list[Entry]:
@@ -202,9 +210,29 @@ def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revisio
     return [entry for entry in entries if entry]
 
 
-def fetch_entries(index: Index, entries: list[Entry]) -> list[bytes]:
-    """Return ``entries`` with each revision number replaced by its encoded KeyValue from the backend."""
-    return [entry if isinstance(entry, bytes) else index.fetch(entry) for entry in entries]
+def _fetched(index: Index, batches: Iterator[list[Entry]], wanted: int) -> Iterator[list[bytes]]:
+    """Yield the encoded KeyValues of the first ``wanted`` entries, or of all entries if ``wanted`` is 0.
+
+    Entries that are not in memory are read from the backend, about BATCH_BYTES at a time.
+    """
+    count = 0
+    for entries in batches:
+        part: list[bytes] = []
+        size = 0
+        for entry in entries[: wanted - count] if wanted else entries:
+            if isinstance(entry, bytes):
+                part.append(entry)
+                continue
+            if size >= BATCH_BYTES:
+                yield part
+                part, size = [], 0
+            framed = index.fetch(entry)
+            part.append(framed)
+            size += len(framed)
+        yield part
+        count += len(entries)
+        if wanted and count >= wanted:
+            return
 
 
 def count_steps(index: Index, key: bytes, end: bytes | None, revision: int, current: int) -> Generator[None, None, int]:
@@ -279,12 +307,10 @@ class RangeStreamCursor:
         if self._index.compact_revision > self.revision:
             raise Compacted
         entries: list[bytes] = []
-        for part in walk(
-            self._index, self._next, self._end, self.revision, min(limit + 1, PIECE) if limit > 0 else PIECE
-        ):
-            entries += fetch_entries(self._index, part)
-            if 0 < limit < len(entries):
-                break
+        wanted = limit + 1 if limit > 0 else 0
+        batches = walk(self._index, self._next, self._end, self.revision, min(wanted or PIECE, PIECE))
+        for part in _fetched(self._index, batches, wanted):
+            entries += part
         more = 0 < limit < len(entries)
         if more:
             del entries[limit:]

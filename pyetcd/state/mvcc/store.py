@@ -89,7 +89,7 @@ class Store(Index):
     ) -> tuple[list[tuple[int, list[Change]]], int]:
         """Return up to ``most`` changes, grouped by revision, and the sub-revision at which to resume.
 
-        The other arguments are the same as for ``changes``.
+        Fewer changes are returned if the values are large. The other arguments are the same as for ``changes``.
 
         The sub-revision is 0 unless the read stopped inside a revision. It cannot be derived by counting changes,
         because compaction leaves gaps between sub-revisions.

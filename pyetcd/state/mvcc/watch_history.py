@@ -12,6 +12,8 @@ from pyetcd.state.mvcc.record import create_of, encode_deleted, frame, key_of_bo
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, from_key, main_key, pack, sub_revision, to_key
 
 BATCH: Final = 1000
+PART_BYTES: Final = 8 << 20
+"""A read in parts stops when its changes reach this size."""
 
 
 def changes(
@@ -23,8 +25,9 @@ def changes(
     found: list[tuple[int, list[Change]]] = []
     at, stop = to_key(pack(max(start, 0), sub)), main_key(max(end, 0))
     size = min(BATCH, limit + 1)  # read no more than requested, because values may be large
+    is_partial, room = max_changes > 0, PART_BYTES
     while True:
-        batch = index.backend.scan(Bucket.KEY, at, stop, size)
+        batch, following = index.backend.batch(Bucket.KEY, at, stop, size)
         for raw, body in batch:
             if not body:  # a restore to a higher revision leaves such a record
                 continue
@@ -34,13 +37,15 @@ def changes(
                 if len(found) == limit:
                     return found, 0
                 found.append((main, []))
-            found[-1][1].append(_change(index, rev, body, with_prev))
+            change = _change(index, rev, body, with_prev)
+            found[-1][1].append(change)
             max_changes -= 1
-            if not max_changes:
+            room -= len(body) + len(change.prev or b"")
+            if is_partial and (not max_changes or room <= 0):
                 return found, sub_revision(rev) + 1
-        if len(batch) < size:
+        if following is None:
             return found, 0
-        at = batch[-1][0] + b"\0"
+        at = following
 
 
 def _change(index: Index, rev: int, body: bytes, with_prev: bool) -> Change:

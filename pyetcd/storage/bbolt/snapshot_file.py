@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import chain, islice
+from itertools import chain
 from typing import Final
 
 from google_crc32c import extend
 
-from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.backend import Bucket, in_batches
 from pyetcd.state.mvcc.record import key_of_body
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_revision
 from pyetcd.storage.bbolt.page import Row
@@ -63,18 +62,13 @@ def read_status(path: str) -> SnapshotStatus:
         crc, keys, version = 0, _Keys(), ""
         for name in reader.buckets:
             crc = extend(crc, name.encode())
-            for batch in _batches(reader.rows(name)):
+            for batch in in_batches(reader.rows(name), _BATCH):
                 crc = extend(crc, b"".join(chain.from_iterable(batch)))
                 if name == Bucket.KEY:
                     keys.add(path, batch)
                 elif name == Bucket.META:
                     version = dict(batch).get(STORAGE_VERSION, b"").decode(errors="replace") or version
         return SnapshotStatus(crc, keys.revision, len(keys.live), reader.size, version)
-
-
-def _batches(rows: Iterator[Row]) -> Iterator[list[Row]]:
-    while batch := list(islice(rows, _BATCH)):
-        yield batch
 
 
 class _Keys:

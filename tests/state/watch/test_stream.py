@@ -430,14 +430,14 @@ def test_long_history_of_large_values_is_sent_in_bounded_chunks() -> None:
     world.sink.reading = False
     world.stream.create(b"k", start_revision=1)
     peak, revisions = 0, []
-    for _ in range(10):
+    for _ in range(20):
         world.sync()
         peak = max(peak, world.sink.pending)
         revisions += [each for line in world.said() for each in line[1].split()]
         world.sink.pending = 0
         world.stream.drained()
     assert revisions == ["created", *(str(revision) for revision in range(2, 102))]
-    assert peak < 24_000_000
+    assert peak < 16_000_000
 
 
 # -- closing ------------------------------------------------------------------------------------------------------

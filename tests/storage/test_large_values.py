@@ -1,0 +1,98 @@
+"""No step of a scan reads much more than BATCH_BYTES, however large the values are."""
+
+import pytest
+
+from pyetcd.state.mvcc import range as ranges
+from pyetcd.state.mvcc.backend import BATCH_BYTES, Bucket
+from pyetcd.state.mvcc.hashes import HashCache, hash_steps
+from pyetcd.state.mvcc.query import Query
+from pyetcd.state.mvcc.store import Store
+from pyetcd.state.mvcc.watch_history import PART_BYTES
+from pyetcd.storage.rocks import RocksBackend
+
+VALUE = bytes(500_000)
+KEYS = 30
+LIMIT = BATCH_BYTES + 2 * len(VALUE)
+
+
+class MeteredBackend(RocksBackend):
+    """Counts the bytes that are read."""
+
+    bytes_read = 0
+
+    def batch(self, *arguments):
+        rows, following = super().batch(*arguments)
+        self.bytes_read += sum(len(value) for _, value in rows)
+        return rows, following
+
+    def get(self, *arguments):
+        value = super().get(*arguments)
+        self.bytes_read += len(value or b"")
+        return value
+
+
+@pytest.fixture
+def store(tmp_path):
+    """Return a store whose large values have all been replaced at revisions after KEYS + 1."""
+    backend = MeteredBackend(str(tmp_path))
+    store = Store(backend)
+    for value in (VALUE, b""):
+        for number in range(KEYS):
+            store.put(b"%02d" % number, value)
+    backend.commit()
+    yield store
+    backend.abandon()
+
+
+def bytes_per_step(store, steps):
+    sizes, store.backend.bytes_read = [], 0
+    for _ in steps:
+        sizes.append(store.backend.bytes_read - sum(sizes))
+    return sizes
+
+
+def compaction_steps(store):
+    compaction = store.compact(store.revision)
+    while not compaction.step():
+        yield
+    yield
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        pytest.param(lambda store: hash_steps(store, HashCache(), 0), id="hashkv"),
+        pytest.param(compaction_steps, id="compaction"),
+        pytest.param(
+            lambda store: ranges.range_steps(store, Query(b"\0", b"\0", revision=KEYS + 1), store.revision), id="range"
+        ),
+    ],
+)
+def test_scan_of_large_values_reads_a_bounded_number_of_bytes_per_step(store, steps):
+    sizes = bytes_per_step(store, steps(store))
+    assert sum(sizes) >= KEYS * len(VALUE)
+    assert max(sizes) <= LIMIT
+
+
+def test_startup_loads_large_values_in_bounded_batches(store):
+    sizes = [sum(map(len, values)) for _, values in store.backend.columns(Bucket.KEY, 2000)[1]]
+    assert sum(sizes) >= KEYS * len(VALUE)
+    assert max(sizes) <= LIMIT
+
+
+def test_watcher_that_catches_up_reads_large_values_in_bounded_parts(store):
+    found, sub = store.changes_in_parts(2, store.revision + 1, 200, with_prev=True, sub=0, most=500)
+    assert sub and sum(len(change.kv) for _, changes in found for change in changes) <= PART_BYTES + 2 * len(VALUE)
+
+
+def test_range_with_a_small_limit_reads_only_the_values_that_it_needs(store):
+    query = Query(b"\0", b"\0", revision=KEYS + 1, limit=1)
+    assert sum(bytes_per_step(store, ranges.range_steps(store, query, store.revision))) < 3 * len(VALUE)
+
+
+def test_walk_that_starts_with_a_small_batch_crosses_many_deleted_keys_in_few_batches(store):
+    for number in range(2000):
+        store.put(b"queue/%04d" % number, b"")
+    store.delete_range(b"queue/", b"queue0")
+    small, large = (len(list(ranges.walk(store, b"queue/", b"queue0", store.revision, size))) for size in (2, 256))
+    assert small <= large + 8
