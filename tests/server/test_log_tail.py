@@ -39,3 +39,11 @@ def test_log_retention_grows_with_the_snapshot_transfer_time() -> None:
     tail.state_sent(2, True, 1000.0)
     assert tail.next_cut(2000, 3000.0, lambda: {2: 3}) is None
     assert tail.next_cut(2000, 5000.0, lambda: {2: 3}) == 1990
+
+
+def test_raft_log_is_kept_for_only_30_seconds_if_the_member_dies_after_receiving_a_snapshot() -> None:
+    tail = LogTail(10, is_connected=lambda _: False)
+    tail.state_begins(2, 0.0)
+    tail.state_sent(2, True, 1.0)
+    assert tail.next_cut(2000, 30.0, lambda: {2: 3}) is None
+    assert tail.next_cut(2000, 31.0, lambda: {2: 3}) == 1990

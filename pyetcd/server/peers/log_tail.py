@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 CUT_ENTRIES = 100
 _SENDING_SECONDS = 3600.0  # the maximum time that the log is kept while a snapshot is being sent
 _LOADING_SECONDS = 300.0  # the same, after the snapshot has arrived; the peer then needs a new snapshot
+_DISCONNECTED_SECONDS = 30.0  # the same, if the peer is not connected; etcd waits this long for every peer
 _LOADING_SHARE = 4  # for slow disks, the limit is at least this multiple of the transfer time
 
 
@@ -19,20 +20,26 @@ class LogTail:
     A peer that receives a snapshot needs all later entries after it has loaded the snapshot, and loading takes longer
     for a larger database. Without those entries, the peer would need one snapshot after another. The entries are sent
     one message at a time, and a slow disk can take seconds for each message. So the log is not truncated until the peer
-    has reached the truncation index.
+    has reached the truncation index. ``is_connected`` tells whether a peer is connected, because the log must not
+    grow for minutes for a peer that has died.
     """
 
-    def __init__(self, spare: int, every: int = CUT_ENTRIES) -> None:
+    def __init__(
+        self, spare: int, every: int = CUT_ENTRIES, is_connected: Callable[[int], bool] = lambda _: True
+    ) -> None:
+        self._is_connected = is_connected
         self._every = every
         self._spare = spare
         self._cut = 0  # the index up to which the log has been truncated
         self._waiting: dict[int, float] = {}  # the catch-up deadline of each peer that is sent a snapshot
         self._began: dict[int, float] = {}  # the start time of each snapshot transfer, by peer
+        self._arrived: dict[int, float] = {}  # the time at which each peer received its last snapshot
 
     def state_begins(self, member: int, now: float) -> None:
         """Stop truncating the log, because a snapshot is being sent to ``member``."""
         self._waiting[member] = now + _SENDING_SECONDS
         self._began[member] = now
+        self._arrived.pop(member, None)
 
     def state_sent(self, member: int, arrived: bool, now: float) -> None:
         """Record the result of a snapshot transfer. This method is not called for a member that is removed during the
@@ -42,6 +49,7 @@ class LogTail:
         took = now - self._began.pop(member, now)
         if arrived and was_sent:
             self._waiting[member] = now + max(_LOADING_SECONDS, _LOADING_SHARE * took)
+            self._arrived[member] = now
 
     def next_cut(self, applied: int, now: float, matched: Callable[[], Mapping[int, int]]) -> int | None:
         """Return the index up to which to truncate the log, or None if no truncation is due yet.
@@ -56,9 +64,13 @@ class LogTail:
             self._waiting = {
                 member: until
                 for member, until in self._waiting.items()
-                if now < until and match_indexes.get(member, last) < last
+                if now < until and match_indexes.get(member, last) < last and not self._has_died(member, now)
             }
             if self._waiting:
                 return None
+        self._arrived.clear()
         self._cut = last
         return last
+
+    def _has_died(self, member: int, now: float) -> bool:
+        return now >= self._arrived.get(member, now) + _DISCONNECTED_SECONDS and not self._is_connected(member)
