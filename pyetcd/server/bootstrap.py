@@ -209,7 +209,9 @@ def _reopen(
     if contents.is_blank:  # the first run exited before it wrote an entry
         return _create(config, directory, backend, files, applied, log)
     own_id = identity(contents)[0]
-    return contents, next_engine(config, own_id, contents.hard_state, contents.entries, applied, backend), ()
+    earlier, contents.earlier = contents.earlier, []  # Only the engine keeps these entries.
+    engine = next_engine(config, own_id, contents.hard_state, contents.entries, applied, backend, earlier=earlier)
+    return contents, engine, ()
 
 
 def identity(contents: WalContents) -> tuple[int, int]:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import os
 import re
+from collections import deque
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
@@ -29,6 +30,9 @@ from pyetcd.pb.varint import fields, varint
 from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.segment_reader import read_segment
 from pyetcd.storage.wal_codec import BadRecord, RecordDecoder, RecordType
+
+EARLIER_ENTRIES: Final = 5000
+"""The number of applied entries that recovery keeps for lagging peers, which is etcd's --snapshot-catchup-entries."""
 
 
 class CorruptWal(Exception):
@@ -73,7 +77,8 @@ class SnapshotRecord:
 class WalContents:
     """The Raft log that a WAL contains, and the position of the next write.
 
-    ``entries`` are consecutive and follow entry ``base_index``.
+    ``entries`` are consecutive and follow entry ``base_index``. ``earlier`` are the consecutive entries that end at
+    ``base_index``, as far as the segments that were read contain them.
     """
 
     segments: list[Segment]
@@ -86,6 +91,7 @@ class WalContents:
     crc: int = 0
     tail_offset: int = 0
     base_index: int = 0
+    earlier: list[Entry] = field(default_factory=list)
 
     @property
     def is_blank(self) -> bool:
@@ -178,6 +184,7 @@ class LogReplay:
         self._applied = applied
         self._terms: list[tuple[int, int]] = []  # first index and term of each run of entries with the same term
         self._discarded_to = 0  # the highest index that a snapshot record has discarded
+        self._earlier: deque[Entry] = deque(maxlen=EARLIER_ENTRIES)
 
     def add_record(self, kind: int, data: bytes) -> None:
         """Add the next record.  Raises ValueError if the record contradicts an earlier record."""
@@ -208,6 +215,8 @@ class LogReplay:
         if contents.last_index > last:
             raise CorruptWal(f"{contents.segments[-1].path}: entries {last + 1} to {contents.last_index} are missing")
         contents.hard_state = raise_term(contents.hard_state, contents.last_term)
+        if self._earlier and self._earlier[-1].index == contents.base_index:
+            contents.earlier = list(self._earlier)
 
     def _precedes_imported_leftovers(self, snapshot: SnapshotRecord) -> bool:
         """Return whether all remaining entries are discarded entries that an earlier version imported from etcd.
@@ -234,7 +243,7 @@ class LogReplay:
             size = varint(len(data) - at - (1 if len(data) - at < 129 else 2))
             if data.startswith(size, at) and len(data) - at < 16000:
                 contents.last_index = index
-                if index > contents.base_index:
+                if index > contents.base_index - EARLIER_ENTRIES:
                     self._append(Entry(term, index, 0, data[at + len(size) :]))
                 return
         entry = decode_entry(data)
@@ -245,13 +254,14 @@ class LogReplay:
         if entry.term != previous:
             self._terms.append((entry.index, entry.term))
         contents.last_index, contents.last_term = entry.index, entry.term
-        if entry.index > contents.base_index:
-            self._append(entry)
+        self._append(entry)
 
     def _truncate(self, index: int) -> None:
         """Discard the entries from ``index`` on.  The entry that overwrites them can have a higher or a lower term."""
         contents = self.contents
         del contents.entries[max(0, index - contents.base_index - 1) :]
+        while self._earlier and self._earlier[-1].index >= index:
+            self._earlier.pop()
         if index > contents.last_index + 1:  # the terms of the skipped entries are unknown
             self._terms.clear()
         while self._terms and self._terms[-1][0] >= index:
@@ -260,7 +270,11 @@ class LogReplay:
     def _append(self, entry: Entry) -> None:
         contents = self.contents
         last = contents.base_index + len(contents.entries)
-        if entry.index == last + 1:
+        if entry.index <= contents.base_index:
+            if self._earlier and self._earlier[-1].index != entry.index - 1:
+                self._earlier.clear()
+            self._earlier.append(entry)
+        elif entry.index == last + 1:
             contents.entries.append(entry)
         elif entry.index > self._discarded_to + 1:
             raise ValueError(f"the WAL has a gap: entry {entry.index} follows entry {last}")
@@ -285,6 +299,8 @@ class LogReplay:
         """
         contents = self.contents
         contents.snapshots.append(snapshot)
+        if self._term_at(snapshot.index) != snapshot.term:
+            self._earlier.clear()  # The snapshot can replace these entries, so they may never have been committed.
         if snapshot.index > self._applied:
             return
         is_committed = snapshot.index <= contents.hard_state.commit
@@ -295,6 +311,7 @@ class LogReplay:
         contents = self.contents
         self._discarded_to = max(self._discarded_to, contents.last_index)
         contents.entries.clear()
+        self._earlier.clear()
         if snapshot.index > contents.base_index:
             contents.base_index = self._applied
         contents.last_index, contents.last_term = snapshot.index, snapshot.term

@@ -48,7 +48,8 @@ struct Core {
 #[pymethods]
 impl Core {
     #[new]
-    #[pyo3(signature = (id, members, hard_state, applied, entries, election_ticks, pre_vote = true))]
+    #[pyo3(signature = (id, members, hard_state, applied, entries, election_ticks, pre_vote = true, earlier = Vec::new()))]
+    #[allow(clippy::too_many_arguments)]
     fn new(
         id: u64,
         members: Members,
@@ -57,6 +58,7 @@ impl Core {
         entries: Vec<Row<PyBackedBytes>>,
         election_ticks: usize,
         pre_vote: bool,
+        earlier: Vec<Row<PyBackedBytes>>,
     ) -> PyResult<Self> {
         let hard_state = HardState { term: hard_state.0, vote: hard_state.1, commit: hard_state.2 };
         let members = ConfState { voters: members.0, learners: members.1, ..Default::default() };
@@ -64,7 +66,8 @@ impl Core {
         if !border::follow(&entries, applied) {
             return Err(PyValueError::new_err(format!("the log does not go on behind {}", applied.0)));
         }
-        let log = Log::new(hard_state, members, applied, entries);
+        let mut log = Log::new(hard_state, members, applied, entries);
+        log.prepend(earlier.into_iter().map(stored).collect());
         match caught(|| Node::new(id, log, applied.0, election_ticks, pre_vote)) {
             Ok(Ok(node)) => Ok(Self { node: Ok(node) }),
             Ok(Err(error)) => Err(PyValueError::new_err(error.to_string())),
@@ -238,7 +241,7 @@ fn handed_out(py: Python<'_>, batch: Batch) -> Work<'_> {
 }
 
 /// Must equal `REQUIRED_VERSION` in pyetcd/consensus/raft/extension.py, which rejects stale builds at import.
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 
 #[pymodule]
 fn raftcore(module: &Bound<'_, PyModule>) -> PyResult<()> {

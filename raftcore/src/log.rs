@@ -8,6 +8,8 @@ use prost::Message as _;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
 use raft::{Error, GetEntriesContext, RaftState, Result, Storage, StorageError};
 
+use crate::border;
+
 /// The index and term of an entry.
 pub type Position = (u64, u64);
 
@@ -26,6 +28,19 @@ impl Log {
     pub fn new(hard_state: HardState, members: ConfState, applied: Position, entries: Vec<Entry>) -> Self {
         let start = RaftState::new(hard_state, members.clone());
         Self { start, base: applied, entries: entries.into(), applied: applied.0, members }
+    }
+
+    /// Adds applied entries before the first entry, so that lagging members can catch up without a snapshot.
+    ///
+    /// The entries are ignored unless they are consecutive and end at the position where this log begins. The oldest
+    /// entry only provides the new starting position.
+    pub fn prepend(&mut self, mut earlier: Vec<Entry>) {
+        let (Some(first), Some(last)) = (earlier.first(), earlier.last()) else { return };
+        let base = (first.index, first.term);
+        if (last.index, last.term) == self.base && border::follow(&earlier[1..], base) {
+            earlier.drain(1..).rev().for_each(|entry| self.entries.push_front(entry));
+            self.base = base;
+        }
     }
 
     pub fn last(&self) -> u64 {

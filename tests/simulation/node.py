@@ -149,7 +149,7 @@ class Node(Process):
         if os.path.exists(directory):
             contents = recover(directory, applied, self.disk)
             if not contents.is_blank:
-                return contents, self._next_engine(contents.hard_state, contents.entries, applied)
+                return contents, self._next_engine(contents.hard_state, contents.entries, applied, contents.earlier)
         create_wal(
             directory,
             metadata.Metadata(NodeID=self.id, ClusterID=CLUSTER_ID).SerializeToString(),
@@ -157,12 +157,14 @@ class Node(Process):
             SEGMENT_SIZE,
         )
         if not self.founders:
-            return read_wal(directory), self._next_engine(HardState(), [], 0)
+            return read_wal(directory), self._next_engine(HardState(), [], 0, [])
         founders = [MemberInfo(id, (f"http://{id}",)) for id in self.founders]
         return read_wal(directory), first_engine(self.config, self.id, founders, self.chance)
 
-    def _next_engine(self, state: HardState, entries: list[Entry], applied: int) -> Engine:
-        return next_engine(self.config, self.id, state, entries, applied, self.backend, chance=self.chance)
+    def _next_engine(self, state: HardState, entries: list[Entry], applied: int, earlier: list[Entry]) -> Engine:
+        return next_engine(
+            self.config, self.id, state, entries, applied, self.backend, earlier=earlier, chance=self.chance
+        )
 
     def chance(self, limit: int) -> int:
         raise NotImplementedError("a single node needs no random numbers")

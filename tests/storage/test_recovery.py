@@ -123,6 +123,7 @@ class Follower:
             for contents in (self.wal.read(applied), read_tail(self.wal.directory, applied)[0], checked):
                 assert [entry for entry in contents.entries if entry.index > applied] == expected
                 assert contents.last_index == self.last
+                assert contents.earlier == [self.log.get(entry.index) for entry in contents.earlier]
                 assert raise_term(contents.hard_state, self.term_at(applied)).term == self.term
         self.flushed = self.random.randint(self.flushed, self.commit)
         self.wal = SteppedLog(self.directory, self.wal.files, segment_size=self.segment_size, applied=self.flushed)
@@ -139,6 +140,14 @@ def test_recovery_from_any_legal_history_matches_the_model(tmp_path: Path, seeds
         for step in (*follower.random.choices(steps, k=30), follower.restart):
             step()
         follower.wal.close()
+
+
+def test_recovery_returns_the_applied_entries_that_lagging_members_may_need(tmp_path: Path) -> None:
+    log = open_log(tmp_path / "wal")
+    log.save(*entries(2, 1, 6), state=HardState(2, 0, 0))
+    log.save(*entries(3, 4, 9), state=HardState(3, 0, 7))
+    log.close()
+    assert log.read(7).earlier == [*entries(2, 1, 3), *entries(3, 4, 7)]
 
 
 def test_an_entry_of_a_lower_term_overwrites_an_uncommitted_entry(tmp_path: Path) -> None:

@@ -54,6 +54,7 @@ class ClusterEngine:
         chance: Callable[[int], int],
         election_ticks: int = 10,
         pre_vote: bool = True,
+        earlier: Sequence[Entry] = (),
     ) -> None:
         self.node_id = node_id
         self._core = Core(
@@ -64,6 +65,7 @@ class ClusterEngine:
             [entry.row() for entry in entries],
             election_ticks,
             pre_vote,
+            [entry.row() for entry in earlier],
         )
         self._waiting = list(entries)  # returned in a Ready, but not committed yet
         self._requests = Requests()

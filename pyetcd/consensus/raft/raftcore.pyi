@@ -37,10 +37,12 @@ class Core:
         entries: Sequence[_Row],
         election_ticks: int,
         pre_vote: bool = True,
+        earlier: Sequence[_Row] = (),
     ) -> Core:
         """Start a member. ``applied`` is the index and term of the last applied entry, and ``entries`` follow it.
 
-        Without ``pre_vote``, the member campaigns without first checking whether it could win.
+        Without ``pre_vote``, the member campaigns without first checking whether it could win. ``earlier`` are the
+        entries that end at ``applied``, which the member can send to lagging members.
         """
 
     def bootstrap(self, entries: Sequence[_Row]) -> None:

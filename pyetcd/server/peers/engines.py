@@ -57,12 +57,14 @@ def next_engine(
     applied: int,
     backend: Backend,
     *,
+    earlier: Sequence[Entry] = (),
     chance: Chance = random.randrange,
 ) -> Engine:
     """Create the engine of a restarting or joining member. Raises ConfigError.
 
     ``entries`` are the entries after the applied index of ``backend``. A joining member has no entries yet, and
-    receives everything from the leader.
+    receives everything from the leader. ``earlier`` are the last applied entries. With those entries, a peer that is
+    slightly behind needs no snapshot after this member has restarted.
     """
     membership = Membership(backend, 0, config.max_learners)
     membership.load()
@@ -82,6 +84,7 @@ def next_engine(
         applied,
         applied_term=int.from_bytes(backend.get(Bucket.META, TERM) or b"", "big"),
         members=members,
+        earlier=earlier[-config.kept_entries - 1 :],
         **_settings(config, chance),
     )
 

@@ -302,6 +302,24 @@ def lagging() -> tuple[Cluster, Member]:
     return cluster, cluster.members[3]
 
 
+@pytest.mark.parametrize(("last_term", "expected"), [(2, raftpb.MsgApp), (1, raftpb.MsgSnap)])
+def test_restarted_leader_sends_applied_entries_unless_they_contradict_its_state(last_term: int, expected: int) -> None:
+    earlier = [Entry(last_term, index, 0, b"") for index in range(5, 10)]
+    leader = ClusterEngine(
+        1, HardState(2, 0, 9), (), 9,
+        applied_term=2, members=ConfState((1, 2, 3)), chance=lambda below: 0, pre_vote=False, earlier=earlier,
+    )  # fmt: skip
+    while leader.term == 2:
+        leader.tick()
+    persist(leader)
+    leader.step(message(raftpb.MsgVoteResp, term=3))
+    persist(leader)
+    leader.step(message(raftpb.MsgAppResp, sender=3, term=3, index=9, reject=True, rejectHint=6))
+    ready = leader.ready()
+    assert ready is not None
+    assert [data[1] for to, data in ready.messages if to == 3] == [expected]
+
+
 def test_follower_that_is_too_far_behind_receives_a_snapshot() -> None:
     cluster, follower = lagging()
     cluster.tick(3)

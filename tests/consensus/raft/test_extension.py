@@ -11,7 +11,7 @@ from pyetcd.consensus.raft.extension import REQUIRED_VERSION
 from tests.servers import free_ports
 from tests.upstream_tools import ROOT
 
-VERSION_AND_SOURCES = (2, "3c662c3edb7cab33")
+VERSION_AND_SOURCES = (3, "6268bc1d745f2cd7")
 """The version of the extension, and the checksum of the sources of that version."""
 
 
