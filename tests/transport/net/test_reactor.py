@@ -17,9 +17,10 @@ from twisted.internet.error import (
     ConnectingCancelledError,
     ConnectionRefusedError,
 )
-from twisted.internet.interfaces import IReactorSocket, IReactorTCP, IReactorTime
+from twisted.internet.interfaces import IHalfCloseableProtocol, IReactorSocket, IReactorTCP, IReactorTime
 from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.threads import deferToThreadPool
+from zope.interface import implementer
 from zope.interface.verify import verifyObject
 
 from pyetcd.transport.net.address import PathSocket, bind, parse_url
@@ -104,6 +105,68 @@ def test_data_is_echoed_through_twisted_endpoints(kind: Kind, family: str, tmp_p
         listening.close()
 
     run(scene, kind)
+
+
+@KINDS
+@pytest.mark.parametrize("size", [1, 8 << 20], ids=["empty send buffer", "full send buffer"])
+def test_data_written_just_after_lose_connection_is_sent(kind: Kind, size: int) -> None:
+    class Farewell(Protocol):
+        def connectionMade(self) -> None:
+            self.transport.write(bytes(size))
+            self.transport.loseConnection()
+            self.transport.write(b"end")
+
+    async def scene(reactor: LoopReactor) -> bytearray:
+        port = reactor.listenTCP(0, Factory.forProtocol(Farewell), interface="127.0.0.1")
+        endpoint = TCP4ClientEndpoint(reactor, "127.0.0.1", port.getHost().port)
+        client = await endpoint.connect(Factory.forProtocol(Hearing))
+        await client.lost
+        await port.stopListening()
+        return client.heard
+
+    assert run(scene, kind) == bytes(size) + b"end"
+
+
+@KINDS
+def test_protocol_is_notified_when_its_sending_side_has_closed(kind: Kind) -> None:
+    @implementer(IHalfCloseableProtocol)
+    class HalfCloser(Hearing):
+        def writeConnectionLost(self) -> None:
+            self.heard += b"write closed,"
+            self.transport.write(b"dropped")
+
+        def readConnectionLost(self) -> None:
+            self.transport.loseConnection()
+
+    async def scene(reactor: LoopReactor) -> bytearray:
+        port = reactor.listenTCP(0, Factory.forProtocol(Echo), interface="127.0.0.1")
+        endpoint = TCP4ClientEndpoint(reactor, "127.0.0.1", port.getHost().port)
+        client = await endpoint.connect(Factory.forProtocol(HalfCloser))
+        client.transport.loseWriteConnection()
+        client.transport.write(b"echo")
+        await client.lost
+        await port.stopListening()
+        return client.heard
+
+    assert run(scene, kind) == b"write closed,echo"
+
+
+def test_installed_reactor_reports_unix_time_and_logs_exceptions_to_twisted() -> None:
+    program = """
+import time
+from twisted.logger import globalLogPublisher
+from pyetcd.transport.net.reactor.reactor import install
+install()
+from twisted.internet import reactor
+before = time.time()
+assert before <= reactor.seconds() <= time.time() and reactor.callLater(60, print).getTime() > before
+globalLogPublisher.addObserver(lambda event: "log_failure" in event and print(event["log_failure"].type.__name__))
+reactor.callLater(0, lambda: 1 / 0)
+reactor.callLater(0, reactor.stop)
+reactor.run()
+"""
+    done = subprocess.run([sys.executable, "-P", "-c", program], capture_output=True, text=True, timeout=120)
+    assert done.stdout == "ZeroDivisionError\n", done.stderr
 
 
 @KINDS

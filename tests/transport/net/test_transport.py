@@ -124,6 +124,7 @@ def test_close_waits_until_the_producer_is_unregistered() -> None:
     connection.transport.loseConnection()
     assert "close" not in connection.below.said
     connection.transport.unregisterProducer()
+    connection.turn()
     assert connection.below.said[-1] == "close"
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import sys
+import time
 from collections.abc import Callable
 from functools import partial
 from threading import Thread
@@ -17,6 +18,8 @@ from typing import Any, Literal, cast
 from twisted.internet.asyncioreactor import AsyncioSelectorReactor
 from twisted.internet.error import CannotListenError
 from twisted.internet.interfaces import IAddress
+from twisted.logger import Logger
+from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
 from pyetcd.transport.net.reactor.connector import LoopConnector, Open
@@ -43,7 +46,9 @@ class LoopReactor(AsyncioSelectorReactor):
     # -- IReactorTime, IReactorFromThreads -------------------------------------------------------------------------
 
     def callLater(self, delay: float, callable: Callable[..., object], *args: object, **kw: object) -> Any:
-        return LoopTimer(self.loop, self._timers, delay, partial(callable, *args, **kw) if args or kw else callable)
+        return LoopTimer(
+            self.loop, self.seconds, self._timers, delay, partial(callable, *args, **kw) if args or kw else callable
+        )
 
     def getDelayedCalls(self) -> list[Any]:
         return list(self._timers)
@@ -124,12 +129,26 @@ class LoopReactor(AsyncioSelectorReactor):
 
 
 def install(loop: asyncio.AbstractEventLoop | None = None) -> None:
-    """Install a LoopReactor as the global reactor of the process."""
+    """Install a LoopReactor as the global reactor of the process.
+
+    As Twisted's interfaces require, that reactor's ``seconds`` is the Unix time, and uncaught exceptions go to
+    Twisted's log. Its timers still use the monotonic clock.
+    """
     from twisted.internet.main import installReactor
 
     reactor = LoopReactor(loop)
     reactor._registerAsIOThread = True
+    reactor.seconds = time.time
+    reactor.on_uncaught(_log_to_twisted)
     installReactor(reactor)
+
+
+def _log_to_twisted(message: str, error: BaseException | None) -> None:
+    log = Logger(namespace=__name__)
+    if error is None:
+        log.error("{text}", text=message)
+    else:
+        log.failure("{text}", Failure(error), text=message)
 
 
 def new_loop(prefer: Literal["uvloop", "asyncio"] = "uvloop") -> asyncio.AbstractEventLoop:

@@ -13,12 +13,18 @@ from zope.interface import classImplements
 class LoopTimer:
     """A delayed call. The timer stays in the set ``pending`` until it runs or is canceled."""
 
-    __slots__ = ("_action", "_handle", "_loop", "_pending")
+    __slots__ = ("_action", "_handle", "_loop", "_pending", "_seconds")
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, pending: set[LoopTimer], delay: float, action: Callable[[], object]
+        self,
+        loop: asyncio.AbstractEventLoop,
+        seconds: Callable[[], float],
+        pending: set[LoopTimer],
+        delay: float,
+        action: Callable[[], object],
     ) -> None:
         self._loop = loop
+        self._seconds = seconds
         self._pending = pending
         self._action: Callable[[], object] | None = action
         self._handle = loop.call_later(delay, self._run) if delay else loop.call_soon(self._run)
@@ -48,9 +54,13 @@ class LoopTimer:
         self._handle.cancel()
 
     def getTime(self) -> float:
+        """Return the time of the call, on the scale of the reactor's ``seconds``."""
+        return self._seconds() + self._remaining()
+
+    def _remaining(self) -> float:
         # A call_soon handle has no scheduled time.
         when: Callable[[], float] = getattr(self._handle, "when", self._loop.time)
-        return when()
+        return when() - self._loop.time()
 
     def reset(self, seconds: float) -> None:
         """Reschedule the call to run ``seconds`` from now."""
@@ -60,7 +70,7 @@ class LoopTimer:
 
     def delay(self, seconds: float) -> None:
         """Postpone the call by ``seconds``."""
-        self.reset(self.getTime() - self._loop.time() + seconds)
+        self.reset(self._remaining() + seconds)
 
 
 classImplements(LoopTimer, IDelayedCall)

@@ -50,13 +50,15 @@ class LoopTransport(asyncio.Protocol):
         self._streaming = False
         self._full = False
         self._closes_behind_producer = False
+        self._accepts_writes = False
+        self._when_sent: Callable[[], object] | None = None  # closes the connection, or only its sending side
 
     # -- the loop calls these --------------------------------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         self._peer = to_twisted_address(transport.get_extra_info("peername"))
-        self.connected = True
+        self.connected = self._accepts_writes = True
         self.protocol = self._build(self)
         if self.protocol is None:
             self.abortConnection()
@@ -88,10 +90,13 @@ class LoopTransport(asyncio.Protocol):
         self._full = False
         if self._producer is not None:
             self._producer.resumeProducing()
+        if self._when_sent is not None:
+            self._soon(self._close_if_sent)
 
     def connection_lost(self, problem: Exception | None) -> None:
-        self.connected = False
+        self.connected = self._accepts_writes = False
         self.disconnected = True
+        self._when_sent = None
         producer, self._producer = self._producer, None
         if producer is not None:
             producer.stopProducing()
@@ -130,7 +135,7 @@ class LoopTransport(asyncio.Protocol):
         if self._unread and not self._reads_soon and self._takes_more():
             self._reads_soon = True
             self._soon(self._read_on)
-        pause = self._refuses or bool(self._unread)
+        pause = self._refuses or self.disconnecting or bool(self._unread)
         if pause != self._paused and not self._transport.is_closing():
             self._paused = pause
             (self._transport.pause_reading if pause else self._transport.resume_reading)()
@@ -142,38 +147,66 @@ class LoopTransport(asyncio.Protocol):
         if IHalfCloseableProtocol.providedBy(self.protocol):
             self.protocol.readConnectionLost()
         else:
-            self._transport.close()
+            self._close()
 
     # -- ITransport ------------------------------------------------------------------------------------------------
 
     def write(self, data: bytes) -> None:
-        if self.connected and not self.disconnecting:
+        if self._accepts_writes:
             self._transport.write(data)
             if self._producer is not None and not self._streaming:
                 self._pull()
 
     def writeSequence(self, data: Iterable[bytes]) -> None:
-        if self.connected and not self.disconnecting:
+        if self._accepts_writes:
             self._transport.writelines(data)
             if self._producer is not None and not self._streaming:
                 self._pull()
 
     def loseConnection(self, _reason: object = None) -> None:
-        """Close the connection after all data is written. A registered producer may finish first."""
+        """Close the connection after all data is sent. A registered producer may finish first.
+
+        As with Twisted's transports, data that is written before the send buffer is empty is also sent.
+        """
         if self._producer is not None:
             self._closes_behind_producer = True
-        elif not self.disconnecting:
+        elif self.connected and not self.disconnecting:
             self.disconnecting = True
-            self._transport.close()
+            self._after_sending(self._close)
+            self._regulate()
 
     def abortConnection(self) -> None:
-        self.disconnecting = True
+        self.disconnecting, self._accepts_writes, self._when_sent = True, False, None
         self._transport.abort()
 
     def loseWriteConnection(self) -> None:
-        if self.connected and not self.disconnecting and self._transport.can_write_eof():
-            with suppress(OSError):  # the client has disconnected; only asyncio's own loop raises this
-                self._transport.write_eof()
+        if self._accepts_writes and not self.disconnecting and self._transport.can_write_eof():
+            self._after_sending(self._close_sending_side)
+
+    def _after_sending(self, close: Callable[[], object]) -> None:
+        self._when_sent = close
+        self._soon(self._close_if_sent)
+
+    def _close_if_sent(self) -> None:
+        close = self._when_sent
+        if close is None or self._transport.is_closing():
+            return
+        if self._transport.get_write_buffer_size():
+            self._transport.set_write_buffer_limits(0, 0)  # The loop calls resume_writing when the buffer is empty.
+        else:
+            self._when_sent = None
+            close()
+
+    def _close(self) -> None:
+        self._accepts_writes = False
+        self._transport.close()
+
+    def _close_sending_side(self) -> None:
+        self._accepts_writes = False
+        with suppress(OSError):  # the client has disconnected; only asyncio's own loop raises this
+            self._transport.write_eof()
+        if IHalfCloseableProtocol.providedBy(self.protocol):
+            self.protocol.writeConnectionLost()
 
     def getPeer(self) -> IAddress:
         return self._peer
