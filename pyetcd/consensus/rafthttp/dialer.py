@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import ssl
+from contextlib import suppress
 from typing import Any, TypeVar
 from typing import Protocol as Structural
 
@@ -66,8 +67,17 @@ class Dialer:
         transport.carry(protocol)
 
     async def _open(self, address: Address, protocol: Protocol) -> None:
+        """Try each IP address of the host. A LoopReactor does that itself, and has no ``resolve_host``."""
+        resolve = None if address.path else getattr(self.reactor, "resolve_host", None)
+        *first, last = [address.host] if resolve is None else await resolve(address.host)
+        for host in first:
+            with suppress(OSError):
+                return await self._open_at(address, host, protocol)
+        return await self._open_at(address, last, protocol)
+
+    async def _open_at(self, address: Address, host: str, protocol: Protocol) -> None:
         try:
-            await self._endpoint(address).connect(_Once(protocol))
+            await self._endpoint(address, host).connect(_Once(protocol))
         except ConnectingCancelledError:
             raise CancelledError from None
         except Late:
@@ -78,10 +88,10 @@ class Dialer:
         transport.protocol = protocol  # bypass the endpoint's protocol wrapper
         tune(transport.getHandle(), _USER_TIMEOUT)
 
-    def _endpoint(self, address: Address) -> Any:
+    def _endpoint(self, address: Address, host: str) -> Any:
         if address.path:
             return UNIXClientEndpoint(self.reactor, address.path, self._timeout)
-        return TCP4ClientEndpoint(self.reactor, address.host, address.port, self._timeout)
+        return TCP4ClientEndpoint(self.reactor, host, address.port, self._timeout)
 
 
 class _Once(Factory):

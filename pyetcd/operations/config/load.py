@@ -58,6 +58,8 @@ def load_config(
         log.warn("failed to verify flags", error=config_error)
         if isinstance(config_error, UnsetAdvertiseClientUrls):
             log.warn("advertise client URLs are not set", error=config_error)
+        if instead is None:
+            log.close()
         raise FatalExit("", reason=str(config_error))
     return _build(settings, log), log
 

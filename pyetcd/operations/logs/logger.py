@@ -120,6 +120,18 @@ class LogOutput:
         for sink in self.sinks:
             sink.write(data)
 
+    def close(self) -> None:
+        """Close the log files. Later lines go only to standard output, standard error and the systemd journal."""
+        descriptors, sinks = self.descriptors, self.sinks
+        self.descriptors = tuple(each for each in descriptors if each <= 2)
+        self.sinks = tuple(each for each in sinks if not hasattr(each, "close"))
+        for descriptor in descriptors:
+            if descriptor > 2:
+                os.close(descriptor)
+        for sink in sinks:
+            if hasattr(sink, "close"):
+                sink.close()
+
 
 def _write_all(descriptor: int, data: bytes) -> None:
     """Write all bytes and ignore errors, because a log that cannot be written must not stop the server."""
@@ -183,6 +195,10 @@ class Logger:
     def named(self, name: str) -> Logger:
         """Return a logger with the same output, whose lines include ``"logger":name``."""
         return Logger(self._output, self.level, name=name, clock=self._clock, sampler=self._sampler)
+
+    def close(self) -> None:
+        """Close the log files, which all loggers from ``named`` share."""
+        self._output.close()
 
     def debug(self, text: str, fields: Fields | None = None, /, **more: Any) -> None:
         if self.debugging:

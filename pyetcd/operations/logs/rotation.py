@@ -123,6 +123,10 @@ class RotatingFile:
                 self._size += written
                 data = data[written:]
 
+    def close(self) -> None:
+        with self._lock:
+            os.close(self._descriptor)
+
     def _open(self, mode: int) -> None:
         self._descriptor = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, mode)
         self._size = os.fstat(self._descriptor).st_size
