@@ -109,7 +109,11 @@ def _member(path: str, directory: str, wal: str) -> Contents:
     if os.path.exists(os.path.join(directory, "snap", "db")):
         if not has_state:
             return Contents(path, DirKind.OFFICIAL, directory)
-        text = f"{directory}/snap contains both an etcd database (db) and a pyetcd database (rocks)"
+        text = (
+            f"{directory}/snap contains both an etcd database (db) and a pyetcd database (rocks), probably because "
+            f"etcd was started on pyetcd's data. Move {directory}/snap/db out of the data directory, run "
+            "'pyetcd check' on the directory, and then start pyetcd again"
+        )
         return Contents(path, DirKind.UNCLEAR, directory, why=text)
     if list_segments(wal):
         return Contents(path, DirKind.MEMBER, directory, has_member=True)

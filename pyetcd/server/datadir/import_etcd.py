@@ -79,6 +79,11 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
                 _import(etcd_directory, data_dir, wal_dir, log, force_new_cluster)
             else:
                 _check_unchanged(etcd_directory, import_dir)
+        log.warn(
+            "etcd's database file has not changed since the import, so a copy of that file is not a current backup; "
+            "use 'etcdctl snapshot save' or 'pyetcd backup' instead",
+            path=etcd_database_path(data_dir),
+        )
     return DataDirectory(data_dir, os.path.join(wal_dir, IMPORT_DIRECTORY) if wal_dir else "", member=import_dir)
 
 
