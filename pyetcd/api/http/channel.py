@@ -111,6 +111,15 @@ class GatewayChannel(http.HTTPChannel):
             request.client_ended()
         return bool(self._handlingRequest)
 
+    def connectionLost(self, reason: Any = None) -> None:
+        """Also break Twisted's reference cycles, so that the body of an interrupted request is freed immediately."""
+        super().connectionLost(reason)  # type: ignore[no-untyped-call]
+        self.refused = True
+        self.requests = []
+        if self._upgraded is not None:
+            self._upgraded.detach()
+        self._transferDecoder = self._upgraded = self._requestProducer = None
+
     def requestDone(self, request: http.Request) -> None:
         """Continue with the next request, or close the connection if the client has half-closed it."""
         super().requestDone(request)  # type: ignore[no-untyped-call]
@@ -244,6 +253,11 @@ class Upgraded:
 
     def abort(self) -> None:
         self._channel.abort()
+
+    def detach(self) -> None:
+        """Break the reference cycles after the connection has closed."""
+        self._write_buffer = WriteBuffer(bool, False, bool)
+        del self.receiver
 
     def _hold(self) -> None:
         self._channel.transport.pauseProducing()  # type: ignore[union-attr]

@@ -90,9 +90,19 @@ class GatewayRequest(http.Request):
     def connectionLost(self, reason: Any) -> None:
         self.lost = True
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
-        on_lost, self.on_lost = self.on_lost, None
+        on_lost = self.on_lost
+        self._break_cycles()
         if on_lost is not None:
             on_lost()
+
+    def _cleanup(self) -> None:
+        """Twisted calls this method when the response is complete."""
+        self._break_cycles()
+        super()._cleanup()  # type: ignore[no-untyped-call]
+
+    def _break_cycles(self) -> None:
+        """Let the request be freed immediately, because the server runs full garbage collections very rarely."""
+        self.on_lost = self.on_drain = self.on_end = self._upload = self._write_buffer = None
 
     def client_ended(self) -> None:
         """Notify the handler that the client has half-closed or disconnected."""

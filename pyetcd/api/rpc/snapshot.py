@@ -92,7 +92,7 @@ class SnapshotStream:
 
     def _release_snapshot(self) -> None:
         if self._messages is not None:
-            self._messages = None
+            self._messages = self.call.on_cancel = self.call.on_drain = None
             self._ended()
 
 

@@ -98,6 +98,7 @@ class StateMachine:
                 return self._weighed(handler, field, request, now)
             return handler(request, now)
         except EtcdError as error:
+            error.__traceback__ = error.__context__ = None  # A traceback would keep the entire batch in a cycle.
             return error
 
     def _weighed(self, handler: Handler, field: str, request: Any, now: float) -> ApplyResult | SlicedWork:

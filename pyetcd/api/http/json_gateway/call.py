@@ -129,6 +129,7 @@ class GatewayCall(Call):
         if self.observed is not None:
             self.observed.ended(int(code))
         self.method.handled[int(code)] += 1
+        self.inbound = None  # The handler's session refers to this call.
         self._stop_timer()
 
     def _stop_timer(self) -> None:
@@ -154,7 +155,8 @@ class GatewayCall(Call):
         self.method.started += 1
 
         def begin() -> None:
-            self.inbound = self.method.start(self)
+            inbound = self.method.start(self)
+            self.inbound = inbound if self.open else None
 
         self._guarded(begin)
 

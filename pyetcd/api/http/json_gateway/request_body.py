@@ -83,7 +83,7 @@ class SingleBody(RequestBody):
                 return
             outcome = self._values.read(value, self._schema, for_call(self.call, self._take))
         except ValueError as problem:
-            outcome = problem
+            outcome = ValueError(str(problem))  # The original's traceback would form a reference cycle.
         self._found = True
         if outcome is not None:
             self._take(outcome)
@@ -134,7 +134,7 @@ class StreamBody(RequestBody):
                     return
                 outcome = self._values.read(value, self._schema, for_call(self.call, self._read_later))
             except ValueError as problem:
-                outcome = problem
+                outcome = ValueError(str(problem))  # The original's traceback would form a reference cycle.
             if outcome is None:
                 self._waits = True
             else:

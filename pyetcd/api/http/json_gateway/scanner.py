@@ -39,7 +39,7 @@ class Scanner:
         self._buffer = bytearray()
         self._position = 0
         self._ended = False
-        self._fault: JSONSyntaxError | None = None
+        self._fault: str | None = None  # Storing the exception would form a reference cycle.
         self.state: State = begin_value
         self.stack = bytearray()
         """The objects and arrays that enclose the current byte, outermost first."""
@@ -61,22 +61,22 @@ class Scanner:
         """Return the next value without surrounding whitespace, or None if more bytes are needed or the input has
         ended.
 
-        Raises JSONSyntaxError. After an error, every call raises the same exception.
+        Raises JSONSyntaxError. After an error, every call raises the same error.
         """
         if self._fault is not None:
-            raise self._fault
+            raise JSONSyntaxError(self._fault)
         if self._position == 0:
             del self._buffer[: self._run(_BLANKS, 0)]
         try:
             done = self._scan()
         except JSONSyntaxError as fault:
-            self._fault = fault
+            self._fault = str(fault)
             raise
         if done:
             return self._cut()
         if self._ended and self._buffer:
-            self._fault = JSONSyntaxError("unexpected EOF")
-            raise self._fault
+            self._fault = "unexpected EOF"
+            raise JSONSyntaxError(self._fault)
         return None
 
     def _run(self, pattern: re.Pattern[bytes], start: int) -> int:

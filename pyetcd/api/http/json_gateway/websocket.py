@@ -151,7 +151,8 @@ class WebSocket:
 
     def gone(self) -> None:
         self.lost = True
-        on_lost, self.on_lost = self.on_lost, None
+        on_lost = self.on_lost
+        self.on_lost = self.on_drain = self.on_end = self._request_body = None  # These form reference cycles.
         if on_lost is not None:
             on_lost()
 
