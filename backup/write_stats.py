@@ -18,7 +18,7 @@ from pyetcd.remote_cluster.client import WATCH, ClusterClient, is_retryable
 from pyetcd.remote_cluster.error_tracker import describe_error
 from pyetcd.remote_cluster.errors import SourceError, SourceLost
 
-from .prefixes import prefix_for_key
+from .prefix_grouping import prefix_for_key
 
 LABELS, OTHERS = 1000, "(others)"
 """The metrics distinguish up to LABELS prefixes, and count all further prefixes as OTHERS."""

@@ -22,7 +22,7 @@ from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.supervised_thread import Supervised, until_done
 
 from .compare.verify import Verification
-from .components import FENCE
+from .component_names import FENCE
 from .copy.auth import AuthReader
 from .copy.preparation import Preparation
 from .copy.recopy import Recopy

@@ -9,7 +9,7 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.supervised_thread import until_done
 
 from .compare.hashes import same_history
-from .components import JOURNAL
+from .component_names import JOURNAL
 from .cutover.active_fence import ActiveFence
 from .cutover.health import Health
 from .cutover.operation_lock import OperationLock

@@ -12,7 +12,7 @@ from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 
 from ..time_to_revision import RevisionTimestamp
 from .buffer import ChangeBuffer
-from .pinned_client import PinnedClient
+from .cluster_id_guard import PinnedClient
 from .source_guard import SourceGuard, TimelineChanged
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"

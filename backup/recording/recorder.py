@@ -22,8 +22,8 @@ from ..time_to_revision import RevisionTimestamp
 from .buffer import FULL_BYTES, ChangeBuffer
 from .change_stream import WatchCompacted
 from .clock import RecordingClock
+from .cluster_id_guard import PinnedClient
 from .inventory import Inventory
-from .pinned_client import PinnedClient
 from .resume import repair_end, resume_point
 from .session import Session, SessionContext, SnapshotInfo
 from .writer import Writer

@@ -24,7 +24,7 @@ from ..manifest import SourcePosition
 from ..storage.storage import Storage
 from .buffer import ChangeBuffer
 from .change_stream import ChangeStream, WatchCompacted
-from .pinned_client import PinnedClient
+from .cluster_id_guard import PinnedClient
 from .polling import SourcePoller, minor_version
 from .source_guard import SourceGuard, TimelineChanged
 

@@ -8,7 +8,7 @@ import urllib.request
 from .api import Api, Json
 from .control_plane import COMPACTION_SECONDS, EVENT_SECONDS
 from .processes import wait_until
-from .step_context import Run, run_concurrently
+from .scenario_context import Run, run_concurrently
 from .write_checks import config_map, config_maps
 
 EVENTS, DEPENDENTS, NAMESPACE_OBJECTS = 40, 30, 200

@@ -8,7 +8,7 @@ import time
 from .api import Api, Json
 from .processes import wait_until
 from .read_checks import names
-from .step_context import WORKERS, Run, run_concurrently
+from .scenario_context import WORKERS, Run, run_concurrently
 from .write_checks import NAMESPACES, config_map, config_maps, revision
 
 LOAD_SECONDS, PROBE_SECONDS = 8.0, 0.2

@@ -19,8 +19,8 @@ from ..model import NotRun
 from . import build, expiry_checks, failures, read_checks, write_checks
 from .control_plane import ControlPlane
 from .error_log import ErrorLogReader
-from .step_context import Run
-from .store import Store
+from .etcd_backend import Store
+from .scenario_context import Run
 
 CANNOT_RUN = 77
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from .api import MERGE_PATCH, Api, Json
 from .processes import wait_until
-from .step_context import Run, run_concurrently
+from .scenario_context import Run, run_concurrently
 from .write_checks import NAMESPACES, WIDGET_PATH, config_map, config_maps, revision
 
 LISTS, PAGE = 7, 500

@@ -6,7 +6,7 @@ from collections import Counter
 
 from .api import APPLY_PATCH, MERGE_PATCH, Json
 from .processes import wait_until
-from .step_context import Run, run_concurrently
+from .scenario_context import Run, run_concurrently
 
 NAMESPACES = ("one", "two", "three", "four", "five")
 CONFIG_MAPS, WIDGETS, INCREMENTS, CONFLICTING_UPDATES = 5000, 2000, 200, 50

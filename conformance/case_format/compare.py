@@ -11,7 +11,7 @@ from pyetcd.pb.fields import is_repeated
 
 from .allowed_differences import ComparisonContext, apply_allowed_differences
 from .case import Outcome, ResponseMessage, Status
-from .number_mapping import NumberMapping
+from .id_mapping import NumberMapping
 
 
 @dataclass(slots=True)

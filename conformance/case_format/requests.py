@@ -14,7 +14,7 @@ from pyetcd.pb import rpc_pb2
 
 from .case import Step, StepKind
 from .schema import RPCS, Rpc, rpc_for
-from .text import TextError, parse
+from .text_format import TextError, parse
 
 BY_PATH = {each.path: each for each in RPCS.values()}
 GATEWAY_PATHS = {

@@ -8,7 +8,7 @@ from google.protobuf.message import DecodeError, Message
 
 from .case import RECORDED_KINDS, Case, Outcome, ResponseMessage, Step, StepKind
 from .schema import rpc_for
-from .text import format_message
+from .text_format import format_message
 
 HEX_WIDTH = 116
 

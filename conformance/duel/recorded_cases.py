@@ -14,7 +14,7 @@ from rich.console import Console
 
 from ..case_format.case import Case, Step
 from ..case_format.case_files import load_all
-from ..case_format.text import TextError
+from ..case_format.text_format import TextError
 from ..targets.shared_cluster import SharedClusterTarget
 from ..targets.target import ManagedTarget
 from ..terminal import pluralize

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from ..case_format.case import RECORDED_KINDS, Outcome, ResponseMessage, Step, StepKind
 from ..case_format.compare import Comparison, compare, normalize, sort_key
-from ..case_format.number_mapping import NumberMapping
+from ..case_format.id_mapping import NumberMapping
 from ..case_format.parse import parse_case
 from ..execution.step_runner import StepResult, StepRunner
 from ..targets.target import Session

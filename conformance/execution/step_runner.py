@@ -13,9 +13,9 @@ from pyetcd.pb import rpc_pb2
 
 from ..case_format.case import RECORDED_KINDS, Outcome, ResponseMessage, Step, StepKind
 from ..case_format.compare import Comparison, compare, digest, normalize, sort_key
-from ..case_format.number_mapping import NumberMapping, Variable
+from ..case_format.id_mapping import NumberMapping, Variable
 from ..case_format.schema import Rpc, rpc_for
-from ..case_format.text import parse
+from ..case_format.text_format import parse
 from ..targets.target import Session
 from ..wire.client import LARGE, Call, call_unary, close_channel, connect, to_outcome
 from ..wire.drain_watch import next_response, settle

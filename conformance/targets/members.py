@@ -14,8 +14,8 @@ from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ..case_format.case import Step, StepKind
-from ..case_format.number_mapping import NumberMapping
-from ..case_format.text import MEMBER_ID
+from ..case_format.id_mapping import NumberMapping
+from ..case_format.text_format import MEMBER_ID
 from ..wire.client import Credentials, close_channel, connect
 from ..wire.probe import Answer, call_rpc
 from .cleanup import ROOT_PASSWORD, root_token

@@ -18,7 +18,7 @@ from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.program import NotReady
 
 from ..case_format.case import Case, Step
-from ..case_format.number_mapping import NumberMapping
+from ..case_format.id_mapping import NumberMapping
 from ..terminal import terminal
 from ..wire.client import PLAIN, Credentials, connect
 from ..wire.probe import CannotTest, Probe, probe

@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 from pyetcd.launch.etcd_process import LOCALHOST, NAME
 from pyetcd.pb import rpc_pb2
 
-from ..case_format.number_mapping import NumberMapping
+from ..case_format.id_mapping import NumberMapping
 from .client import to_status
 
 FRESH_TERM, FRESH_INDEX = 2, 4

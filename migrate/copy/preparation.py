@@ -10,7 +10,7 @@ from pyetcd.remote_cluster.first_contact import connect
 from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.progress import Progress
 
-from ..components import JOURNAL
+from ..component_names import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
 from ..mirror_interface import Builder

@@ -12,7 +12,7 @@ from pyetcd.command_line.redact_args import program_only
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
-from ..components import FENCE
+from ..component_names import FENCE
 from ..journal import Journal
 from ..options import Options
 from ..states import PRIMARY_STATES, State

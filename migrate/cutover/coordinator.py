@@ -11,7 +11,7 @@ from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, d
 from pyetcd.remote_cluster.supervised_thread import until_done
 
 from ..compare.verify import Verification
-from ..components import JOURNAL
+from ..component_names import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
 from ..plan import KINE_STEPS, KINE_WARNING, cutover_steps

@@ -16,7 +16,7 @@ from pyetcd.remote_cluster.client import RETRY_SECONDS, details
 from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..compare.hashes import compare_hashes
-from ..components import FENCE
+from ..component_names import FENCE
 from ..errors import MigrateError
 from ..follow.compaction import follow_compaction
 from ..replication import Replication

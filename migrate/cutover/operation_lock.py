@@ -10,7 +10,7 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import until_done
 
-from ..components import SWITCH
+from ..component_names import SWITCH
 from ..errors import MigrateError
 
 SHUTDOWN_TIMEOUT_SECONDS = 2.0

@@ -25,7 +25,7 @@ from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supe
 
 from ..compare.diff import format_key
 from ..compare.hashes import HASH_KV, compare_hashes, equal_hashes
-from ..components import JOURNAL
+from ..component_names import JOURNAL
 from ..errors import MigrateError
 from ..follow.compaction import follow_compaction
 from ..follow.lag import Lag

@@ -23,7 +23,7 @@ from pyetcd.remote_cluster.errors import Unanswered
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..compare.hashes import compare_hashes, same_history
-from ..components import JOURNAL
+from ..component_names import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
 from ..mirror_interface import FencedMember

@@ -11,7 +11,7 @@ from pyetcd.grpc_client.credentials import File, check_files
 from pyetcd.grpc_client.endpoints import Endpoint
 from pyetcd.grpc_client.sockets import authority, open_socket
 from pyetcd.transport.tls.client_contexts import ClientContexts
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 
 MAX_BODY_BYTES = 64 << 20
 

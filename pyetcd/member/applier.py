@@ -18,9 +18,9 @@ from pyetcd.errors import DiskFailure, EtcdError, NoSpace
 from pyetcd.log_interface import LineLog
 from pyetcd.member.consensus import Consensus
 from pyetcd.member.dependencies import State
+from pyetcd.member.lifecycle import Availability, Event
 from pyetcd.member.membership_log import log_applied, log_requested
 from pyetcd.member.pending_proposals import Answer, Pending
-from pyetcd.member.phase import Availability, Event
 from pyetcd.member.response_header import ResponseHeaders
 from pyetcd.member.timings import RequestTimings
 from pyetcd.pb import raft_pb2

@@ -28,9 +28,9 @@ from pyetcd.member.consensus import Consensus
 from pyetcd.member.dependencies import Limits, Loop
 from pyetcd.member.election_log import ElectionLog
 from pyetcd.member.lease_revoker import LeaseRevoker
+from pyetcd.member.linearizable_reads import Action, QuorumCheck
 from pyetcd.member.pending_proposals import Pending
 from pyetcd.member.proposal import Done
-from pyetcd.member.reads import Action, QuorumCheck
 from pyetcd.state.lease.lessor import Lessor
 
 CONFIRMATION_SPAN: Final = 0.5

@@ -4,7 +4,7 @@ All requests that arrive in one event loop iteration (a "turn") form one batch a
 is in progress, the member applies the previous batch and sends its responses. No request is acknowledged before its
 entry is on disk. consensus/raft/ready.py defines the order of effects.
 
-phase.py decides when requests are accepted, and pending_proposals.py tracks the waiting proposals. applier.py
+lifecycle.py decides when requests are accepted, and pending_proposals.py tracks the waiting proposals. applier.py
 applies entries, and leadership.py implements the leader's duties.
 """
 
@@ -24,11 +24,11 @@ from pyetcd.member.commit_broadcast import CommitBroadcaster
 from pyetcd.member.consensus import Consensus, Successor
 from pyetcd.member.dependencies import Events, Limits, Loop, State, Wal
 from pyetcd.member.leadership import Leadership
+from pyetcd.member.lifecycle import Availability, Event
+from pyetcd.member.linearizable_reads import Reads
 from pyetcd.member.peers import NoPeers, PeerAccess
 from pyetcd.member.pending_proposals import Pending
-from pyetcd.member.phase import Availability, Event
 from pyetcd.member.proposal import Done, LeaderProposal, Proposal
-from pyetcd.member.reads import Reads
 from pyetcd.member.rejection_counters import RejectionCounters
 from pyetcd.member.timeout_errors import TimeoutErrors
 from pyetcd.member.timings import RequestTimings

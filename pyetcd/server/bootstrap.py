@@ -19,10 +19,10 @@ from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.contents import classify_directory, missing_wal_message
+from pyetcd.server.joining.concurrent_lookups import Lookups
 from pyetcd.server.joining.discovery import with_discovered_cluster
-from pyetcd.server.joining.lookups import Lookups
-from pyetcd.server.memory import MemoryStorage
-from pyetcd.server.peers.engines import first_engine, next_engine
+from pyetcd.server.memory_storage import MemoryStorage
+from pyetcd.server.peers.engine_selection import first_engine, next_engine
 from pyetcd.server.server_loop import ServerLoop
 from pyetcd.server.startup_log import starting_fields
 from pyetcd.server.storage import DiskStorage, Storage
@@ -166,7 +166,7 @@ def _create(
         raise StartError(readable(missing_wal_message(directory.wal, directory.state, applied)))
     config, running = with_discovered_cluster(config, log), list[MemberInfo]()
     if config.initial_cluster_state == "existing":
-        from pyetcd.server.joining.running_cluster import fetch_join_info
+        from pyetcd.server.joining.existing_cluster import fetch_join_info
 
         join_info = fetch_join_info(config)
         own_id, cluster_id, running = join_info
@@ -174,7 +174,7 @@ def _create(
     else:
         own_id, cluster_id, members = first_members(config)
         if len(members) > 1:
-            from pyetcd.server.joining.running_cluster import check_not_bootstrapped
+            from pyetcd.server.joining.existing_cluster import check_not_bootstrapped
 
             check_not_bootstrapped(config, own_id, members)
         engine = first_engine(config, own_id, members)

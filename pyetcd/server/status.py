@@ -108,7 +108,7 @@ class MemberStatus:
             yield alarm_name(rpc.AlarmMember.FromString(row).alarm)
 
     def raft_status(self) -> dict[str, object]:
-        """Return the Raft status (debug.vars.RaftSource). Only the leader knows the progress of the other members."""
+        """Return the Raft status (debug.expvar.RaftSource). Only the leader knows the progress of the other members."""
         member, engine = self.member, self.member.engine
         matched = engine.matched() if member.is_leader else {}
         return {

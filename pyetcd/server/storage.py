@@ -1,4 +1,4 @@
-"""The storage interface of a member, and its on-disk implementation. memory.py has the in-memory implementation."""
+"""The storage interface of a member, and its on-disk implementation. See also memory_storage.py."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ from typing import Final, Protocol
 from pyetcd.consensus.raft.records import ConfState
 from pyetcd.histogram import Histogram
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.snap import encode_snap, purge_snaps, write_encoded
+from pyetcd.storage.snap_files import encode_snap, purge_snaps, write_encoded
 from pyetcd.storage.wal import WriteAheadLog
 from pyetcd.storage.wal_reader import SnapshotRecord
 from pyetcd.storage.worker import Worker

@@ -17,7 +17,7 @@ from typing import Final
 
 from pyetcd.storage.directory_handle import HeldDirectory, readable, refers_to
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.state_directory import PARTIAL, STATE, settle
+from pyetcd.storage.replace_database import PARTIAL, STATE, settle
 from pyetcd.storage.wal_reader import list_segments
 
 INHERITED_LOCK_VARIABLE: Final = "PYETCD_HELD_DIRECTORY"

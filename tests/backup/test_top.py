@@ -7,7 +7,7 @@ import threading
 from contextlib import ExitStack
 
 import pytest
-from pyetcd.backup.prefixes import prefix_for_key
+from pyetcd.backup.prefix_grouping import prefix_for_key
 
 from pyetcd.cli.main import main
 from pyetcd.launch.etcd_process import PYETCD, EtcdProcess

@@ -19,11 +19,11 @@ from pyetcd.state.lease.queue import DueQueue
 from pyetcd.state.mvcc import record
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.history import History
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.ordering import sort_steps
 from pyetcd.state.mvcc.query import ORDER_ASCEND, TARGET_CREATE, Query
 from pyetcd.state.mvcc.range import range_at, range_steps
-from pyetcd.state.mvcc.rebuild import revisions
+from pyetcd.state.mvcc.rebuild_index import revisions
 from pyetcd.state.mvcc.revision import from_key, main_key
 from pyetcd.state.mvcc.sorted_keys import SortedKeys
 from pyetcd.state.mvcc.store import Store

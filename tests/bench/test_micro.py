@@ -14,7 +14,7 @@ from hpack import Encoder
 
 from pyetcd.pb import kv_pb2
 from pyetcd.state.mvcc import record
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.query import Query
 from pyetcd.state.mvcc.store import Store
 from pyetcd.state.watch.hub import WatchHub

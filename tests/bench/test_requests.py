@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pyetcd.api.rpc.arguments import check_put, check_txn
 from pyetcd.api.rpc.kv import KVService
+from pyetcd.api.rpc.request_validation import check_put, check_txn
 from pyetcd.member.compactor import Compactor
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.nesting_limit import parse_txn
@@ -21,7 +21,7 @@ from pyetcd.state.apply import compare_and_put, simple_put, txn
 from pyetcd.state.apply.kv import KVApplier
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.lease.lessor import Lessor
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
 from pyetcd.transport.http2.method import Metadata
 from tests.member.stepped import World

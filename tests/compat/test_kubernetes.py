@@ -7,9 +7,9 @@ from dataclasses import asdict
 from pathlib import Path
 
 import pytest
-from pyetcd.compat.kubernetes import report, storage
+from pyetcd.compat.kubernetes import report, storage_suite
 from pyetcd.compat.kubernetes.error_log import ErrorLogReader, kinds
-from pyetcd.compat.kubernetes.store import Store
+from pyetcd.compat.kubernetes.etcd_backend import Store
 from pyetcd.compat.model import Cell, Row
 
 from tests.upstream_tools import require_tool
@@ -58,7 +58,7 @@ def test_error_log_reader_returns_each_line_only_once(tmp_path: Path) -> None:
 
 def test_go_test_and_subtest_results_are_parsed() -> None:
     text = "=== RUN   TestA\n--- PASS: TestA (0.10s)\n    --- FAIL: TestB/part_1 (1.00s)\nok\n"
-    assert list(storage.outcomes(text)) == [("TestA", "pass"), ("TestB/part_1", "fail")]
+    assert list(storage_suite.outcomes(text)) == [("TestA", "pass"), ("TestB/part_1", "fail")]
 
 
 def test_report_shows_differences_and_ratios() -> None:

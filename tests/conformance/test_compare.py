@@ -6,9 +6,9 @@ import pytest
 from pyetcd.conformance.case_format.allowed_differences import entries
 from pyetcd.conformance.case_format.case import Outcome, ResponseMessage, Status
 from pyetcd.conformance.case_format.compare import compare, digest
-from pyetcd.conformance.case_format.number_mapping import COUNTER_FIELDS, NumberMapping, Variable
+from pyetcd.conformance.case_format.id_mapping import COUNTER_FIELDS, NumberMapping, Variable
 from pyetcd.conformance.case_format.schema import RPCS
-from pyetcd.conformance.case_format.text import CLUSTER_ID, MEMBER_ID
+from pyetcd.conformance.case_format.text_format import CLUSTER_ID, MEMBER_ID
 
 from pyetcd.pb import lock_pb2, rpc_pb2
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from pyetcd.conformance.case_format.number_mapping import scalar_fields
+from pyetcd.conformance.case_format.id_mapping import scalar_fields
 from pyetcd.conformance.case_format.schema import rpc_for
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.wire.client import connect

@@ -9,7 +9,7 @@ from pyetcd.conformance.case_format.case import Status, StepKind
 from pyetcd.conformance.case_format.case_files import CASES, load_all
 from pyetcd.conformance.case_format.parse import CaseError, parse_case
 from pyetcd.conformance.case_format.schema import rpc_for
-from pyetcd.conformance.case_format.text import parse
+from pyetcd.conformance.case_format.text_format import parse
 from pyetcd.conformance.case_format.write import describe, render
 
 EXAMPLE_CASE = """\

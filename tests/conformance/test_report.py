@@ -10,7 +10,7 @@ from pyetcd.conformance import commands, skip_reasons
 from pyetcd.conformance.case_format.case import Outcome, ResponseMessage
 from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.case_format.compare import compare
-from pyetcd.conformance.case_format.number_mapping import NumberMapping
+from pyetcd.conformance.case_format.id_mapping import NumberMapping
 from pyetcd.conformance.execution.runner import CaseResult
 from pyetcd.conformance.report import Report, write_html, write_json
 from pyetcd.conformance.terminal import terminal

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.conformance.case_format.schema import RPCS
-from pyetcd.conformance.case_format.text import CLUSTER_ID, MEMBER_ID, TextError, expand, format_message, parse
+from pyetcd.conformance.case_format.text_format import CLUSTER_ID, MEMBER_ID, TextError, expand, format_message, parse
 
 from pyetcd.pb import rpc_pb2
 

@@ -16,7 +16,7 @@ from google_crc32c import extend
 
 from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
 from pyetcd.storage.bbolt.writer import Image
-from pyetcd.storage.snap import decode_snap, encode_snap
+from pyetcd.storage.snap_files import decode_snap, encode_snap
 from pyetcd.storage.wal_codec import RecordDecoder, RecordEncoder, RecordType
 from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord, TornTail, read_wal, segment_name
 from tests.fuzz.target import Target

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hpack
 
-from pyetcd.api.http.json_gateway.frames import FrameReader, WebSocketError, frame
+from pyetcd.api.http.json_gateway.websocket_frames import FrameReader, WebSocketError, frame
 from pyetcd.transport.http2 import frames as f
 from pyetcd.transport.http2.connection import Connection
 from pyetcd.transport.tls.client_hello import hello_size, looks_like_tls, read_hello

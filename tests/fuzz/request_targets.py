@@ -8,7 +8,7 @@ from pyetcd.api.http.json_gateway.decode import decode
 from pyetcd.api.http.json_gateway.encode import UNARY
 from pyetcd.api.http.json_gateway.routes import Route, routes
 from pyetcd.api.http.json_gateway.scanner import JSONSyntaxError, Scanner
-from pyetcd.api.http.json_gateway.tokens import JSONValueError
+from pyetcd.api.http.json_gateway.tokenizer import JSONValueError
 from pyetcd.go_compat.url_paths import BadTarget, clean, escaped_path, segments, split_target, unescape
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.operations.request_telemetry.request_log import ApplyLines

@@ -16,11 +16,11 @@ from pyetcd.consensus.raft.single_node_engine import SoloEngine
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.dependencies import Events, Limits, State
+from pyetcd.member.lifecycle import Phase
 from pyetcd.member.member import Member
-from pyetcd.member.phase import Phase
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.mvcc.backend import Backend, Bucket
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
 from tests.simulation.machine import load_machine
 

@@ -19,7 +19,7 @@ from pyetcd.member.member import Member
 from pyetcd.member.peers import Answered, NoPeers, Reply
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.peers.peer_requests import FINAL
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.watch.hub import WatchHub
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.consensus.raft.extension import ClusterEngine

@@ -11,8 +11,8 @@ from pyetcd.api.rpc.cluster import ClusterService
 from pyetcd.api.rpc.learner_promotion import promote
 from pyetcd.cluster_version import ClusterVersion, Downgrade
 from pyetcd.errors import LeaderChanged, LearnerNotReady, MemberNotFound, Timeout
+from pyetcd.member.linearizable_reads import Reads
 from pyetcd.member.member import Member
-from pyetcd.member.reads import Reads
 from pyetcd.member.version_monitor import VersionMonitor
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.corruption.peer_hashes import PeerHash, compare_compaction_hashes, suspects

@@ -11,7 +11,7 @@ import uvloop
 from pyetcd.member.lease_revoker import LeaseRevoker
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.lease.lessor import Lessor
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from tests.member.stepped import SteppedLoop
 
 ID, TTL = 7, 2

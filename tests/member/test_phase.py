@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyetcd.errors import DiskFailure, EtcdError, NoLeader, Stopped, TooManyRequests
-from pyetcd.member.phase import Availability, Event, Phase
+from pyetcd.member.lifecycle import Availability, Event, Phase
 from pyetcd.state.apply.result import ApplyResult
 from tests.member.stepped import World, ignore
 

@@ -21,7 +21,7 @@ from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.query import Change
 from pyetcd.state.mvcc.record import body_of
 from pyetcd.state.mvcc.replay import replay_revision

@@ -16,7 +16,7 @@ import pytest
 from docker.utils.build import exclude_paths
 
 from pyetcd.cli.command_table import SUB_COMMANDS
-from pyetcd.cli.commit import find_commit
+from pyetcd.cli.git_commit import find_commit
 from pyetcd.client import Client
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port

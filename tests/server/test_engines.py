@@ -14,10 +14,10 @@ from pyetcd.consensus.raft.engine import Engine
 from pyetcd.consensus.raft.records import Entry, EntryType, HardState
 from pyetcd.errors import ConfigError
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.peers.engines import next_engine
+from pyetcd.server.peers.engine_selection import next_engine
 from pyetcd.state.cluster.changes import addition, promotion, removal
 from pyetcd.state.cluster.membership import MemberInfo, Membership
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from tests.clusters.raw_requests import OK, call
 from tests.servers import ADVERTISED_PEER, WITHOUT_ENGINE, Server, free_ports
 

@@ -11,7 +11,7 @@ import pytest
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.server.joining import running_cluster
+from pyetcd.server.joining import existing_cluster
 from pyetcd.storage.directory import DataDirectory
 from pyetcd.storage.wal import create_wal
 from tests.servers import UPSTREAM_ETCD, NotReady, Server, command_under_test
@@ -71,9 +71,9 @@ def test_joining_member_does_not_query_itself(monkeypatch: pytest.MonkeyPatch) -
         answers = {"/members": rows, "/version": {"etcdcluster": "3.7.0"}, "/downgrade/enabled": False}
         return {"x-etcd-cluster-id": "7"}, answers[path]
 
-    monkeypatch.setattr(running_cluster, "get_json", answer)
+    monkeypatch.setattr(existing_cluster, "get_json", answer)
     flags = ["--name=b", "--initial-advertise-peer-urls=http://127.0.0.1:2",
              "--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2"]  # fmt: skip
     config, _ = load_config(["test"], parse_command_line(flags), {}, Logger(LogOutput([])))
-    assert running_cluster.fetch_join_info(config).own_id == 2
+    assert existing_cluster.fetch_join_info(config).own_id == 2
     assert asked == ["http://127.0.0.1:1"] * 3

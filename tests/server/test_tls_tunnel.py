@@ -10,7 +10,7 @@ from pathlib import Path
 from pyetcd.launch.certificates import Authority
 from pyetcd.server.joining.tls_tunnel import TLSTunnel
 from pyetcd.transport.tls.client_contexts import ClientContexts
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 
 
 def echo_once(listener: socket.socket, context: ssl.SSLContext) -> None:

@@ -11,13 +11,13 @@ from pyetcd.consensus.rafthttp.append_reorder import EarlyAppends
 from pyetcd.log_interface import NO_LOG
 from pyetcd.member.single_node import SingleNodePeers
 from pyetcd.pb import raft_pb2 as raftpb
-from pyetcd.server.peers.engines import multi_node_engine
+from pyetcd.server.peers.engine_selection import multi_node_engine
 from pyetcd.server.peers.snapshot_installer import SnapshotInstaller
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.memory import MemoryBackend
-from pyetcd.state.mvcc.rebuild import load
-from pyetcd.storage.snap import write_snap
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
+from pyetcd.state.mvcc.rebuild_index import load
+from pyetcd.storage.snap_files import write_snap
 from pyetcd.storage.wal_reader import SnapshotRecord
 from pyetcd.storage.worker import Done
 from tests.simulation.network import Network

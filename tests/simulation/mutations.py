@@ -21,9 +21,9 @@ from pyetcd.consensus.raft.engine import Role
 from pyetcd.consensus.raft.in_flight import SharedReads
 from pyetcd.consensus.raft.records import decode_entry
 from pyetcd.member.leadership import Leadership
+from pyetcd.member.linearizable_reads import Reads
 from pyetcd.member.member import Member
 from pyetcd.member.pending_proposals import Pending
-from pyetcd.member.reads import Reads
 from pyetcd.pb import raft_pb2 as raftpb
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.watch.hub import WatchHub

@@ -31,10 +31,10 @@ from pyetcd.operations.config.settings import Settings
 from pyetcd.pb import membership_pb2 as membership
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.bootstrap import initialize
-from pyetcd.server.peers.engines import first_engine, next_engine
+from pyetcd.server.peers.engine_selection import first_engine, next_engine
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.storage.checkpoint import Checkpointer
 from pyetcd.storage.recovery import recover

@@ -15,7 +15,7 @@ from pyetcd.member.peers import Answered, Reply
 from pyetcd.pb import raft_pb2 as raftpb
 from pyetcd.server.peers.peer_requests import FINAL
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from tests.simulation.network import Network
 
 if TYPE_CHECKING:

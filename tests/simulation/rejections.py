@@ -19,7 +19,7 @@ from pyetcd.state.auth.caller import Caller
 from pyetcd.state.auth.store import AuthStore
 from pyetcd.state.auth.tokens import NoTokens
 from pyetcd.state.cluster.alarms import CORRUPT, NOSPACE
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from tests.model import Model, Op, Put, Refused, Txn
 
 OLD_REVISION = status(AuthOldRevision())[1]

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyetcd.state.lease.lessor import Lessor
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.storage.segment_writer import SegmentWriter
 from tests.simulation import seeds

@@ -20,7 +20,7 @@ from pyetcd.state.mvcc import (
     ordering,
     pending_revision,
     range,
-    rebuild,
+    rebuild_index,
     replay,
     rope,
     sorted_keys,
@@ -40,7 +40,7 @@ STORE_SIZES: Sizes = {
     ordering: {"RUN": 2, "LIKE_GO": 0},  # the model keeps ties in key order
     watch_history: {"BATCH": 3},
     hashes: {"BATCH": 3},
-    rebuild: {"BATCH": 5},
+    rebuild_index: {"BATCH": 5},
     compaction: {"INDEX_SLICE": 2, "TRIM_SLICE": 2},
 }
 ONE_KEY_AT_A_TIME: Sizes = {

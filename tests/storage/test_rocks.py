@@ -19,7 +19,7 @@ from hypothesis.stateful import RuleBasedStateMachine, rule
 from rocksdict import Options
 
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.storage import rocks
 from pyetcd.storage.bbolt_size import PAGE, PageAccount
 from pyetcd.storage.rocks import RocksBackend

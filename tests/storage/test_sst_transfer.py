@@ -10,8 +10,8 @@ from random import Random
 import pytest
 
 from pyetcd.storage.file_ops import Files
+from pyetcd.storage.replace_database import settle
 from pyetcd.storage.sst_transfer import SENT, SentTables, TableDirectory, incoming_tables, move_tables
-from pyetcd.storage.state_directory import settle
 
 FILES = {"CURRENT": b"MANIFEST-000005\n", "000004.log": b"", "000008.sst": os.urandom(300_000), "x": b"", "z": b"end"}
 

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from pyetcd.conformance.case_format.case import Case, Step
 from pyetcd.conformance.case_format.case_files import CASES, load_all
-from pyetcd.conformance.case_format.number_mapping import NumberMapping
+from pyetcd.conformance.case_format.id_mapping import NumberMapping
 from pyetcd.conformance.execution.runner import CaseResult, run_case
 from pyetcd.conformance.wire.client import Credentials
 

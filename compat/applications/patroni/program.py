@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from typing import Any
 
+from output import HOST, PORT, describe, restart, say
 from patroni.dcs import get_dcs
 from patroni.exceptions import DCSError
-from say import HOST, PORT, describe, restart, say
 
 TTL_SECONDS = 6
 WAIT_SECONDS = 30.0

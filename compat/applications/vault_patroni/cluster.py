@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from pyetcd.compat.kubernetes.etcd_backend import Store
 from pyetcd.compat.kubernetes.processes import Process, ScenarioFailed
-from pyetcd.compat.kubernetes.store import Store
 from pyetcd.launch.ports import free_port
 
 from .locks import call

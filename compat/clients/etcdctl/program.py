@@ -1,4 +1,4 @@
-"""Test etcdctl with the commands in story.py, and then test the features that need concurrent etcdctl processes.
+"""Test etcdctl with the commands in scenarios.py, and then test the features that need concurrent etcdctl processes.
 
 usage: program.py ETCDCTL
 """

@@ -8,7 +8,7 @@ from typing import Any
 
 import aetcd
 from aetcd import rpc
-from say import HOST, PORT, describe, refused_async, restart, say
+from output import HOST, PORT, describe, refused_async, restart, say
 
 WAIT_SECONDS = 20
 

@@ -11,7 +11,7 @@ from typing import Any
 import etcd3
 import grpc
 from etcd3 import etcdrpc
-from say import HOST, PORT, refused, restart, say
+from output import HOST, PORT, refused, restart, say
 
 WAIT_SECONDS = 20
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from etcd3gw import client as gateway
 from etcd3gw.exceptions import Etcd3Exception
-from say import HOST, PORT, describe, refused, restart, say
+from output import HOST, PORT, describe, refused, restart, say
 
 WAIT_SECONDS = 20
 

@@ -6,7 +6,7 @@ from pyetcd.pb.election_pb2 import CampaignRequest
 from pyetcd.pb.lock_pb2 import LockRequest
 
 from ...case_format.case import Step
-from ...case_format.number_mapping import scalar_fields
+from ...case_format.id_mapping import scalar_fields
 from ...case_format.requests import decode_request
 from ..cleanup import SEPARATOR
 

@@ -12,7 +12,7 @@ import grpc
 from pyetcd.pb.rpc_pb2 import AlarmRequest
 
 from ...case_format.case import Step
-from ...case_format.number_mapping import NumberMapping
+from ...case_format.id_mapping import NumberMapping
 from ...case_format.requests import decode_request
 from ...wire.client import connect, to_status
 from ...wire.probe import CannotTest, ServerInUse, probe

@@ -30,7 +30,7 @@ class StatusSource(Protocol):
         """Return the names of the active alarms, ``NOSPACE`` or ``CORRUPT``. A name can appear more than once."""
 
     def raft_status(self) -> Mapping[str, Any]:
-        """Return the Raft status for ``/debug/vars``. See debug.vars."""
+        """Return the Raft status for ``/debug/vars``. See debug.expvar."""
 
     def check_read(self, linearizable: bool, done: Callable[[str | None], object]) -> None:
         """Read one key, and call ``done`` with None or with the error message that a client would see.

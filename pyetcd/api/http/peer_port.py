@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 from google.protobuf.message import DecodeError, Message
 
 from pyetcd.api.http.member_interface import StatusSource
-from pyetcd.api.http.raft_paths import RaftMessages, RaftSnapshots, RaftStreams
+from pyetcd.api.http.raft_endpoints import RaftMessages, RaftSnapshots, RaftStreams
 from pyetcd.api.http.response_writer import (
     TEXT,
     Done,

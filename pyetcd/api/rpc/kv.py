@@ -9,17 +9,17 @@ from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
-from pyetcd.api.rpc.arguments import check_delete, check_put, check_range, check_txn
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode import decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.quota import fits_quota
 from pyetcd.api.rpc.range_stream import range_stream
+from pyetcd.api.rpc.request_validation import check_delete, check_put, check_range, check_txn
 from pyetcd.errors import Compacted, EtcdError, NoLeader
 from pyetcd.event_loop import for_call, run_in_slices
 from pyetcd.member.compactor import Compactor
+from pyetcd.member.lifecycle import Phase
 from pyetcd.member.member import Member
-from pyetcd.member.phase import Phase
 from pyetcd.member.proposal import Result
 from pyetcd.member.timings import SAMPLE, TRACE_THRESHOLD
 from pyetcd.pb import rpc_pb2 as rpc
@@ -31,8 +31,8 @@ from pyetcd.state.apply.result import ApplyResult, LongApplyResult
 from pyetcd.state.auth.caller import Caller
 from pyetcd.state.mvcc.query import RangeResult
 from pyetcd.transport.http2.call import Call
+from pyetcd.transport.http2.call_observer import CallObserver
 from pyetcd.transport.http2.method import Kind, Method
-from pyetcd.transport.http2.observed_call import CallObserver
 
 # A larger response is not joined into one buffer. It is sent in chunks as the client's flow control windows allow.
 ROPE_BYTES: Final = 64 * 1024

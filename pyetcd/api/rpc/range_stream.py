@@ -7,9 +7,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from pyetcd.api.rpc.arguments import check_range
 from pyetcd.api.rpc.decode import STREAM, decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
+from pyetcd.api.rpc.request_validation import check_range
 from pyetcd.errors import EtcdError
 from pyetcd.event_loop import for_call
 from pyetcd.pb import rpc_pb2 as rpc

@@ -13,9 +13,9 @@ import grpc
 
 from pyetcd.backup.metrics_port import serve_metrics
 from pyetcd.backup.recording.audit import Auditor
+from pyetcd.backup.recording.cluster_id_guard import PinnedClient
 from pyetcd.backup.recording.inventory import Inventory
 from pyetcd.backup.recording.maintenance import create_maintenance_thread
-from pyetcd.backup.recording.pinned_client import PinnedClient
 from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.storage.location import ArchiveLocation, Writable
 from pyetcd.backup.times import format_duration, parse_retention

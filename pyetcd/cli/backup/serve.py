@@ -26,7 +26,7 @@ from pyetcd.operations.config.load import load_config
 from pyetcd.operations.config.settings import FatalExit
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.datadir.state_at_revision import state_in
-from pyetcd.server.memory import MemoryState
+from pyetcd.server.memory_storage import MemoryState
 from pyetcd.server.process.serve import Process, serve
 from pyetcd.server.process.signals import end_process
 from pyetcd.server.restored_member import PastServer, in_memory, load_from

@@ -18,7 +18,7 @@ from twisted.python.failure import Failure
 from pyetcd.consensus.rafthttp.chunked_encoding import LAST_CHUNK, Unchunker, chunk
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.transport.net.address import tune
-from pyetcd.transport.net.lost_connection import describe_cause
+from pyetcd.transport.net.disconnect_reason import describe_cause
 
 PROGRESS_TIMEOUT = 5.0
 """The maximum seconds for which a connection may make no progress in reading or writing."""

@@ -9,7 +9,7 @@ from functools import partial
 from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.http_client import PeerConnection
 from pyetcd.consensus.rafthttp.message import MessageType
-from pyetcd.consensus.rafthttp.peer_process import PeerProcess
+from pyetcd.consensus.rafthttp.peer_exit_detection import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.pipeline import Pipeline, check_accepted
 from pyetcd.consensus.rafthttp.prober import Prober

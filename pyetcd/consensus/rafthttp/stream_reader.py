@@ -18,12 +18,12 @@ from pyetcd.consensus.rafthttp.chunked_encoding import Unchunker
 from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, REMOVED, supports_streams
 from pyetcd.consensus.rafthttp.http_client import PROGRESS_TIMEOUT, HTTPResponse, read_head, request_head
-from pyetcd.consensus.rafthttp.peer_process import PeerProcess
+from pyetcd.consensus.rafthttp.peer_exit_detection import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.read_buffer import Decoder, ReadBuffer
 from pyetcd.consensus.rafthttp.stream_codecs import decode_appends, decode_messages
 from pyetcd.consensus.rafthttp.urls import Urls
-from pyetcd.transport.net.lost_connection import describe_cause
+from pyetcd.transport.net.disconnect_reason import describe_cause
 from pyetcd.transport.net.reactor_loop import Reactor, cancel
 
 REDIAL = 0.1

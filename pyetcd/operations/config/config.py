@@ -18,7 +18,7 @@ from pyetcd.operations.config.flags import FLAGS
 from pyetcd.operations.config.settings import Settings
 from pyetcd.operations.config.tls_flags import client_tls, peer_tls
 from pyetcd.operations.config.urls import Url
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 
 DEFAULT_QUOTA = 2 << 30
 DEFAULT_CATCHUP_ENTRIES = 5_000

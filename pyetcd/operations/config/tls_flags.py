@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyetcd.operations.config.settings import Settings
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 
 CLIENT_FLAGS = frozenset(
     (

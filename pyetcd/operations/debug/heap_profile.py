@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Callable
 
 from pyetcd.api.http.response_writer import TEXT, Done, Request, Response
-from pyetcd.operations.metrics.runtime import process_status
+from pyetcd.operations.metrics.go_runtime import process_status
 
 _MAX_LINES = 100
 _MAX_SECONDS = 3600.0

@@ -12,7 +12,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from pyetcd.api.rpc.router import ServiceRouter
-from pyetcd.operations.metrics.families import Buckets, histogram, number, numbers
+from pyetcd.operations.metrics.samples import Buckets, histogram, number, numbers
 from pyetcd.state.apply.kv import Operations
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.store import Store
@@ -188,7 +188,7 @@ class LogSource(Protocol):
 
 
 class DiskCollector(Collector):
-    """Reports the disk metrics. The histograms are in seconds, with the buckets in family_table.py.
+    """Reports the disk metrics. The histograms are in seconds, with the buckets in metric_definitions.py.
 
     - ``sync`` times WAL writes. One system call both writes and syncs, so the write and fsync metrics are the same.
     - ``commit`` times database commits.

@@ -12,7 +12,7 @@ from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.timings import RequestTimings
 from pyetcd.operations.metrics.call_timings import CallTimings
 from pyetcd.operations.metrics.collectors import is_hidden_until_used, method_labels
-from pyetcd.operations.metrics.families import histogram, histograms, number
+from pyetcd.operations.metrics.samples import histogram, histograms, number
 
 
 class DurationCollector(Collector):

@@ -11,9 +11,9 @@ from prometheus_client.registry import Collector
 from pyetcd.api.http.response_writer import Done, Request, Response
 from pyetcd.operations.metrics.content_negotiation import PROTOBUF, format_for
 from pyetcd.operations.metrics.exposition import render
-from pyetcd.operations.metrics.families import number, numbers
 from pyetcd.operations.metrics.process import ProcessCollector
 from pyetcd.operations.metrics.protobuf_exposition import render_protobuf
+from pyetcd.operations.metrics.samples import number, numbers
 from pyetcd.operations.metrics.server_collectors import ConstantCollector
 
 

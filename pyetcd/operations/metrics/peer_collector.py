@@ -8,7 +8,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus, Transfers
-from pyetcd.operations.metrics.families import histograms, numbers
+from pyetcd.operations.metrics.samples import histograms, numbers
 
 
 class PeerCollector(Collector):

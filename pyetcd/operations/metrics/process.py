@@ -10,7 +10,7 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.process_collector import ProcessCollector as Standard
 from prometheus_client.registry import Collector
 
-from pyetcd.operations.metrics.families import FAMILIES, number
+from pyetcd.operations.metrics.samples import FAMILIES, number
 
 _UNLIMITED = float(2**64 - 1)
 

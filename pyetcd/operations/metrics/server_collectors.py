@@ -10,7 +10,7 @@ from prometheus_client.registry import Collector
 
 from pyetcd.api.http.member_interface import HealthCounters
 from pyetcd.histogram import Histogram
-from pyetcd.operations.metrics.families import bucket_bounds, histogram, number, numbers
+from pyetcd.operations.metrics.samples import bucket_bounds, histogram, number, numbers
 
 
 class ServerSource(Protocol):

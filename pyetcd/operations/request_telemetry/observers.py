@@ -12,8 +12,8 @@ from pyetcd.operations.logs.callbacks import log_exceptions
 from pyetcd.operations.logs.logger import Level, Logger
 from pyetcd.operations.metrics.call_timings import CallTimings
 from pyetcd.operations.request_telemetry.request_log import ApplyLines, RequestStats, TraceLines
+from pyetcd.transport.http2.call_observer import CallObserver
 from pyetcd.transport.http2.method import Kind, Method
-from pyetcd.transport.http2.observed_call import CallObserver
 
 _OBSERVED_WHEN_SLOW: Final = frozenset(
     b"/etcdserverpb.KV/" + name for name in (b"Put", b"Range", b"DeleteRange", b"Txn")

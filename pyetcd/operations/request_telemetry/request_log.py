@@ -23,8 +23,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import read_varint, varint
 from pyetcd.state.apply.result import ApplyResult, LongApplyResult
 from pyetcd.state.mvcc.query import RangeResult
+from pyetcd.transport.http2.call_observer import ObservedCall
 from pyetcd.transport.http2.method import Kind
-from pyetcd.transport.http2.observed_call import ObservedCall
 
 _PREFIX = b"/etcdserverpb.KV/"
 _OPERATIONS = {"put": "put", "txn": "transaction", "delete_range": "delete_range", "compaction": "compact"}

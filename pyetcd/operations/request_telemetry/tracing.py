@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply import txn
-from pyetcd.transport.http2.observed_call import ObservedCall
+from pyetcd.transport.http2.call_observer import ObservedCall
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import TracerProvider

@@ -50,7 +50,7 @@ class CorruptionChecks:
 
     def initial(self) -> None:
         """Read and hash the entire store. This blocks, and raises DiskFailure if the store cannot be read."""
-        from pyetcd.server.corruption.initial import count_mismatches
+        from pyetcd.server.corruption.startup_check import count_mismatches
 
         self._log.info("starting initial corruption check", self._with_timeout())
         try:

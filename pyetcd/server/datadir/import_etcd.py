@@ -10,7 +10,7 @@ The database is copied as of its consistent index. The new WAL begins at that in
 hard state and the identity of the old WAL. The server then applies the entries as it does after any restart.
 
 If etcd has run on member/ since the import, pyetcd does not start, because either history could be the right one. A
-member of a multi-node cluster keeps its identity, and its old WAL is moved aside (retired_wal.py).
+member of a multi-node cluster keeps its identity, and its old WAL is moved aside (hide_etcd_wal.py).
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ from pyetcd.server.datadir.etcd_directory import (
     etcd_database_path,
 )
 from pyetcd.server.datadir.force_new_cluster import members_after, standalone_changes
+from pyetcd.server.datadir.hide_etcd_wal import require_raft_extension, retire_wal
 from pyetcd.server.datadir.offline_wal import OfflineWal
-from pyetcd.server.datadir.retired_wal import require_raft_extension, retire_wal
 from pyetcd.state.apply.v2_requests import translate_entry
 from pyetcd.state.cluster.membership import MemberInfo, keep_members
 from pyetcd.state.mvcc.backend import Bucket

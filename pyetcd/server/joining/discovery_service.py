@@ -28,7 +28,7 @@ from pyetcd.server.joining.tls_tunnel import TLSTunnel
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import check_settings
 from pyetcd.transport.tls.files import TLSError, authorities, read_pair
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 
 _POLL_SECONDS = 0.5  # the polling interval while waiting for the other members
 _MAX_BACKOFF = 256.0

@@ -29,7 +29,7 @@ from pyetcd.server.datadir.etcd_directory import check_revisions, checked_rows
 from pyetcd.state.cluster.membership import keep_members
 from pyetcd.state.mvcc.backend import Backend, Bucket, Rows
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.rebuild import BATCH, load
+from pyetcd.state.mvcc.rebuild_index import BATCH, load
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.checkpoint import Checkpointer
 from pyetcd.storage.wal import WriteAheadLog

@@ -17,7 +17,7 @@ from pyetcd.operations.config.urls import Url
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.transport.net.address import BACKLOG, Address, CannotListen, bind, host_port, parse_url
 from pyetcd.transport.tls.cipher_suites import http2_suite_error, unknown_suite
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 
 if TYPE_CHECKING:
     from pyetcd.transport.tls.contexts import ServerContexts

@@ -14,9 +14,9 @@ from pyetcd.member.rejection_counters import UNKNOWN_SENDER
 from pyetcd.operations.config import feature_gates
 from pyetcd.operations.metrics import collectors, duration_collectors, server_collectors
 from pyetcd.operations.metrics.endpoint import Metrics
-from pyetcd.operations.metrics.membership_copies import MembershipCopies
+from pyetcd.operations.metrics.go_runtime import RuntimeCollector
 from pyetcd.operations.metrics.peer_collector import PeerCollector
-from pyetcd.operations.metrics.runtime import RuntimeCollector
+from pyetcd.operations.metrics.v2_store_metrics import MembershipCopies
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.version import runtime
 

@@ -16,7 +16,7 @@ from pyetcd.errors import InvalidAuthManagement, PermissionNotGiven, PermissionN
 from pyetcd.go_compat.sort import sort_like_go
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.auth.grant_tree import GrantTree
+from pyetcd.state.auth.interval_tree import GrantTree
 
 READ: Final = 0
 WRITE: Final = 1

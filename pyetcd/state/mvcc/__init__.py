@@ -3,7 +3,7 @@
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.mvcc.compaction import Compaction
 from pyetcd.state.mvcc.hashes import HashResult
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.query import Change, Query, RangeResult
 from pyetcd.state.mvcc.range import RangeStreamCursor
 from pyetcd.state.mvcc.rope import Rope

@@ -1,7 +1,7 @@
 """The backend interface: ten buckets of ordered keys and values, written in atomic batches.
 
 The buckets have etcd's names (docs/protocol/files.md#buckets), so etcd's tools would recognize the contents of any
-implementation. ``storage/rocks.py`` stores the data on disk, and ``memory.py`` stores it in memory.
+implementation. ``storage/rocks.py`` stores the data on disk, and ``memory_backend.py`` stores it in memory.
 """
 
 from __future__ import annotations

@@ -12,13 +12,13 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from pyetcd.state.mvcc import bulk_delete, invariants, rebuild, watch_history
+from pyetcd.state.mvcc import bulk_delete, invariants, rebuild_index, watch_history
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.mvcc.bulk_delete import Deletions
+from pyetcd.state.mvcc.bulk_insert import MAX_KEYS, PutRow, put_new
 from pyetcd.state.mvcc.compaction import Compaction, schedule
 from pyetcd.state.mvcc.hashes import HashCache, HashResult, hash_steps
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.new_keys import MAX_KEYS, PutRow, put_new
 from pyetcd.state.mvcc.query import Change, Query, RangeResult
 from pyetcd.state.mvcc.range import RangeStreamCursor, range_at, range_steps
 from pyetcd.state.mvcc.record import create_of, encode_first_version, encode_next_version, frame
@@ -42,7 +42,7 @@ class Store(Index):
 
         If ``compaction`` is set afterward, the caller must run it to completion.
         """
-        unfinished = rebuild.load(self)
+        unfinished = rebuild_index.load(self)
         if unfinished is not None:
             self.compact(unfinished)
 

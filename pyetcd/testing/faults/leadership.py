@@ -10,7 +10,7 @@ from typing import Any, cast
 from pyetcd.consensus.raft.engine import Role
 from pyetcd.consensus.raft.single_node_engine import SoloEngine
 from pyetcd.errors import NotLeader, Timeout
-from pyetcd.member.reads import Reads
+from pyetcd.member.linearizable_reads import Reads
 from pyetcd.testing.embedded_member import POLL_SECONDS, EmbeddedMember
 
 

@@ -15,7 +15,7 @@ BACKLOG_BYTES: Final = 16 * 1024 * 1024
 
 
 class Observed(Protocol):
-    """An observer that is notified when a call ends (transport/http2/observed_call.py).
+    """An observer that is notified when a call ends (transport/http2/call_observer.py).
 
     ``count`` is the number of keys that a range request found.
     """

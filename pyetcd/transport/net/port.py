@@ -10,12 +10,12 @@ from twisted.internet.defer import Deferred
 
 from pyetcd.event_loop import EventLoop
 from pyetcd.transport.net.connections import Connections
-from pyetcd.transport.net.handshakes import HandshakeQueue
+from pyetcd.transport.net.handshake_limiter import HandshakeQueue
 from pyetcd.transport.net.http2_session import ConnectionFactory
 from pyetcd.transport.net.http_connection import HTTPConnection
 
 if TYPE_CHECKING:  # plain ports do not need the certificate libraries
-    from pyetcd.transport.tls.security import Security
+    from pyetcd.transport.tls.listener_policy import Security
 
 DETECTION_TIMEOUT: Final = 300.0
 """Seconds a new connection may take to show which protocol it speaks (etcd's ReadHeaderTimeout)."""

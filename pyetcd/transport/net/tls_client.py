@@ -8,7 +8,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import Protocol
 
-from pyetcd.transport.net.lost_connection import describe_cause
+from pyetcd.transport.net.disconnect_reason import describe_cause
 from pyetcd.transport.net.tls_transport import TLSTransport
 
 

@@ -14,15 +14,15 @@ from twisted.internet.protocol import Protocol
 from zope.interface import classImplements
 
 from pyetcd.transport.net.address import address_host, printed_address
+from pyetcd.transport.net.disconnect_reason import describe_cause
 from pyetcd.transport.net.http2_session import Session
-from pyetcd.transport.net.lost_connection import describe_cause
 from pyetcd.transport.net.port import Port, TLSOptions
 from pyetcd.transport.net.tls_transport import TLSTransport
 from pyetcd.transport.tls.cipher_suites import forbidden_for_http2
 from pyetcd.transport.tls.client_hello import ClientHello, hello_size, looks_like_tls, read_hello
 from pyetcd.transport.tls.go_errors import EOF, NOT_TLS, handshake_error
 from pyetcd.transport.tls.identity import SecurePeer
-from pyetcd.transport.tls.security import ClientRejected, Rejection
+from pyetcd.transport.tls.listener_policy import ClientRejected, Rejection
 
 HANDSHAKE_TIMEOUT: Final = 10.0
 """Seconds from the first byte, or from accepting the connection, to the end of the handshake (etcd's limit)."""

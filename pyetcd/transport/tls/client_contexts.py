@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ssl
 
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 
 
 class ClientContexts:

@@ -15,7 +15,7 @@ from tempfile import NamedTemporaryFile
 from pyetcd.log_interface import LineLog
 from pyetcd.transport.tls.cipher_suites import DEFAULT_SUITES, openssl_names
 from pyetcd.transport.tls.files import FileMissing, TLSError, authorities, blocks, check_pair, read_file, read_pair
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 
 _VERSIONS = {
     "": ssl.TLSVersion.MAXIMUM_SUPPORTED,

@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 
 from pyetcd.api.http.channel import GatewayChannel
-from pyetcd.api.http.json_gateway.frames import FrameReader, frame
+from pyetcd.api.http.json_gateway.websocket_frames import FrameReader, frame
 from pyetcd.api.http.peer_port import parse_requested_revision
 from pyetcd.api.http.router import HTTPRouter
 from pyetcd.api.http.site import GatewayFactory

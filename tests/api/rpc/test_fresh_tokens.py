@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from pyetcd.api.rpc.fresh_tokens import MAX_BUFFERED_BYTES, wait_for_token
-from pyetcd.member.reads import Action, Reads
+from pyetcd.api.rpc.token_propagation import MAX_BUFFERED_BYTES, wait_for_token
+from pyetcd.member.linearizable_reads import Action, Reads
 from pyetcd.pb import election_pb2, raft_internal_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.api.rpc.auth_setup import AuthWorld

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd.api.rpc.kv import KVService
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.reads import Reads
+from pyetcd.member.linearizable_reads import Reads
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.member.stepped import World

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from pyetcd.consensus.rafthttp.headers import MemberIdentity
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 from tests.clusters.raw_requests import put_all
 from tests.consensus.rafthttp.follower import Follower
 from tests.servers import Server, etcdctl, free_ports

@@ -19,20 +19,20 @@ from pyetcd.consensus.rafthttp.headers import MemberIdentity
 from pyetcd.consensus.rafthttp.transport import Transport
 from pyetcd.pb import raft_pb2
 from pyetcd.state.cluster.membership import Membership
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.received_snapshot import ReceivedSnapshot
 from pyetcd.storage.worker import ThreadWorker
 from pyetcd.transport.net.address import bind, parse_url
-from pyetcd.transport.net.handshakes import HandshakeQueue
+from pyetcd.transport.net.handshake_limiter import HandshakeQueue
 from pyetcd.transport.net.listener import listen_on
 from pyetcd.transport.net.port import ProtocolDetection, TLSOptions
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.reactor_loop import ReactorLoop
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts
-from pyetcd.transport.tls.info import TLSInfo
-from pyetcd.transport.tls.security import Rejection, Security
+from pyetcd.transport.tls.listener_policy import Rejection, Security
+from pyetcd.transport.tls.settings import TLSInfo
 from tests.plugins.cleanup import after_test
 
 

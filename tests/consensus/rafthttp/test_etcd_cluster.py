@@ -13,7 +13,7 @@ from pyetcd.operations.metrics.exposition import render
 from pyetcd.operations.metrics.peer_collector import PeerCollector
 from pyetcd.pb import raft_pb2
 from pyetcd.storage.bbolt.reader import BboltReader
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 from tests.consensus.rafthttp.etcd_cluster import Cluster, following, keys, until
 from tests.upstream_tools import require_tool
 

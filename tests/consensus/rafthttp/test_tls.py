@@ -15,7 +15,7 @@ from pyetcd.consensus.rafthttp.headers import MemberIdentity
 from pyetcd.launch.certificates import Authority
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.tls.client_contexts import ClientContexts
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 from tests.consensus.rafthttp.follower import Follower
 from tests.consensus.rafthttp.local_peers import UnresponsivePeer, heartbeat, until
 from tests.plugins.cleanup import after_test

@@ -8,7 +8,7 @@ from pathlib import Path
 from pyetcd.compat.kubernetes.api import Api
 from pyetcd.compat.kubernetes.control_plane import ControlPlane
 from pyetcd.compat.kubernetes.processes import wait_until
-from pyetcd.compat.kubernetes.step_context import run_concurrently
+from pyetcd.compat.kubernetes.scenario_context import run_concurrently
 from pyetcd.compat.kubernetes.write_checks import WIDGET_CRD, WIDGET_PATH, config_map, config_maps, widget
 
 from tests.migrate.kubernetes.apiserver import counters

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.api.http.response_writer import Request, Response
-from pyetcd.operations.debug.vars import variables_handler
+from pyetcd.operations.debug.expvar import variables_handler
 from tests.servers import Server, command_under_test
 from tests.upstream_tools import require_tool
 

@@ -25,10 +25,10 @@ from pyetcd.operations.metrics.call_timings import CallTimings
 from pyetcd.operations.metrics.content_negotiation import format_for
 from pyetcd.operations.metrics.endpoint import Metrics
 from pyetcd.operations.metrics.exposition import number_text, render
-from pyetcd.operations.metrics.families import FAMILIES, bound_text, bucket_bounds, histogram, number, numbers
-from pyetcd.operations.metrics.membership_copies import MembershipCopies
+from pyetcd.operations.metrics.go_runtime import Pauses, RuntimeCollector
 from pyetcd.operations.metrics.peer_collector import PeerCollector
-from pyetcd.operations.metrics.runtime import Pauses, RuntimeCollector
+from pyetcd.operations.metrics.samples import FAMILIES, bound_text, bucket_bounds, histogram, number, numbers
+from pyetcd.operations.metrics.v2_store_metrics import MembershipCopies
 from pyetcd.transport.http2.method import Kind, Method
 from tests.operations.metrics.metric_family import families
 

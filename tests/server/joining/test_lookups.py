@@ -15,8 +15,8 @@ from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.initial_cluster import Resolver
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.server.joining import running_cluster
-from pyetcd.server.joining.lookups import Lookups, addresses, run_concurrently
+from pyetcd.server.joining import existing_cluster
+from pyetcd.server.joining.concurrent_lookups import Lookups, addresses, run_concurrently
 
 SOON = 0.2
 OWN, SILENT = "http://127.0.0.1:1", "http://silent.test:2"
@@ -64,15 +64,15 @@ def test_member_joins_when_one_peer_name_cannot_be_resolved(monkeypatch: pytest.
         short, normal = Lookups(hosts, SOON, resolve), Lookups(hosts, resolve=resolve)
         return lambda host: short(host) if host == "silent.test" else normal(host)
 
-    monkeypatch.setattr(running_cluster, "addresses", look_up)
-    monkeypatch.setattr(running_cluster, "Lookups", lookups)
+    monkeypatch.setattr(existing_cluster, "addresses", look_up)
+    monkeypatch.setattr(existing_cluster, "Lookups", lookups)
     server = ThreadingHTTPServer(("127.0.0.1", 0), Member)
     Thread(target=server.serve_forever, daemon=True).start()
     cluster = f"a={SILENT},b={OWN},c=http://127.0.0.1:{server.server_address[1]}"
     flags = ["--name=b", f"--initial-advertise-peer-urls={OWN}", f"--initial-cluster={cluster}"]
     config, _ = load_config(["test"], parse_command_line(flags), {}, Logger(LogOutput([])))
     try:
-        assert running_cluster.fetch_join_info(config).own_id == 2
+        assert existing_cluster.fetch_join_info(config).own_id == 2
     finally:
         server.shutdown()
         server.server_close()

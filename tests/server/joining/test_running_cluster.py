@@ -12,9 +12,9 @@ from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.server.joining import running_cluster
+from pyetcd.server.joining import existing_cluster
 from pyetcd.server.joining.discovery import with_discovered_cluster
-from pyetcd.server.joining.running_cluster import JoinInfo, fetch_join_info
+from pyetcd.server.joining.existing_cluster import JoinInfo, fetch_join_info
 
 URL_A, URL_B = "http://127.0.0.1:1", "http://127.0.0.1:2"
 A = {"id": 1, "peerURLs": [URL_A], "name": "another name", "clientURLs": ["http://127.0.0.1:3"]}
@@ -40,7 +40,7 @@ def join(monkeypatch: pytest.MonkeyPatch) -> Join:
                 raise ConnectionRefusedError
             return {"x-etcd-cluster-id": "1f"}, response
 
-        monkeypatch.setattr(running_cluster, "get_json", get_json)
+        monkeypatch.setattr(existing_cluster, "get_json", get_json)
         return fetch_join_info(configured(f"--initial-cluster=a={URL_A},b={URL_B}", *flags))
 
     return join

@@ -13,7 +13,7 @@ from tests.clusters.cluster import eventually
 WHEN_NEEDED = {
     "bcrypt", "cryptography", "grpc", "opentelemetry", "pathlib", "prometheus_client", "rich", "yaml",
     "twisted.application", "twisted.conch", "twisted.internet.reactor", "twisted.names", "twisted.trial",
-    "pyetcd.api.http.peer_port", "pyetcd.server.joining.running_cluster", "pyetcd.operations.logs.rotation",
+    "pyetcd.api.http.peer_port", "pyetcd.server.joining.existing_cluster", "pyetcd.operations.logs.rotation",
     "pyetcd.consensus.rafthttp",
     "pyetcd.server.peers.peers", "pyetcd.service", "pyetcd.transport.tls.contexts",
 }  # fmt: skip

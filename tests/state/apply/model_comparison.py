@@ -7,7 +7,7 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from pyetcd.api.rpc import arguments
+from pyetcd.api.rpc import request_validation
 from pyetcd.api.rpc.errors import status
 from pyetcd.errors import EtcdError
 from pyetcd.member.response_header import ResponseHeaders
@@ -21,7 +21,7 @@ from pyetcd.state.auth.tokens import NoTokens
 from pyetcd.state.cluster.alarms import Alarms
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.lease.lessor import Lessor
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
 from tests.model import Compare, DeleteRange, Model, Op, Put, Range, Refused, Txn
 from tests.state.apply.translate import KINDS, RESPONSES, answer, request
@@ -70,10 +70,10 @@ def guarded_puts(draw: Any) -> Txn:
 
 
 CHECKS = {
-    Range: arguments.check_range,
-    Put: arguments.check_put,
-    DeleteRange: arguments.check_delete,
-    Txn: lambda r: arguments.check_txn(r, 4),
+    Range: request_validation.check_range,
+    Put: request_validation.check_put,
+    DeleteRange: request_validation.check_delete,
+    Txn: lambda r: request_validation.check_txn(r, 4),
 }
 
 

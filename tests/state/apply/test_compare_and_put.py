@@ -17,7 +17,7 @@ from pyetcd.state.apply.kv import KVApplier
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.apply.txn import write
 from pyetcd.state.lease.lessor import Lessor
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
 
 KEY = b"/registry/pods/default/web-0"

@@ -17,7 +17,7 @@ from pyetcd.state.auth.tokens import NoTokens
 from pyetcd.state.cluster.alarms import Alarms
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.lease.lessor import Lessor
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
 
 puts = st.builds(

@@ -7,7 +7,7 @@ import pytest
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.auth.store import ROOT, AuthStore
 from pyetcd.state.auth.tokens import NoTokens, SimpleTokens
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ from pyetcd.state.cluster import changes
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.cluster.quorum import check_removal
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 
 VOTER = MemberInfo(1, ("http://v:1",), "v", ("http://v:2",))
 LEARNER = MemberInfo(2, ("http://l:1",), is_learner=True)

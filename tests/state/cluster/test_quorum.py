@@ -9,7 +9,7 @@ import pytest
 from pyetcd.errors import EtcdError, NotEnoughStarted, UnhealthyCluster
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.cluster.quorum import ActiveFor, check_addition, check_promotion, check_removal
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 
 CONNECTED_SECONDS = {"u": 60.0, "y": 1.0, "d": 0.0, "n": 0.0, "l": 60.0}
 """Seconds connected, by state: u is up, y recently connected, d is down, n never started, and l is a learner."""

@@ -9,7 +9,7 @@ import pytest
 from pyetcd.errors import LeaseExists, LeaseNotFound, NotPrimaryLessor
 from pyetcd.state.lease.lease import LeaseState
 from pyetcd.state.lease.lessor import Lessor
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 
 PAUSED, RUNNING, EXPIRED, GONE = LeaseState.PAUSED, LeaseState.RUNNING, LeaseState.EXPIRED, LeaseState.GONE
 ID, TTL, NOW = 7, 10, 100.0

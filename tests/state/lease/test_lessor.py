@@ -9,7 +9,7 @@ from pyetcd.pb.lease_pb2 import Lease as LeaseRecord
 from pyetcd.state.lease.lease import MAX_TTL, REVOKE_RATE
 from pyetcd.state.lease.lessor import RETRY_SECONDS, Lessor
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 
 
 def primary(**options: float) -> Lessor:

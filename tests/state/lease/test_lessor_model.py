@@ -8,7 +8,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from pyetcd.errors import LeaseExists, LeaseNotFound, NotPrimaryLessor
 from pyetcd.state.lease.lessor import RETRY_SECONDS, Lessor
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from tests.examples import examples
 
 IDS = st.sampled_from([1, 2, 3, -1, 2**63 - 1])

@@ -8,8 +8,8 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
 
-from pyetcd.state.mvcc import MemoryBackend, Store, rebuild
-from pyetcd.state.mvcc.rebuild import revisions
+from pyetcd.state.mvcc import MemoryBackend, Store, rebuild_index
+from pyetcd.state.mvcc.rebuild_index import revisions
 from pyetcd.state.mvcc.revision import SUB_MASK, pack, to_key
 
 mains = st.one_of(st.integers(1, 300), st.integers((1 << 32) - 3, (1 << 32) + 3), st.integers(1, (1 << 62) - 1))
@@ -64,7 +64,7 @@ def test_loaded_store_equals_the_original_store(fresh: int, then: list[tuple[byt
         else:
             store.put(key, value)
     loaded = Store(store.backend)
-    with patch.object(rebuild, "BATCH", batch):
+    with patch.object(rebuild_index, "BATCH", batch):
         loaded.load()
     loaded.check()
     assert state(loaded) == state(store)

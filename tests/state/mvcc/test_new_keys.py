@@ -6,8 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.state.mvcc.memory import MemoryBackend
-from pyetcd.state.mvcc.new_keys import PutRow
+from pyetcd.state.mvcc.bulk_insert import PutRow
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
 from pyetcd.state.mvcc.tree import FULL
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.state.watch.stream import WatchStream

@@ -7,7 +7,7 @@ from pathlib import Path
 from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.load import load_config
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 
 
 def configured(*arguments: str, **environ: str) -> Config:

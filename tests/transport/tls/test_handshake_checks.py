@@ -20,7 +20,7 @@ from pyetcd.transport.tls.client_hello import ClientHello, hello_size, looks_lik
 from pyetcd.transport.tls.contexts import ServerContexts
 from pyetcd.transport.tls.files import TLSError
 from pyetcd.transport.tls.identity import SecurePeer, peer_common_name
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 
 
 class Silent:

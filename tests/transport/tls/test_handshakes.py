@@ -19,7 +19,7 @@ from pyetcd.transport.http2.connection import Connection
 from pyetcd.transport.http2.frames import PREFACE, settings_frame
 from pyetcd.transport.net import tls_handshake
 from pyetcd.transport.net.address import bind, parse_url
-from pyetcd.transport.net.handshakes import HandshakeQueue
+from pyetcd.transport.net.handshake_limiter import HandshakeQueue
 from pyetcd.transport.net.listener import PortFactory
 from pyetcd.transport.net.port import Port, TLSOptions
 from pyetcd.transport.net.reactor.reactor import LoopReactor
@@ -27,8 +27,8 @@ from pyetcd.transport.net.reactor_loop import ReactorLoop
 from pyetcd.transport.net.tls_handshake import ServerHandshake
 from pyetcd.transport.tls.contexts import ServerContexts
 from pyetcd.transport.tls.identity import peer_common_name
-from pyetcd.transport.tls.info import TLSInfo
-from pyetcd.transport.tls.security import Rejection, Security
+from pyetcd.transport.tls.listener_policy import Rejection, Security
+from pyetcd.transport.tls.settings import TLSInfo
 from tests.plugins.cleanup import after_test
 from tests.transport.http2.peer import EchoRouter, Raw, message
 

@@ -14,7 +14,7 @@ from pyetcd.log_interface import NO_LOG
 from pyetcd.state.auth.jwt_keys import signer
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts
-from pyetcd.transport.tls.info import TLSInfo
+from pyetcd.transport.tls.settings import TLSInfo
 
 
 def on_one_line(pem: str) -> str:

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import binascii
 
+from pyetcd.api.http.json_gateway.integer_parsing import BOUNDS, integer, integer_text
 from pyetcd.api.http.json_gateway.message_schema import EXTENSIONS, LENGTH_DELIMITED, Field, MessageSchema
-from pyetcd.api.http.json_gateway.numbers import BOUNDS, integer, integer_text
-from pyetcd.api.http.json_gateway.tokens import NAME, STRING, WORD, Token, TokenReader
+from pyetcd.api.http.json_gateway.tokenizer import NAME, STRING, WORD, Token, TokenReader
 from pyetcd.pb.varint import varint
 
 _NO_NEWLINES = str.maketrans("", "", "\r\n")

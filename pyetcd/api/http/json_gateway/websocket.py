@@ -13,7 +13,8 @@ import re
 from binascii import Error
 from collections.abc import Callable
 
-from pyetcd.api.http.json_gateway.frames import (
+from pyetcd.api.http.json_gateway.request_body import RequestBody
+from pyetcd.api.http.json_gateway.websocket_frames import (
     CLOSE,
     PING,
     PONG,
@@ -24,7 +25,6 @@ from pyetcd.api.http.json_gateway.frames import (
     close_response,
     frame,
 )
-from pyetcd.api.http.json_gateway.request_body import RequestBody
 from pyetcd.api.http.response_writer import (
     Request,
     Response,

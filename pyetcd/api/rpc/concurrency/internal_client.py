@@ -11,10 +11,10 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from pyetcd.api.rpc.arguments import check_delete, check_txn
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.concurrency.internal_watch import InternalWatch
 from pyetcd.api.rpc.errors import status
+from pyetcd.api.rpc.request_validation import check_delete, check_txn
 from pyetcd.errors import Compacted, DeadlineExceeded, EtcdError
 from pyetcd.event_loop import run_in_slices
 from pyetcd.member.member import Member

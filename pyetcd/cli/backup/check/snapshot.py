@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from pathlib import Path
 
-from pyetcd.backup.prefixes import prefix_for_key
+from pyetcd.backup.prefix_grouping import prefix_for_key
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.server.datadir.state_at_revision import key_rows, state_in

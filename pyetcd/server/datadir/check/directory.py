@@ -13,22 +13,22 @@ from pyetcd.errors import DiskFailure
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.pb import metadata_pb2 as metadata
-from pyetcd.server.datadir.check.references import check_alarms, check_auth, check_leases, read_members
+from pyetcd.server.datadir.check.metadata_buckets import check_alarms, check_auth, check_leases, read_members
 from pyetcd.server.datadir.check.report import Part, Progress, Report
 from pyetcd.server.datadir.check.revisions import check_rows
 from pyetcd.server.datadir.check.wal import check_position, check_snapshots, check_wal
 from pyetcd.server.datadir.contents import IMPORT_DIRECTORY, DirKind, classify_directory
 from pyetcd.server.datadir.etcd_directory import EtcdDirectory, InUse, UnusableDirectory, etcd_database_path
+from pyetcd.server.datadir.hide_etcd_wal import find_segment_directory
 from pyetcd.server.datadir.import_etcd import copy_rows, import_path
-from pyetcd.server.datadir.retired_wal import find_segment_directory
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.state.mvcc.rebuild import BATCH
+from pyetcd.state.mvcc.rebuild_index import BATCH
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.directory import DirectoryInUse, lock, lock_directory
+from pyetcd.storage.replace_database import current_state
 from pyetcd.storage.rocks import RocksBackend
-from pyetcd.storage.state_directory import current_state
 from pyetcd.storage.wal_reader import CorruptWal, WalContents
 
 

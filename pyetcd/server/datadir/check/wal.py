@@ -7,7 +7,7 @@ import os
 from pyetcd.server.datadir.check.report import Part
 from pyetcd.server.datadir.etcd_directory import read_tail
 from pyetcd.storage.recovery import check_nothing_committed_after
-from pyetcd.storage.snap import decode_snap
+from pyetcd.storage.snap_files import decode_snap
 from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, list_segments
 
 

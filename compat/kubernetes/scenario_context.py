@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from .api import Api
 from .control_plane import ControlPlane
-from .store import Store
+from .etcd_backend import Store
 
 WORKERS = 8
 

@@ -18,7 +18,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.state.cluster import changes
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.mvcc.backend import Backend, Bucket
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 
 if TYPE_CHECKING:
     from pyetcd.consensus.raft.cluster_engine import ClusterEngine

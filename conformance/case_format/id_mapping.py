@@ -15,7 +15,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import DecodeError, Message
 from pyetcd.pb.fields import is_repeated
 
-from .text import CLUSTER_ID, MEMBER_ID
+from .text_format import CLUSTER_ID, MEMBER_ID
 
 _KV, _RPC, _ELECTION = "mvccpb.KeyValue.", "etcdserverpb.", "v3electionpb."
 

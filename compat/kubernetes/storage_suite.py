@@ -59,7 +59,7 @@ def outcomes(text: str) -> Iterator[tuple[str, str]]:
 
 
 def main() -> int:
-    """Run all packages, one package, or selected tests of one package: ``storage.py [FEATURE [PATTERN]]``."""
+    """Run all packages, one package, or selected tests of one package: ``storage_suite.py [FEATURE [PATTERN]]``."""
     wanted = sys.argv[1:2] or list(build.TEST_PACKAGES)
     pattern = sys.argv[2] if len(sys.argv) > 2 else ""
     try:

@@ -8,7 +8,7 @@ from pyetcd.operations.config.initial_cluster import format_id
 from pyetcd.operations.config.peer_tls import peer_contexts
 from pyetcd.operations.logs.logger import Fields, Logger
 from pyetcd.server.corruption.peer_hashes import PATH, PeerHash, peer_hash, request_body
-from pyetcd.server.joining.running_cluster import REQUEST_ERRORS, get_json
+from pyetcd.server.joining.existing_cluster import REQUEST_ERRORS, get_json
 from pyetcd.state.mvcc.hashes import HashResult
 from pyetcd.transport.tls.client_contexts import ClientContexts
 

@@ -1,7 +1,7 @@
 """Converts plain counters to samples of etcd's metric families (docs/protocol/logs-and-metrics.md).
 
 Hot paths do not use the Prometheus library. Each package counts in integers and lists, which are converted only during
-a scrape. family_table.py defines the families.
+a scrape. metric_definitions.py defines the families.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Protocol
 from prometheus_client.metrics_core import Metric
 from prometheus_client.utils import floatToGoString
 
-from pyetcd.operations.metrics.family_table import ETCD_FAMILIES, GO_RUNTIME, Family
+from pyetcd.operations.metrics.metric_definitions import ETCD_FAMILIES, GO_RUNTIME, Family
 
 FAMILIES: dict[str, Family] = ETCD_FAMILIES | GO_RUNTIME
 
@@ -39,7 +39,7 @@ def bucket_bounds(name: str) -> tuple[float, ...]:
 
 
 def family(name: str) -> Metric:
-    """Return a metric family without samples, as defined in family_table.py."""
+    """Return a metric family without samples, as defined in metric_definitions.py."""
     kind, text, *_ = FAMILIES[name]
     return Metric(name, str(text), str(kind))
 

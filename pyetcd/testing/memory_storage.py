@@ -10,8 +10,8 @@ from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.bootstrap import LoadedState, first_members, initialize, load_state
-from pyetcd.server.memory import MemoryState, MemoryStorage, MemoryWal, NoCheckpoints
-from pyetcd.server.peers.engines import first_engine, next_engine
+from pyetcd.server.memory_storage import MemoryState, MemoryStorage, MemoryWal, NoCheckpoints
+from pyetcd.server.peers.engine_selection import first_engine, next_engine
 from pyetcd.server.server_loop import ServerLoop
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.worker import Done

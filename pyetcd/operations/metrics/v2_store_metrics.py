@@ -12,7 +12,7 @@ from typing import Final, Protocol
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from pyetcd.operations.metrics.families import numbers
+from pyetcd.operations.metrics.samples import numbers
 
 SPARE_ENTRIES: Final = 100
 DISK_ENTRIES: Final = 10_000

@@ -9,7 +9,7 @@ from pyetcd.consensus.raft.ready import Ready
 from pyetcd.consensus.raft.records import ConfState
 from pyetcd.histogram import Histogram
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.state.mvcc.memory import MemoryBackend
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.storage.bbolt_size import COUNTED, PageAccount, share
 from pyetcd.storage.worker import Done, Job
 

@@ -18,8 +18,8 @@ from functools import cache
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from pyetcd.operations.metrics.families import family, number
-from pyetcd.operations.metrics.family_table import GO_RUNTIME
+from pyetcd.operations.metrics.metric_definitions import GO_RUNTIME
+from pyetcd.operations.metrics.samples import family, number
 
 _KEPT = 256
 """The number of recent pauses from which the quantiles are computed."""
