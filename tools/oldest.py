@@ -33,7 +33,7 @@ TESTS = (
     "tests/operations/metrics",  # prometheus-client
     "tests/e2e/test_tracing.py",  # OpenTelemetry, and uvloop in a server process
     "tests/backup/storage/test_bucket.py::test_large_file_round_trips_through_object_storage",  # obstore
-    "tests/backup/storage/test_bucket.py::test_lock_is_acquired_after_one_failed_write",
+    "tests/backup/storage/test_bucket.py::test_lock_is_acquired_even_if_the_first_write_to_the_bucket_fails",
     "tests/backup/storage/test_encryption.py",
     "tests/cli/test_help.py",  # shtab
     "tests/conformance/test_report.py",  # rich

@@ -70,7 +70,7 @@ def test_restored_hashes_match_source_after_backup_process_is_killed(program: st
     assert checked.returncode == 0 and "restored revisions match the hashes" in checked.stdout
 
 
-def test_compaction_past_the_backup_leaves_a_reported_gap(tmp_path: Path) -> None:
+def test_gap_is_reported_if_the_source_compacts_revisions_that_were_not_backed_up(tmp_path: Path) -> None:
     archive = tmp_path / "archive"
     with EtcdProcess(str(require_tool("etcd"))) as source, BackupProcess(source.url, archive) as archiver:
         client = Client(source.endpoint)

@@ -108,7 +108,7 @@ def wait_for(is_true: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_catch_up_revisions_are_discarded_if_the_source_may_have_compacted_them(
+def test_old_revisions_from_a_watch_are_discarded_if_the_source_may_have_compacted_them(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))
@@ -117,14 +117,16 @@ def test_catch_up_revisions_are_discarded_if_the_source_may_have_compacted_them(
     assert isinstance(watching.ending, WatchCompacted) and watching.buffer.last == 2
 
 
-def test_catch_up_revisions_are_accepted_if_the_source_has_not_compacted(
+def test_old_revisions_from_a_watch_are_accepted_if_the_source_has_not_compacted(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     watching = watch(Source(2, Call(answer(event(2)), answer(event(3), event(4)))))
     wait_for(lambda: watching.buffer.last == 4)
 
 
-def test_fragments_are_accepted_up_to_their_last_complete_revision(watch: Callable[[Source], ChangeStream]) -> None:
+def test_fragmented_watch_response_is_accepted_up_to_its_last_complete_revision(
+    watch: Callable[[Source], ChangeStream],
+) -> None:
     parts = [
         answer(event(2), event(3, b"a"), fragment=True),
         answer(event(3, b"b"), fragment=True),

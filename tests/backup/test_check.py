@@ -83,5 +83,5 @@ def test_check_fails_when_hash_differs_from_source(recording: Recording, capsys:
     assert "but the cluster reported 5" in checked(recording.storage, 1, capsys)
 
 
-def test_check_with_api_server_fails_without_kubernetes_data(recording: Recording, capsys: Output) -> None:
+def test_kubernetes_check_fails_if_the_archive_has_no_kubernetes_data(recording: Recording, capsys: Output) -> None:
     assert "no namespaces" in checked(recording.storage, 1, capsys, f"--kube-apiserver={sys.executable}")

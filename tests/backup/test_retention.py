@@ -114,7 +114,7 @@ def test_interrupted_retention_cleanup_resumes(recording: Recording, monkeypatch
     assert stretch.since == NOON + 21 * SECOND
 
 
-def test_restore_starts_from_base_snapshot_added_after_many_changes(
+def test_restore_starts_from_a_snapshot_that_was_added_after_many_changes(
     recording: Recording, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(retention, "BASE_REVISIONS", 15)

@@ -94,7 +94,9 @@ def test_large_change_files_are_merged_only_once(recording: Recording) -> None:
 
 
 @pytest.mark.parametrize("last", [3, 4, 5, 6])
-def test_late_file_from_replaced_writer_does_not_affect_restore(recording: Recording, last: int) -> None:
+def test_file_written_late_by_a_previous_backup_process_does_not_affect_restore(
+    recording: Recording, last: int
+) -> None:
     source, replaced = recording.source, drafts.ChangeBuffer(1, 2, recording.buffer.opening)
     for number in range(3):
         source.write([(b"b", b"%d" % number)])

@@ -35,7 +35,7 @@ Latency distribution:
 """
 
 
-def test_last_summary_is_used_and_p99_falls_back_to_maximum() -> None:
+def test_parser_reads_the_last_summary_and_uses_the_maximum_latency_if_p99_is_missing() -> None:
     load = read_benchmark(BENCHMARK_OUTPUT, 20000)
     assert (load.ops, load.rate) == (20000, 167486.0)
     assert (load.p50, load.p99, load.worst) == pytest.approx((0.001, 0.025, 0.025))
@@ -47,7 +47,7 @@ def test_percentiles_are_converted_to_milliseconds() -> None:
 
 
 @pytest.mark.parametrize("said", ["", BENCHMARK_OUTPUT + "\nError distribution:\n  [3] context deadline exceeded\n"])
-def test_empty_output_or_errors_raise_load_failed(said: str) -> None:
+def test_benchmark_output_that_is_empty_or_has_errors_raises_an_exception(said: str) -> None:
     with pytest.raises(LoadFailed):
         read_benchmark(said, 1)
 

@@ -62,7 +62,9 @@ print(json.dumps([read_arguments(), sys.argv[1:]]))
         ([], []),
     ],
 )
-def test_original_arguments_survive_redaction(tmp_path: Path, words: list[str], shown: list[str]) -> None:
+def test_server_still_reads_the_original_arguments_after_they_are_hidden_from_ps(
+    tmp_path: Path, words: list[str], shown: list[str]
+) -> None:
     (tmp_path / "program.py").write_text(PROGRAM)
     done = subprocess.run([sys.executable, str(tmp_path / "program.py"), *words], capture_output=True, check=True)
     assert json.loads(done.stdout) == [words, shown]

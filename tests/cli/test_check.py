@@ -273,7 +273,7 @@ def test_corrupt_etcd_files_are_reported_by_path(
     assert words in reported and str(path) in reported
 
 
-def test_wal_gap_covered_by_received_snapshot_is_not_an_error(tmp_path: Path) -> None:
+def test_missing_wal_entries_are_not_an_error_if_a_snapshot_covers_them(tmp_path: Path) -> None:
     """The WAL belongs to a follower that fell behind and received a snapshot at entry 10."""
     files, wal = Files(), str(tmp_path / "wal")
     create_wal(wal, b"", files)

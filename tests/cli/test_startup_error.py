@@ -59,6 +59,6 @@ def test_address_in_use_error_names_the_flag_to_change(tmp_path: Path) -> None:
     assert "--listen-client-urls" in output.splitlines()[-1]
 
 
-def test_extra_argument_without_terminal_prints_only_json_logs(tmp_path: Path) -> None:
+def test_unexpected_argument_is_reported_only_as_a_json_log_when_stderr_is_not_a_terminal(tmp_path: Path) -> None:
     done = subprocess.run([*command_under_test(), "start"], cwd=tmp_path, capture_output=True, text=True)
     assert all(line.startswith("{") for line in done.stderr.splitlines())

@@ -171,7 +171,7 @@ def test_common_argument_mistakes_raise_errors_with_a_hint(
 
 
 @pytest.mark.parametrize("odd", ["5", float("nan"), True, object()])
-def test_watch_next_rejects_invalid_timeout(server: EtcdProcess, odd: Any) -> None:
+def test_waiting_for_the_next_event_with_an_invalid_timeout_raises_an_error(server: EtcdProcess, odd: Any) -> None:
     async def story() -> None:
         async with AsyncClient(server.endpoint) as client, client.watch("a") as changes:
             with pytest.raises((TypeError, ValueError), match="timeout is a number of seconds, or None for no limit"):

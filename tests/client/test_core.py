@@ -124,7 +124,7 @@ def test_put_with_ttl_revokes_its_lease_only_after_definite_failure(failure: Cal
     assert [name for _, name in transport.asked] == asked
 
 
-def test_put_new_with_ttl_revokes_its_lease_when_key_exists() -> None:
+def test_put_if_absent_revokes_its_new_lease_when_the_key_already_exists() -> None:
     granted = rpc.LeaseGrantResponse(ID=5, TTL=60).SerializeToString()
     keys, transport = store(lambda _, path: granted if path == GRANT.path else b"")
     assert not run(keys.put_new("x", "1", ttl=60))
@@ -194,7 +194,7 @@ def test_range_end_is_computed_from_prefix(prefix: bytes, end: bytes) -> None:
     assert prefix_range_end(prefix) == end
 
 
-def test_no_password_user_error_raises_auth_failed() -> None:
+def test_login_as_a_user_without_a_password_raises_auth_failed() -> None:
     no_password = "auth: authentication failed, password was given for no password user"
     keys, _ = store(failing(CallFailed(2, no_password)), login=Login("u", "p"))
     with pytest.raises(errors.AuthFailed, match=f"^{no_password}$"):

@@ -68,7 +68,7 @@ def events(*revisions: int) -> rpc.WatchResponse:
     return rpc.WatchResponse(header=rpc.ResponseHeader(revision=90), events=[kv.Event(kv=pair) for pair in pairs])
 
 
-def test_watch_resumes_after_last_event_not_after_header_revision() -> None:
+def test_watch_resumes_from_the_revision_of_its_last_event_and_ignores_the_header_revision() -> None:
     streams = Streams([CREATED, events(8, 9)], [CREATED, events(20)])
     watch = watching(streams)
     assert [run(watch.next()).revision for _ in range(3)] == [8, 9, 20]  # type: ignore[union-attr]
@@ -97,7 +97,7 @@ def test_denied_watch_is_retried_once_with_new_token() -> None:
         run(watching(Streams([refused], [refused])).next())
 
 
-def test_compacted_watch_raises_compacted() -> None:
+def test_watch_on_a_compacted_revision_raises_an_error() -> None:
     gone = rpc.WatchResponse(canceled=True, compact_revision=40)
     with pytest.raises(errors.Compacted) as caught:
         run(watching(Streams([CREATED, gone]), after=3).next())

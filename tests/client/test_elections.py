@@ -58,7 +58,7 @@ def changes(client: Client, seed: int) -> Iterator[str | None]:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_observer_yields_the_same_leaders_as_leader_method(client: Client, seed: int) -> None:
+def test_observing_an_election_yields_the_same_leaders_as_querying_it(client: Client, seed: int) -> None:
     expected: list[str | None] = [None]
     with client.observe("e") as leaders:
         reported = [text(next(leaders))]

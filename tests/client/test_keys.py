@@ -126,7 +126,7 @@ def test_key_with_ttl_expires(client: Client) -> None:
     assert sorted(ends) == ["a", "ab"]
 
 
-def test_exactly_one_concurrent_put_new_succeeds(client: Client) -> None:
+def test_exactly_one_of_several_concurrent_put_if_absent_calls_succeeds(client: Client) -> None:
     with ThreadPoolExecutor(8) as pool:
         answers = list(pool.map(lambda number: client.put_new("first", str(number)), range(40)))
     assert answers.count(True) == 1
@@ -134,7 +134,7 @@ def test_exactly_one_concurrent_put_new_succeeds(client: Client) -> None:
     assert item is not None and (item.text, item.version) == (str(answers.index(True)), 1)
 
 
-def test_items_returns_more_data_than_fits_in_one_message(client: Client) -> None:
+def test_listing_keys_works_when_the_data_exceeds_one_grpc_message(client: Client) -> None:
     for number in range(120):
         client.put(f"large/{number:03}", b"x" * 50_000)
     assert sum(len(item.value) for item in client.items("large/")) == 6_000_000

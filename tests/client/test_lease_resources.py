@@ -171,7 +171,7 @@ def test_next_candidate_becomes_leader_when_leader_resigns(client: Client) -> No
         office.release()
 
 
-def test_live_mapping_of_a_prefix_reflects_puts_and_deletes(client: Client) -> None:
+def test_local_copy_of_a_prefix_reflects_puts_and_deletes(client: Client) -> None:
     reported: SimpleQueue[tuple[str, object]] = SimpleQueue()
     client.put("app/colour", '"red"')
     client.put("app/size", "1")
@@ -188,7 +188,7 @@ def test_live_mapping_of_a_prefix_reflects_puts_and_deletes(client: Client) -> N
         assert reported.empty()
 
 
-def test_mapping_catches_up_after_missed_changes_are_compacted(own_etcd: EtcdProcess) -> None:
+def test_local_copy_of_a_prefix_is_reloaded_after_missed_changes_are_compacted(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint, timeout=TIMEOUT) as client:
         client.put("app/a", "1")
         client.put("app/b", "1")
@@ -313,7 +313,7 @@ def test_ctrl_c_removes_waiting_process_from_lock_queue(own_etcd: EtcdProcess) -
         assert line.wait_for(lambda: len(line) == 1, TIMEOUT)
 
 
-def test_mappings_and_registrations_are_reusable(client: Client) -> None:
+def test_live_mappings_and_service_registrations_can_be_reopened(client: Client) -> None:
     client.put("app/a", "1")
     config, registration = client.mapping("app/"), client.register("web", "10.0.0.1:80")
     with client.services("web") as web:
@@ -326,7 +326,7 @@ def test_mappings_and_registrations_are_reusable(client: Client) -> None:
             assert config["a"] == number  # the last contents remain readable
 
 
-def test_async_mappings_and_registrations_are_reusable(etcd: EtcdProcess) -> None:
+def test_async_live_mappings_and_service_registrations_can_be_reopened(etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="awaited again/") as client:
             config, registration = client.mapping("app/"), client.register("web", "10.0.0.1:80")
@@ -345,7 +345,7 @@ def test_async_mappings_and_registrations_are_reusable(etcd: EtcdProcess) -> Non
 
 @pytest.mark.all
 @pytest.mark.parametrize("foreign", ["no JSON", "[]", "{}", '{"Addr": 5}', "\xff"])
-def test_services_view_ignores_invalid_entries(client: Client, foreign: str) -> None:
+def test_service_list_ignores_invalid_entries(client: Client, foreign: str) -> None:
     client.put("web/config", foreign)
     with client.register("web", "10.0.0.1:80"), client.services("web") as web:
         assert list(web) == ["10.0.0.1:80"]

@@ -34,7 +34,7 @@ def test_watch_yields_only_new_changes_under_its_prefix(client: Client) -> None:
     assert deleted.deleted and deleted.before == changed.item and deleted.value == b""
 
 
-def test_watch_next_timeouts_lose_no_events(client: Client) -> None:
+def test_no_event_is_lost_when_waiting_for_the_next_event_times_out(client: Client) -> None:
     random = Random(7)
     expected = [str(number) for number in range(200)]
     seen: list[str] = []
@@ -54,7 +54,7 @@ def test_watch_next_timeouts_lose_no_events(client: Client) -> None:
     assert seen == expected
 
 
-def test_async_watch_next_timeouts_lose_no_events(etcd: EtcdProcess) -> None:
+def test_no_event_is_lost_when_an_async_wait_for_the_next_event_times_out(etcd: EtcdProcess) -> None:
     async def story() -> list[str]:
         random = Random(7)
         seen: list[str] = []
@@ -77,7 +77,7 @@ def test_async_watch_next_timeouts_lose_no_events(etcd: EtcdProcess) -> None:
     assert asyncio.run(story()) == [str(number) for number in range(200)]
 
 
-def test_watch_next_raises_client_closed_when_client_closes(etcd: EtcdProcess) -> None:
+def test_waiting_for_the_next_event_fails_when_the_client_closes(etcd: EtcdProcess) -> None:
     client = Client(etcd.endpoint)
     changes = client.watch("nothing/")
     threading.Timer(0.1, client.close).start()
@@ -110,7 +110,7 @@ def test_watch_stops_when_client_closes(etcd: EtcdProcess) -> None:
     assert list(changes) == []
 
 
-def test_watch_of_compacted_revision_raises_compacted(client: Client, etcd: EtcdProcess) -> None:
+def test_watch_of_a_compacted_revision_raises_a_compaction_error(client: Client, etcd: EtcdProcess) -> None:
     require_tool("etcdctl")
     first = client.put("a", "1")
     last = client.put("a", "2")

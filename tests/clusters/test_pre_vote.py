@@ -21,7 +21,7 @@ def term(data_dir: Path) -> int:
 
 
 @pytest.mark.parametrize("kind", ["o", "p"])
-def test_isolated_member_increments_term_without_pre_vote(kind: str, tmp_path: Path) -> None:
+def test_isolated_member_increments_its_term_if_pre_vote_is_disabled(kind: str, tmp_path: Path) -> None:
     cluster = Cluster(kind * 3, tmp_path, FLAGS)
     alone = cluster.members["a"]
     alone.launch()

@@ -87,7 +87,7 @@ def test_large_messages_are_compared_by_digest() -> None:
     assert differing_fields(recorded, outcome(body + b"\x20\x01")) == ["bytes"]
 
 
-def test_shifted_ids_and_revisions_are_mapped_before_comparison() -> None:
+def test_ids_and_revisions_that_differ_from_the_recording_are_translated_before_comparison() -> None:
     shifted = NumberMapping(cluster_id=11, member_id=12, revision=100, raft_term=3, raft_index=50)
     there = rpc_pb2.RangeResponse(
         header={"cluster_id": 11, "member_id": 12, "revision": 105, "raft_term": 5},
@@ -102,7 +102,7 @@ def test_shifted_ids_and_revisions_are_mapped_before_comparison() -> None:
     assert request == rpc_pb2.RangeRequest(revision=104, max_mod_revision=-1)
 
 
-def test_captured_values_are_substituted_in_every_field() -> None:
+def test_variables_from_earlier_responses_are_substituted_in_every_field() -> None:
     numbers = NumberMapping(variables={"L": Variable(recorded=0x1234567890, actual=0x9876543210)})
     here = lock_pb2.LockResponse(key=b"name/1234567890")
     there = lock_pb2.LockResponse(key=b"name/9876543210")
@@ -131,7 +131,7 @@ def test_applied_index_may_lag_by_one_entry(applied: int, differs: list[str]) ->
     assert differing_fields(outcome(recorded), outcome(response), rpc_pb2.StatusResponse) == differs
 
 
-def test_order_is_ignored_only_for_declared_fields() -> None:
+def test_order_is_ignored_only_for_fields_that_are_listed_as_unordered() -> None:
     def keys(*names: bytes) -> Outcome:
         return outcome(rpc_pb2.LeaseTimeToLiveResponse(header=HEADER, keys=names))
 

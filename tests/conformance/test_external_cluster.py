@@ -48,7 +48,7 @@ def three(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         yield cluster
 
 
-def test_run_removes_no_member_of_three_member_cluster(
+def test_conformance_run_does_not_remove_members_from_an_existing_cluster(
     three: ExternalCluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before, found, xml = three.read_state(), tmp_path / "result.json", tmp_path / "units.xml"
@@ -147,7 +147,7 @@ def test_run_requires_root_credentials_when_auth_is_enabled(
     assert alone.read_state(*root) == before
 
 
-def test_run_with_allow_dirty_flag_keeps_existing_users_and_roles(
+def test_run_on_a_nonempty_server_keeps_existing_users_and_roles(
     alone: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for arguments in ("role add app", "user add bystander:b", "user grant-role bystander app"):

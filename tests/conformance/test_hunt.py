@@ -116,7 +116,7 @@ def test_invalid_fault_injection_options_are_named_in_the_error(
     assert said in capsys.readouterr().err
 
 
-def test_inherited_environment_variable_is_not_taken_as_proof_of_a_private_namespace(
+def test_namespace_check_does_not_trust_an_inherited_environment_variable(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv(MARK, "mounts network")

@@ -39,7 +39,7 @@ class OverloadedMember:
         return response()
 
 
-def test_workload_doubles_the_ttl_until_the_lease_lasts_long_enough_to_attach_a_key() -> None:
+def test_lease_workload_retries_with_a_longer_ttl_if_the_lease_expires_before_its_key_is_written() -> None:
     member: Any = OverloadedMember()
     assert LeaseWorkload(Cluster([], []), 1, b"").grant_with_key(member, 2) == 8
 

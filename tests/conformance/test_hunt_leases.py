@@ -47,7 +47,7 @@ def test_recorded_history_has_the_expected_violations(name: str, guarantees: lis
     assert [broken.guarantee for broken in violations(recorded(name))] == guarantees
 
 
-def test_recorded_renewal_by_resumed_etcd_leader_is_a_violation_in_strict_mode() -> None:
+def test_renewal_by_a_deposed_leader_after_a_pause_is_a_violation_in_strict_mode() -> None:
     (broken,) = violations(replace(recorded("etcd_pause_leader"), pauses=[]))
     assert broken.guarantee == "lease_revoked"
 
@@ -133,7 +133,7 @@ def test_renewal_of_a_revoked_lease_is_tolerated_only_from_a_member_that_just_re
         pytest.param(Action.TIME_TO_LIVE, 1.0, 2, 3, [], id="time to live during a leader change"),
     ],
 )
-def test_existing_lease_reported_as_missing_is_a_violation_except_in_tolerated_cases(
+def test_reporting_an_existing_lease_as_missing_is_a_violation_unless_the_leader_may_have_changed(
     action: Action, start: float, term: int, later_term: int, expected: list[str]
 ) -> None:
     later = call(Action.READ, start + 1, True, term=later_term)

@@ -58,7 +58,7 @@ def run_hunt(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> Hun
     return verdict
 
 
-def test_plan_runs_each_fault_with_and_without_load_and_all_faults_together() -> None:
+def test_test_plan_covers_each_fault_with_and_without_load_and_then_all_faults_together() -> None:
     plan = replace(PLAN, load="sometimes")
     rounds = list(islice(plan.rounds(), 8))
     assert len({(each.faults, each.load) for each in rounds if len(each.faults) == 1}) == 6
@@ -79,7 +79,7 @@ def test_minimized_command_keeps_only_flags_needed_to_reproduce(shows: Callable[
     assert minimize_plan(PLAN, shows).command() == f"pyetcd conformance hunt --server 'my etcd' {flags}"
 
 
-def test_reproduction_rate_excludes_the_first_failing_round() -> None:
+def test_reproduction_rate_counts_only_the_reruns_of_a_failure() -> None:
     outcomes = iter([True] * 4)
     verdict = run_hunt(SMALL, lambda plan: "kill" in plan.faults and next(outcomes, False))
     assert verdict.finds["durable"].certainty() == "a matter of chance: reproduced in 3 of 10 attempts"

@@ -93,7 +93,7 @@ def test_all_cases_parse_and_have_recorded_responses() -> None:
     assert [case.name for case in cases if not case.recorded] == []
 
 
-def test_each_of_the_30_compatibility_pitfalls_has_a_conformance_case() -> None:
+def test_every_documented_compatibility_pitfall_has_a_conformance_case() -> None:
     found = {path.name[:2] for path in (CASES / "traps").glob("*.txt")}
     assert {f"{number:02}" for number in range(1, 31)} <= found
 

@@ -165,7 +165,7 @@ def test_nonempty_store_is_rejected_and_left_unchanged(
         assert main(["run", "--endpoint", f"http://{official.endpoint}", "--allow-dirty", "--only", "traps/01*"]) == 0
 
 
-def test_other_etcd_version_requires_any_release_flag(
+def test_server_with_another_etcd_version_is_rejected_unless_the_version_check_is_disabled(
     official: EtcdProcess, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def older(body: bytes) -> bytes:

@@ -24,7 +24,7 @@ def test_string_repetition_syntax_is_expanded() -> None:
     assert put == rpc_pb2.PutRequest(key=b"ababab", value=b'x"yx"y')
 
 
-def test_unknown_variable_is_named() -> None:
+def test_error_for_an_unknown_variable_includes_its_name() -> None:
     with pytest.raises(TextError, match=r"\$nobody"):
         expand("lease: $nobody", {})
 

@@ -87,7 +87,7 @@ def test_every_watch_guarantee_is_tested() -> None:
     assert {name for name, _ in STREAM_ERRORS} | {"resumable", "is_create"} == set(GUARANTEES)
 
 
-def test_replay_detects_inconsistent_event_log() -> None:
+def test_checker_detects_an_inconsistent_event_log() -> None:
     assert replay(LOG, {}) == ""
     assert "instead of" in replay({**LOG, 2: (ObservedEvent(2, b"a", False, replace(A1, version=2), None),)}, {})
     assert "the previous value was" in replay({**LOG, 5: (ObservedEvent(5, b"a", False, A4, A2),)}, {})

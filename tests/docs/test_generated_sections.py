@@ -19,7 +19,7 @@ WRITERS = {
 
 
 @pytest.mark.parametrize("program", WRITERS)
-def test_rewrite_replaces_only_the_marked_section(program: str, tmp_path: Path) -> None:
+def test_regenerating_a_page_replaces_only_the_marked_section(program: str, tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     shutil.copy(DOCS / WRITERS[program], page)
     before = page.read_text()
@@ -29,7 +29,7 @@ def test_rewrite_replaces_only_the_marked_section(program: str, tmp_path: Path) 
     assert found and before.startswith(head) and before.endswith(tail)
 
 
-def test_rewrite_fails_and_leaves_the_page_unchanged_without_markers(tmp_path: Path) -> None:
+def test_regenerating_a_page_without_markers_fails_and_leaves_the_page_unchanged(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text("by hand")
     with pytest.raises(ValueError, match=r"make bench.* is missing"):

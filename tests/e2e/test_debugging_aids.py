@@ -83,7 +83,7 @@ def test_http2_header_log_matches_go_format(server: Server) -> None:
     assert line in server.log.read_text()
 
 
-def test_skipped_bootstrap_defrag_logs_same_fields_as_etcd(server: Server, tmp_path: Path) -> None:
+def test_log_line_about_skipped_startup_defragmentation_matches_etcd(server: Server, tmp_path: Path) -> None:
     official = Server([str(require_tool("etcd"))], tmp_path, ["--bootstrap-defrag-threshold-megabytes=1000"])
     official.start()
     official.stop()

@@ -183,7 +183,7 @@ def story_of_members(command: tuple[str, ...], folder: Path) -> Iterator[dict[An
 
 
 @pytest.mark.all
-def test_metrics_sampled_every_hundred_entries_match_etcd(tmp_path: Path) -> None:
+def test_metrics_that_are_updated_only_periodically_match_etcd(tmp_path: Path) -> None:
     official, ours = (
         list(story_of_members(command, tmp_path / name))
         for name, command in (("official", UPSTREAM_ETCD), ("ours", command_under_test()))

@@ -6,7 +6,7 @@ from tests.servers import Server, command_under_test, etcdctl
 from tests.upstream_tools import require_tool
 
 
-def test_key_put_after_open_ended_delete_survives_compaction_and_crash(tmp_path: Path) -> None:
+def test_key_recreated_after_a_range_delete_survives_compaction_and_a_crash(tmp_path: Path) -> None:
     require_tool("etcdctl")
     server = Server(command_under_test(), tmp_path)
 

@@ -104,7 +104,7 @@ def test_lease_revocation_is_proposed_again_only_after_the_first_proposal_fails(
     assert watched.revoked == [ID, ID]
 
 
-def test_uvloop_reads_ready_sockets_within_two_iterations() -> None:
+def test_uvloop_reads_pending_socket_data_within_two_event_loop_iterations() -> None:
     """LeaseRevoker relies on this order when a timer fires while a socket has unread data."""
     order: list[str] = []
 

@@ -198,7 +198,7 @@ def test_compaction_and_hash_during_a_large_entry_leave_the_store_consistent() -
     store.check()
 
 
-def test_revision_from_a_migration_source_is_applied_only_after_a_large_entry_finishes() -> None:
+def test_replicated_revision_waits_until_a_large_raft_entry_has_been_applied() -> None:
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     revision = busy.member.store.revision + 2
@@ -245,7 +245,7 @@ def test_error_during_a_large_entry_crashes_the_member(monkeypatch: pytest.Monke
     assert [type(error) for error in busy.world.crashes] == [DamagedState] and not results
 
 
-def test_slow_batch_continues_in_the_next_loop_iteration() -> None:
+def test_slow_batch_of_entries_is_applied_over_several_event_loop_iterations() -> None:
     """In this test, each clock read advances the time by one millisecond."""
     busy = Busy()
     results = [busy.propose("put", rpc.PutRequest(key=b"a%d" % at)) for at in range(20)]

@@ -177,7 +177,7 @@ def test_a_lease_lasts_its_ttl_after_the_last_renewal_by_an_isolated_leader(is_f
     assert cluster.time >= renewed_at + 3
 
 
-def test_fast_failover_extends_leases_by_two_election_timeouts() -> None:
+def test_leases_are_extended_by_two_election_timeouts_when_a_leader_crash_triggers_an_early_election() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 3)
     isolated_at = cluster.time

@@ -62,7 +62,7 @@ def cells() -> list[tuple[Phase, Event, Phase]]:
 
 
 @pytest.mark.parametrize(("before", "event", "after"), cells())
-def test_event_moves_the_member_to_the_expected_phase(before: Phase, event: Event, after: Phase) -> None:
+def test_each_lifecycle_event_moves_the_member_to_the_expected_state(before: Phase, event: Event, after: Phase) -> None:
     availability = bring(Availability(ignore), before)
     happen(availability, event)
     assert availability.phase is after
@@ -92,7 +92,7 @@ def test_member_is_serving_only_while_it_has_a_leader() -> None:
         assert (world.member.leader, world.member.availability.phase) == (leader, phase)
 
 
-def test_disk_failure_is_retained_after_the_member_stops() -> None:
+def test_disk_error_is_still_reported_after_the_member_stops() -> None:
     assert bring(Availability(ignore), Phase.READ_ONLY).refusal is FULL
     stopping = bring(Availability(ignore), Phase.READ_ONLY)
     stopping.on(Event.STOPPED)

@@ -96,7 +96,9 @@ def test_cutover_checks_preconditions_and_is_reverted_on_failure(
     assert mirror.status()["state"] == "following"
 
 
-def test_migration_with_alarm_fence_survives_crash_and_completes(source: Server, mirror: Mirror) -> None:
+def test_migration_that_blocks_writes_with_an_alarm_survives_a_crash_and_completes(
+    source: Server, mirror: Mirror
+) -> None:
     """Reverse replication resumes after a kill. After completion, the directory starts as an ordinary member."""
     assert run_subcommand("verify", mirror.data_dir)["passed"]
     report = run_subcommand("cutover", mirror.data_dir, "--fence", "corrupt")

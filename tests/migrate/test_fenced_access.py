@@ -19,7 +19,9 @@ def source(source: Server) -> Server:
     return source
 
 
-def test_fence_password_is_stored_only_in_owner_readable_file(source: Server, mirror: Mirror) -> None:
+def test_root_password_created_during_cutover_is_stored_only_in_an_owner_readable_file(
+    source: Server, mirror: Mirror
+) -> None:
     file = mirror.data_dir / "migrate" / "old-cluster-root-password"
     assert run_subcommand("verify", mirror.data_dir)["passed"]
     reports = [run_subcommand("cutover", mirror.data_dir)]
@@ -36,7 +38,9 @@ def test_fence_password_is_stored_only_in_owner_readable_file(source: Server, mi
 
 
 @pytest.mark.parametrize("way_back", ["rollback", "stop"])
-def test_unfencing_restores_auth_settings_of_old_cluster(source: Server, mirror: Mirror, way_back: str) -> None:
+def test_unblocking_writes_restores_the_auth_settings_of_the_old_cluster(
+    source: Server, mirror: Mirror, way_back: str
+) -> None:
     assert run_subcommand("verify", mirror.data_dir)["passed"]
     run_subcommand("cutover", mirror.data_dir)
     report = run_subcommand(way_back, mirror.data_dir, *(("--complete", "--unfence") if way_back == "stop" else ()))

@@ -97,7 +97,7 @@ def status(data_dir: Path) -> dict[str, Any]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("how", ["SIGTERM", "SIGINT", "SIGHUP", "stop"])
-def test_graceful_stop_during_cutover_unfences_source_and_reports_it(
+def test_graceful_stop_during_cutover_unblocks_writes_to_the_source_and_reports_it(
     mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor, how: str
 ) -> None:
     said = cut_over(mirror, gate, beside)
@@ -114,7 +114,7 @@ def test_graceful_stop_during_cutover_unfences_source_and_reports_it(
     assert status(mirror.data_dir)["state"] == "following"
 
 
-def test_failed_unfence_is_reported_at_exit_and_by_later_commands(
+def test_failure_to_unblock_the_source_is_reported_at_exit_and_by_later_commands(
     mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor
 ) -> None:
     gate.key.unlink()
@@ -137,7 +137,7 @@ def test_failed_unfence_is_reported_at_exit_and_by_later_commands(
     assert status(mirror.data_dir)["stderr"] == ""
 
 
-def test_any_command_unfences_the_source_after_sigkill(
+def test_any_migrate_command_unblocks_writes_to_the_source_after_sigkill(
     mirror: Mirror,
     source: Server,
     gate: Gate,
@@ -171,7 +171,7 @@ def test_any_command_unfences_the_source_after_sigkill(
 
 
 @pytest.mark.all
-def test_command_removes_auth_fence_after_crash_without_stored_password(tmp_path: Path) -> None:
+def test_source_is_unblocked_after_a_crash_even_if_no_password_was_stored(tmp_path: Path) -> None:
     """Authentication was already enabled. The fence has revoked permissions, and no process knows a password."""
     require_tool("etcd")
     source = upstream_server(tmp_path / "source")
@@ -214,7 +214,7 @@ def may_write(source: Server, name: str) -> bool:
     return True
 
 
-def test_status_unfences_source_recorded_in_older_state_file(
+def test_status_command_unblocks_a_source_recorded_in_an_older_state_file(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     closed, journal = tmp_path / "closed", tmp_path / "migrate" / "state.json"
@@ -257,6 +257,6 @@ def test_stop_ends_the_process_during_the_initial_copy(tmp_path: Path) -> None:
         stop_process(mirror.data_dir)
 
 
-def test_status_without_migration_prints_no_fence_warning(tmp_path: Path) -> None:
+def test_status_without_a_migration_does_not_warn_about_a_blocked_source(tmp_path: Path) -> None:
     done = subprocess.run([*command_under_test(), "migrate", "status", f"--data-dir={tmp_path}"], capture_output=True)
     assert done.stderr.decode() == f"Error: no migration found in {tmp_path}\n"

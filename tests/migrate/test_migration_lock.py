@@ -92,7 +92,7 @@ def test_stale_migration_lock_can_be_removed_with_suggested_command(
 
 @pytest.mark.all
 @pytest.mark.parametrize("unfence", [True, False])
-def test_completing_a_migration_releases_the_lock_except_on_an_old_cluster_that_stays_fenced(
+def test_completing_a_migration_releases_its_lock_unless_the_old_cluster_stays_read_only(
     source: Server, rivals: tuple[Mirror, Mirror], unfence: bool
 ) -> None:
     first, _ = rivals

@@ -98,7 +98,9 @@ def test_nospace_alarm_blocks_cutover_and_rollback(source: Server, mirror: Mirro
         ({"dbSize": 9, "dbSizeQuota": 0}, []),
     ],
 )
-def test_member_status_is_translated_into_problems(status: dict[str, Any], says: list[str]) -> None:
+def test_alarms_and_a_missing_leader_in_a_member_status_are_reported_as_problems(
+    status: dict[str, Any], says: list[str]
+) -> None:
     found = find_problems(rpc.StatusResponse(**status))
     assert len(found) == len(says)
     assert all(text.startswith(start) for text, start in zip(found, says, strict=True))
@@ -134,7 +136,7 @@ def test_failed_preconditions_are_retried_only_if_all_are_temporary() -> None:
     )
 
 
-def test_migration_lock_seen_in_the_mirror_counts_as_a_temporary_precondition_failure() -> None:
+def test_cutover_waits_briefly_if_another_migration_appears_to_hold_the_lock() -> None:
     """The source deletes the previous process's lock before the deletion reaches the mirror."""
     health = SimpleNamespace(here=[], there=[], claimed="another migration holds the lock")
     follower = SimpleNamespace(lag=SimpleNamespace(revisions=0, seconds=0.0))

@@ -37,7 +37,7 @@ class Sides:
         Rollback(*sides, max_lag=10, max_pause=max_pause).run()
 
 
-def test_reverted_rollback_stops_reverse_replication_before_restarting_it() -> None:
+def test_aborted_rollback_never_runs_two_reverse_replication_threads() -> None:
     """Otherwise two replicators would write to the old cluster."""
     sides = Sides(lambda: None)
     with pytest.raises(MigrateError, match=r"undone after .* exceeded --max-pause"):

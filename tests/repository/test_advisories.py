@@ -7,7 +7,7 @@ import re
 from tests.upstream_tools import ROOT
 
 
-def test_every_test_named_for_an_advisory_exists() -> None:
+def test_every_test_cited_for_a_security_advisory_exists() -> None:
     named = re.findall(r"`(tests/[\w/]+\.py)::(\w+)`", (ROOT / "docs/concepts/security.md").read_text())
     assert len(named) > 20
     missing = [name for path, name in named if f"def {name}(" not in (ROOT / path).read_text()]

@@ -166,7 +166,7 @@ def test_every_package_is_assigned_to_a_layer() -> None:
     assert not missing, f"these packages have no layer: {missing}. Add them to LAYERS."
 
 
-def test_imports_follow_layers_and_core_does_no_io(edges: list[ImportEdge]) -> None:
+def test_modules_import_only_from_lower_layers_and_core_modules_do_no_io(edges: list[ImportEdge]) -> None:
     wrong = [f"{a.where}: {a.package} must not import {a.target}" for a in edges if violates_layering(a)]
     assert not wrong, "\n".join(wrong)
 

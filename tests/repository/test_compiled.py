@@ -44,7 +44,7 @@ def test_compiled_module_list_includes_core_modules(compiled: set[str]) -> None:
     assert {"pyetcd.state.mvcc.store", "pyetcd.transport.http2.connection", "pyetcd.version"} <= compiled
 
 
-def test_no_interpreted_class_extends_a_compiled_class(compiled: set[str]) -> None:
+def test_no_plain_python_class_inherits_from_a_class_compiled_by_mypyc(compiled: set[str]) -> None:
     """Such a class cannot be created. Add its module to the compiled modules."""
     modules = [_name(path.relative_to(ROOT)) for path in (ROOT / "pyetcd").rglob("*.py")]
     wrong = [
@@ -70,7 +70,7 @@ def test_exception_variable_is_not_reused_for_another_type(compiled: set[str]) -
     assert wrong == []
 
 
-def test_compiled_generators_do_not_rely_on_cleanup_blocks(compiled: set[str]) -> None:
+def test_generators_compiled_by_mypyc_do_not_use_finally_or_with_blocks(compiled: set[str]) -> None:
     """An abandoned compiled generator never runs its ``finally``. A Reader is exempt because it closes when freed."""
     wrong = [
         f"{module}.{function.name}"
@@ -83,7 +83,7 @@ def test_compiled_generators_do_not_rely_on_cleanup_blocks(compiled: set[str]) -
     assert wrong == []
 
 
-def test_compiled_generator_expressions_are_consumed_immediately(compiled: set[str]) -> None:
+def test_generator_expressions_compiled_by_mypyc_are_consumed_immediately(compiled: set[str]) -> None:
     """mypyc turns a generator expression into a list, so incremental work runs in one event loop iteration.
 
     This can stall a leader that sends a million keys for six seconds. Use ``yield``, map() or filter() instead.

@@ -33,7 +33,7 @@ def test_report_gives_a_reason_for_every_failing_case() -> None:
     assert "| because | `TestA` |" in text and f"| {report.UNEXPLAINED} | `TestB` |" in text
 
 
-def test_selected_and_excluded_upstream_tests_are_disjoint_and_no_failure_reason_is_unused() -> None:
+def test_lists_of_selected_and_excluded_upstream_tests_are_consistent() -> None:
     chosen, excluded = lists.read(lists.SELECTED), lists.read(lists.LEFT_OUT)
     names = [(line.suite, line.case) for line in [*chosen, *excluded]]
     assert len(names) == len(set(names)) and len(chosen) > 500

@@ -18,7 +18,7 @@ from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped_cluster import TICK, SteppedCluster
 
 
-def test_write_to_an_isolated_follower_gets_a_different_timeout_error_once_the_leader_is_lost() -> None:
+def test_timeout_error_on_an_isolated_follower_depends_on_whether_a_leader_was_known() -> None:
     cluster = SteppedCluster()
     follower = cluster.third
     cluster.isolated = {3}
@@ -80,9 +80,7 @@ def test_shutdown_transfers_leadership_to_the_longest_connected_voter_only_on_th
 
 
 @pytest.mark.parametrize(("active", "ticks"), [(1, 0), (2, 8)])
-def test_starting_member_shortens_its_first_election_timeout_once_two_peers_are_connected(
-    active: int, ticks: int
-) -> None:
+def test_first_election_starts_sooner_once_two_peers_are_connected(active: int, ticks: int) -> None:
     ticked: list[None] = []
     connected = {id: SimpleNamespace(status=SimpleNamespace(active_since=1.0)) for id in range(active)}
     peers: Any = SimpleNamespace(

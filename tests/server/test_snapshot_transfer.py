@@ -257,7 +257,7 @@ def test_a_snapshot_that_raft_ignores_is_removed(receiver: Receiver) -> None:
     assert receiver.names_after_cleanup() == []
 
 
-def test_a_snapshot_that_raft_accepts_is_kept_until_its_index_is_applied(receiver: Receiver) -> None:
+def test_accepted_snapshot_file_is_kept_until_it_has_been_installed(receiver: Receiver) -> None:
     assert receiver.receive(9) is None
     receiver.member.commit_index = 9
     assert receiver.names_after_cleanup()

@@ -17,7 +17,7 @@ COMMON = {
 
 
 @pytest.mark.parametrize("name", MUTATIONS)
-def test_injected_bug_patches_existing_methods_and_restores_them_afterward(name: str) -> None:
+def test_bug_injection_patches_existing_methods_and_restores_them_afterward(name: str) -> None:
     originals = [getattr(owner, method) for owner, method, _ in MUTATIONS[name]()]
     with planted(name):
         pass

@@ -25,7 +25,7 @@ def test_follower_restarts_after_power_loss_while_writing_entries_with_their_com
     )
 
 
-def test_proposal_added_late_to_a_batch_gets_its_full_timeout(tmp_path: Path) -> None:
+def test_request_that_joins_an_existing_batch_still_gets_its_full_timeout(tmp_path: Path) -> None:
     """``d`` arrives 0.6 s before the other proposals of its batch time out."""
     batch = "put a 1; put a 2 together; put b 2; wait 0; put c 3; wait 6.8; put d 4"
     run_script(f"slow-disk 6.9; put z 0; wait 10; {batch}; wait 9", tmp_path / "world")
@@ -59,7 +59,7 @@ def test_member_does_not_acknowledge_entries_after_wal_write_fails(tmp_path: Pat
     run_script("members 5; add 6 learner on=3; break-disk 1 on=4; wait 0.1; crash on=4; start on=4", tmp_path / "world")
 
 
-def test_wal_failure_on_the_leader_does_not_report_a_possibly_replicated_write_as_definitely_failed(
+def test_write_has_an_unknown_outcome_if_the_leader_wal_fails_after_replication_began(
     tmp_path: Path,
 ) -> None:
     """The followers may already have the entry."""
@@ -85,7 +85,7 @@ def test_leader_removal_in_two_member_cluster_survives_message_loss(tmp_path: Pa
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_last_member_remembers_peer_removal_after_power_loss(seed: int, tmp_path: Path) -> None:
+def test_removal_of_the_only_other_member_survives_power_loss(seed: int, tmp_path: Path) -> None:
     """Otherwise it would wait forever for the vote of the removed member."""
     require_raft_extension()
     removal = "lead 1 on=2; wait 1; remove 2 on=1; wait 0.05"
@@ -95,7 +95,7 @@ def test_last_member_remembers_peer_removal_after_power_loss(seed: int, tmp_path
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_member_that_learned_of_removal_late_remembers_it_after_power_loss(seed: int, tmp_path: Path) -> None:
+def test_membership_change_applied_during_catch_up_survives_power_loss(seed: int, tmp_path: Path) -> None:
     """Member 3 gets the removal and its commit in one message. Later only 2 and 3 are running, and only 3 can win."""
     require_raft_extension()
     removal = "wait 1; isolate 3; remove 4 on=1; wait 2; heal-network; wait 0.15"

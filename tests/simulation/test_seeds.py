@@ -26,7 +26,7 @@ def test_random_single_node_simulations_keep_invariants(seeds: range) -> None:
     assert not first_failure(script, seeds)
 
 
-def test_same_script_gives_same_simulation(tmp_path: Path) -> None:
+def test_simulation_is_deterministic_for_the_same_steps(tmp_path: Path) -> None:
     for seed in (1, 2, 3):
         text = "\n".join(script(seed))
         one, other = (run_script(text, tmp_path / f"{seed}-{time}") for time in (1, 2))
@@ -66,7 +66,7 @@ def test_simulation_detects_wal_truncated_before_database_flush(monkeypatch: pyt
     assert first_violation(script, SEEDS)
 
 
-def test_simulation_detects_startup_that_trusts_unsynced_wal(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_a_bug_that_skips_syncing_the_wal_at_startup(monkeypatch: pytest.MonkeyPatch) -> None:
     """After kill -9, the last record can still be read, but a later power loss can remove it."""
     monkeypatch.setattr(SegmentWriter, "continue_at", lambda tail, offset: None)
     assert first_violation(script, SEEDS)

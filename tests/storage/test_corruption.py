@@ -122,7 +122,7 @@ def test_flipped_byte_is_detected_or_does_not_affect_the_result(
         backend.abandon()
 
 
-def test_loading_a_corrupt_table_raises_damaged_state(good: Path, tmp_path: Path) -> None:
+def test_loading_a_corrupt_sst_file_raises_a_corruption_error(good: Path, tmp_path: Path) -> None:
     shutil.copytree(good, path := tmp_path / "state")
     flip(table_of(path), 200_000)
     with pytest.raises(DamagedState, match=r"cannot read the database in .* offset"):
@@ -146,7 +146,7 @@ def test_compaction_stops_at_a_corrupt_block_without_skipping_it(good: Path, tmp
     backend.abandon()
 
 
-def test_rewriting_corrupt_tables_fails_and_later_writes_are_rejected(good: Path, tmp_path: Path) -> None:
+def test_defragmenting_corrupt_sst_files_fails_and_later_writes_are_rejected(good: Path, tmp_path: Path) -> None:
     shutil.copytree(good, path := tmp_path / "state")
     flip(table_of(path), 200_000)
     backend = RocksBackend(str(path))

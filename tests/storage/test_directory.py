@@ -26,7 +26,7 @@ def mode(path: str | Path) -> int:
     return stat.S_IMODE(os.stat(path).st_mode)
 
 
-def test_a_new_directory_has_etcds_layout_and_permissions(tmp_path: Path) -> None:
+def test_new_data_directory_has_the_same_layout_and_permissions_as_in_etcd(tmp_path: Path) -> None:
     directory = DataDirectory(str(tmp_path / "a" / "default.etcd"))
     assert directory.is_new
     assert sorted(os.listdir(directory.path)) == ["member"]
@@ -106,7 +106,7 @@ def test_directory_lock_survives_exec_and_is_released_on_kill(tmp_path: Path) ->
     os.close(lock_directory(str(tmp_path)))
 
 
-def test_lock_holder_lookup_retries_when_the_kernel_lock_list_is_incomplete(tmp_path, monkeypatch):
+def test_lookup_of_the_lock_owner_is_retried_when_proc_locks_is_incomplete(tmp_path, monkeypatch):
     held = lock_directory(str(tmp_path))
     incomplete, read = [[]], directory_module._listed_locks
     monkeypatch.setattr(directory_module, "_listed_locks", lambda: incomplete.pop() if incomplete else read())
@@ -114,7 +114,7 @@ def test_lock_holder_lookup_retries_when_the_kernel_lock_list_is_incomplete(tmp_
     os.close(held)
 
 
-def test_create_wal_does_not_delete_unrelated_files_or_a_wal_with_entries(tmp_path: Path) -> None:
+def test_creating_a_wal_does_not_delete_unrelated_files_or_existing_entries(tmp_path: Path) -> None:
     """A mistyped --wal-dir must not cause data loss."""
     create_wal(str(tmp_path / "other"), b"m")
     log = OfflineWal(read_wal(str(tmp_path / "other")), Files())

@@ -19,7 +19,7 @@ from pyetcd.storage.wal_reader import CorruptWal, read_wal
 pytestmark = pytest.mark.usefixtures("process_exit")
 
 
-def test_data_directory_is_tracked_after_rename(tmp_path: Path) -> None:
+def test_open_data_directory_stays_usable_after_it_is_renamed(tmp_path: Path) -> None:
     directory = DataDirectory(str(tmp_path / "data"))
     create_wal(directory.wal, b"m")
     assert not directory.relocation_error
@@ -34,7 +34,7 @@ def test_data_directory_is_tracked_after_rename(tmp_path: Path) -> None:
     assert not os.listdir(tmp_path / "data")
 
 
-def test_moved_directory_is_not_modified_when_proc_is_unavailable(
+def test_moved_directory_is_not_modified_on_systems_without_procfs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without /proc, only paths are available, so the path is checked before every write."""

@@ -130,7 +130,7 @@ def test_changed_byte_is_reported_with_file_and_offset(tmp_path: Path) -> None:
     assert len(offsets) >= 5
 
 
-def test_lost_sector_before_committed_entries_is_corruption_not_a_torn_write(tmp_path: Path) -> None:
+def test_missing_sector_followed_by_committed_entries_is_reported_as_corruption(tmp_path: Path) -> None:
     """Each sector after the first entry is tried. Only a loss in the last two writes may look like a power loss."""
     log = SteppedLog(tmp_path / "wal", segment_size=SEGMENT)
     starts = []
@@ -278,7 +278,7 @@ def test_failed_segment_preallocation_frees_its_space(tmp_path: Path) -> None:
     log.close()
 
 
-def test_failed_wal_creation_leaves_no_wal_or_a_blank_wal(tmp_path: Path) -> None:
+def test_failed_wal_creation_leaves_either_no_wal_or_an_empty_wal(tmp_path: Path) -> None:
     failures = 0
     for fatal in range(1, 6):
         try:
@@ -292,7 +292,7 @@ def test_failed_wal_creation_leaves_no_wal_or_a_blank_wal(tmp_path: Path) -> Non
     assert failures >= 4
 
 
-def test_unsafe_no_fsync_never_syncs(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_wal_is_never_synced_with_the_unsafe_no_fsync_flag(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     def refuse(*_: object) -> None:
         raise AssertionError("synced")
 
@@ -304,7 +304,9 @@ def test_unsafe_no_fsync_never_syncs(monkeypatch: pytest.MonkeyPatch, tmp_path: 
     assert len(log.read().entries) == 40
 
 
-def test_writes_are_completed_and_synced_without_rwf_dsync(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_writes_are_completed_and_synced_if_the_kernel_has_no_synchronous_write_flag(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     """The simulated kernel has no RWF_DSYNC and makes short writes."""
     calls: list[str] = []
     fdatasync, pwrite = os.fdatasync, os.pwrite

@@ -167,7 +167,7 @@ def test_a_term_that_decreases_within_the_log_is_corruption(tmp_path: Path, firs
         log.read()
 
 
-def test_overwritten_entries_stay_discarded_when_recovery_starts_after_their_replacement(tmp_path: Path) -> None:
+def test_overwritten_entries_are_not_replayed_when_recovery_starts_from_a_later_index(tmp_path: Path) -> None:
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 40), state=HardState(2, 0, 0))
     log.save(*entries(3, 3, 4), state=HardState(3, 0, 2))
@@ -185,7 +185,7 @@ def test_stale_entries_imported_by_an_earlier_pyetcd_version_are_discarded_on_re
 
 
 @pytest.mark.parametrize(("commit", "later"), [(6, []), (4, entries(3, 7, 8))])
-def test_recovery_keeps_entries_after_a_snapshot_record_whose_term_is_newer_than_its_entry(commit, later, tmp_path):
+def test_recovery_keeps_later_entries_if_a_snapshot_record_has_a_newer_term_than_the_log(commit, later, tmp_path):
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 6), state=HardState(2, 0, 0))
     log.save(*later, state=HardState(3, 0, commit))

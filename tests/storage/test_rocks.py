@@ -193,7 +193,7 @@ except DiskFailure as error:
 """
 
 
-def test_full_disk_raises_disk_failure_on_every_later_write(tmp_path: Path) -> None:
+def test_every_write_fails_after_the_disk_has_been_full(tmp_path: Path) -> None:
     assert resource.RLIMIT_FSIZE
     run = subprocess.run(
         [sys.executable, "-c", FULL_DISK, str(tmp_path)], capture_output=True, text=True, timeout=60, check=False
@@ -224,7 +224,7 @@ def test_database_size_is_counted_in_pages_and_survives_a_restart(tmp_path: Path
     backend.close()
 
 
-def test_deleting_rows_with_known_values_reduces_the_size_in_use(tmp_path: Path) -> None:
+def test_deleting_rows_reduces_the_reported_database_size_in_use(tmp_path: Path) -> None:
     backend = RocksBackend(str(tmp_path))
     empty = backend.size_in_use()
     for n in range(1000):

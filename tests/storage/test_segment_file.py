@@ -35,7 +35,7 @@ def made(path: Path, size: int, pieces: dict[int, bytes]) -> Path:
         (MB, {MB + 5: b"behind what was reserved"}),
     ],
 )
-def test_read_segment_returns_the_file_contents(tmp_path: Path, size: int, pieces: dict[int, bytes]) -> None:
+def test_reading_a_wal_segment_returns_the_file_contents(tmp_path: Path, size: int, pieces: dict[int, bytes]) -> None:
     path = made(tmp_path / "segment", size, pieces)
     found = read_segment(str(path))
     assert found[:] == path.read_bytes()

@@ -137,7 +137,7 @@ def test_membership_change_commit_is_persisted_before_it_is_acknowledged(stepped
     assert log.read().entries[1:] == [Entry(2, 2, EntryType.CONF_CHANGE, b"cc"), value(3)]
 
 
-def test_a_log_without_entries_is_blank(stepped: OpenLog) -> None:
+def test_wal_without_entries_is_reported_as_empty(stepped: OpenLog) -> None:
     assert stepped().contents.is_blank
 
 
@@ -197,7 +197,7 @@ def test_commit_index_update_is_deferred_to_the_next_synced_write(stepped: OpenL
     assert log.read().hard_state == HardState(2, 7, 2)
 
 
-def test_full_segments_are_rotated_and_chained(stepped: OpenLog) -> None:
+def test_full_wal_segments_are_rotated_and_continue_the_checksum(stepped: OpenLog) -> None:
     log = stepped()
     for start in range(1, 400, 10):
         log.save(*(value(index) for index in range(start, start + 10)), state=HardState(2, 7, start - 1))
@@ -265,7 +265,9 @@ def test_obsolete_segments_are_deleted_until_the_max_wals_limit_is_met(stepped: 
         log.read(0)
 
 
-def test_save_snapshot_writes_the_record_the_snap_file_and_the_commit_index(stepped: OpenLog, tmp_path: Path) -> None:
+def test_saving_a_snapshot_writes_a_wal_record_a_snap_file_and_the_commit_index(
+    stepped: OpenLog, tmp_path: Path
+) -> None:
     log = stepped()
     log.save(value(1), value(2), state=HardState(2, 7, 0))
     log.save(state=HardState(2, 7, 2), must_sync=False)

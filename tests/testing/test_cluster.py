@@ -38,7 +38,7 @@ def test_member_clients_are_closed_with_the_cluster() -> None:
             client.get("a")
 
 
-def test_advance_moves_the_clock_of_all_members() -> None:
+def test_advancing_the_test_clock_affects_all_members() -> None:
     with EtcdCluster(3) as cluster:
         client = cluster.client()
         client.put("a", "1", lease=client.lease(HOUR))
@@ -48,7 +48,7 @@ def test_advance_moves_the_clock_of_all_members() -> None:
         assert client.get("a") is None
 
 
-def test_change_leader_transfers_leadership() -> None:
+def test_leader_change_fault_transfers_leadership() -> None:
     with EtcdCluster(3) as cluster:
         before = cluster.leader
         before.faults.change_leader()
@@ -57,7 +57,7 @@ def test_change_leader_transfers_leadership() -> None:
             before.faults.change_leader()
 
 
-def test_no_leader_fault_partitions_one_member() -> None:
+def test_leader_loss_fault_partitions_one_member() -> None:
     with EtcdCluster(3) as cluster, Raw(cluster.leader.endpoint) as lonely:
         cut_off = cluster.leader
         with cut_off.faults.no_leader():

@@ -62,7 +62,7 @@ def test_server_runs_inside_asyncio_test() -> None:
 
 
 @pytest.mark.parametrize(("release", "version"), [("3.5", "3.5.33"), ("3.6", "3.6.14"), ("3.7", "3.7.1")])
-def test_release_option_sets_reported_version(release: str, version: str) -> None:
+def test_server_reports_the_etcd_version_that_the_test_selects(release: str, version: str) -> None:
     with Etcd(release=release) as etcd:
         assert ask(etcd, "/version")["etcdserver"] == version
 

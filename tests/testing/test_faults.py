@@ -43,7 +43,7 @@ def test_advancing_the_clock_expires_only_leases_whose_ttl_has_elapsed(etcd: Etc
     assert [lease.ID for lease in left.leases] == [5000]
 
 
-def test_no_leader_fault_fails_requests_until_it_ends(etcd: Etcd, raw: Raw) -> None:
+def test_leader_loss_fault_fails_requests_until_it_ends(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a", HAS_LEADER)
     with etcd.faults.no_leader():
         assert error_message(raw.put("a", metadata=HAS_LEADER)) == "etcdserver: no leader"
@@ -61,7 +61,7 @@ def test_no_leader_fault_fails_requests_until_it_ends(etcd: Etcd, raw: Raw) -> N
     assert raw.get("a").result().kvs[0].value == b"3"
 
 
-def test_change_leader_increments_the_term(etcd: Etcd, raw: Raw) -> None:
+def test_leader_change_fault_increments_the_term(etcd: Etcd, raw: Raw) -> None:
     term = raw.get("a").result().header.raft_term
     etcd.faults.change_leader()
     assert raw.put("a").result().header.raft_term == term + 1
@@ -82,7 +82,7 @@ def test_full_disk_fault_fails_writes_but_not_reads(etcd: Etcd, raw: Raw) -> Non
     raw.put("a").result()
 
 
-def test_compact_fault_removes_old_revisions(etcd: Etcd, raw: Raw) -> None:
+def test_compaction_fault_removes_old_revisions(etcd: Etcd, raw: Raw) -> None:
     raw.put("a", "2").result()
     for _ in range(2):
         etcd.faults.compact()
@@ -90,14 +90,14 @@ def test_compact_fault_removes_old_revisions(etcd: Etcd, raw: Raw) -> None:
     assert raw.get("a").result().kvs[0].value == b"2"
 
 
-def test_cancel_watches_fault_reports_compaction(etcd: Etcd, raw: Raw) -> None:
+def test_watch_cancellation_fault_reports_a_compaction_to_watchers(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a")
     etcd.faults.cancel_watches()
     response = next(watch)
     assert (response.canceled, response.compact_revision) == (True, 2)
 
 
-def test_late_progress_fault_withholds_progress_notifications(etcd: Etcd, raw: Raw) -> None:
+def test_delayed_progress_fault_withholds_watch_progress_notifications(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a")
     with etcd.faults.late_progress():
         watch.ask_progress()
@@ -108,7 +108,7 @@ def test_late_progress_fault_withholds_progress_notifications(etcd: Etcd, raw: R
     assert next(watch).header.revision == 3
 
 
-def test_cut_connections_fault_fails_open_streams(etcd: Etcd, raw: Raw) -> None:
+def test_disconnect_fault_fails_open_streams(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a")
     etcd.faults.cut_connections()
     with pytest.raises(grpc.RpcError) as cut:
@@ -118,7 +118,7 @@ def test_cut_connections_fault_fails_open_streams(etcd: Etcd, raw: Raw) -> None:
         another.put("a").result()
 
 
-def test_expire_tokens_fault_invalidates_auth_tokens() -> None:
+def test_token_expiry_fault_invalidates_auth_tokens() -> None:
     with Etcd(password="secret") as etcd, Raw(etcd.endpoint) as raw:
         login = rpc.AuthenticateRequest(name="root", password="secret")
         token = raw.start("Auth/Authenticate", login, rpc.AuthenticateResponse).result().token
@@ -128,7 +128,7 @@ def test_expire_tokens_fault_invalidates_auth_tokens() -> None:
         assert etcd.client().put("a", "2") == 3
 
 
-def test_lose_answer_fault_applies_write_but_fails_request(etcd: Etcd, raw: Raw) -> None:
+def test_lost_response_fault_applies_the_write_but_fails_the_request(etcd: Etcd, raw: Raw) -> None:
     etcd.faults.lose_answer("Put")
     raw.get("a").result()
     assert raw.put("a", "2").exception().code() is grpc.StatusCode.UNAVAILABLE
@@ -136,7 +136,7 @@ def test_lose_answer_fault_applies_write_but_fails_request(etcd: Etcd, raw: Raw)
         assert another.get("a").result().kvs[0].value == b"2"
 
 
-def test_refuse_fault_fails_request_without_applying_it(etcd: Etcd, raw: Raw) -> None:
+def test_rejection_fault_fails_the_request_without_applying_it(etcd: Etcd, raw: Raw) -> None:
     etcd.faults.refuse(errors.TooManyRequests(), "Put")
     assert error_message(raw.put("a", "2")) == "etcdserver: too many requests"
     assert raw.get("a").result().kvs[0].value == b"1"

@@ -85,7 +85,7 @@ def test_server_stops_after_fork_with_many_open_descriptors() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
-def test_cut_connections_works_while_forked_child_is_alive() -> None:
+def test_disconnect_fault_works_while_a_forked_child_is_alive() -> None:
     with Etcd() as etcd, socket.create_connection(("127.0.0.1", etcd.port), 60) as connection:
         etcd.client().put("a", "1")  # ensures that the server has accepted the earlier connection
         with living_child():
@@ -109,7 +109,7 @@ def test_closing_server_in_child_does_not_stop_it_in_parent() -> None:
     os.close(write)
 
 
-def test_child_exit_keeps_directories_of_parent() -> None:
+def test_forked_child_does_not_delete_the_data_directories_of_its_parent_on_exit() -> None:
     """The child runs Python's exit handlers, like a worker that calls sys.exit()."""
     process = EtcdProcess()
     with Etcd(tls=True) as etcd:

@@ -76,7 +76,7 @@ def test_etcd_fixture_is_fresh_for_each_test(tmp_path: Path) -> None:
 
 
 @pytest.mark.all
-def test_etcd_release_option_parametrizes_tests(tmp_path: Path) -> None:
+def test_tests_run_once_for_each_selected_etcd_version(tmp_path: Path) -> None:
     output = run(tmp_path, "def test_it(etcd, etcd_release): print(etcd_release)", "--etcd-release=3.5,3.7", "-v")
     assert "test_it[3.5] PASSED" in output and "test_it[3.7] PASSED" in output
 

@@ -52,14 +52,14 @@ def test_health_check_without_a_leader_fails_unless_it_is_serializable() -> None
     assert answer.startswith("HTTP/1.1 200 ")
 
 
-def test_version_endpoint_reports_not_decided_before_the_cluster_version_is_set() -> None:
+def test_version_endpoint_shows_a_placeholder_until_the_cluster_version_is_set() -> None:
     member = FakeMember()
     member.cluster_version = member.storage_version = None
     answer, _ = send_request(member, "GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
     assert answer.endswith('{"etcdserver":"3.7.1","etcdcluster":"not_decided","storage":"unknown"}')
 
 
-def test_learner_is_not_ready() -> None:
+def test_readyz_endpoint_fails_on_a_learner() -> None:
     member = FakeMember()
     member.is_learner = True
     answer, _ = send_request(member, "GET /readyz/non_learner HTTP/1.1\r\nHost: a\r\n\r\n")

@@ -59,7 +59,7 @@ def test_plaintext_passwords_never_reach_the_wal(world: AuthWorld) -> None:
     assert added.password == "" and is_password(secrets[0].encode(), b64decode(added.hashedPassword))
 
 
-def test_entries_record_the_user_and_auth_revision(world: AuthWorld) -> None:
+def test_raft_entries_record_the_user_and_auth_revision(world: AuthWorld) -> None:
     world.call("KV/Put", rpc.PutRequest(key=b"a"), user="u")
     world.call("KV/Put", rpc.PutRequest(key=b"a"))
     revision = world.auth.revision
@@ -225,7 +225,7 @@ def test_role_changes_apply_immediately_to_existing_tokens(world: AuthWorld) -> 
     assert world.call("KV/Range", get, user="u").count == 0
 
 
-def test_in_flight_write_fails_with_old_auth_revision_when_roles_change(world: AuthWorld) -> None:
+def test_write_fails_if_roles_change_before_the_write_is_applied(world: AuthWorld) -> None:
     """The write is proposed at one auth revision and applied at the next."""
     change = world.start("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="another"), user="root")
     put = world.start("KV/Put", rpc.PutRequest(key=b"a"), user="u")
@@ -235,7 +235,7 @@ def test_in_flight_write_fails_with_old_auth_revision_when_roles_change(world: A
     assert world.call("KV/Put", rpc.PutRequest(key=b"a"), user="u").header.revision == 2
 
 
-def test_in_flight_write_fails_with_empty_user_when_auth_is_enabled(world: AuthWorld) -> None:
+def test_anonymous_write_fails_if_auth_is_enabled_before_the_write_is_applied(world: AuthWorld) -> None:
     world.must("Auth/AuthDisable")
     enable = world.start("Auth/AuthEnable")
     put = world.start("KV/Put", rpc.PutRequest(key=b"a"))

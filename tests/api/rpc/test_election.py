@@ -59,7 +59,7 @@ def test_canceled_campaign_deletes_its_key() -> None:
     assert standing.hub.watcher_count == 0
 
 
-def test_candidate_wins_even_after_its_lease_is_revoked() -> None:
+def test_waiting_campaign_call_succeeds_as_in_etcd_even_if_its_lease_was_revoked() -> None:
     """etcd also does not check the lease again."""
     standing = ConcurrencyMember()
     first, second = standing.campaign(1), standing.campaign(2)
@@ -80,7 +80,7 @@ def test_missing_or_stale_leader_key_cannot_proclaim_or_resign() -> None:
     assert standing.keys() == [b"e/1"]
 
 
-def test_proclaim_grants_a_new_lease_if_the_leader_key_has_no_lease() -> None:
+def test_proclaim_request_without_a_lease_id_grants_a_new_lease() -> None:
     standing = ConcurrencyMember()
     leader = standing.campaign(1, b"one").sent[0].leader
     leader.lease = 0

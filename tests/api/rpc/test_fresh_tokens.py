@@ -68,7 +68,9 @@ def next_token(world: AuthWorld) -> tuple[tuple[bytes, bytes], ...]:
 
 
 @pytest.mark.parametrize(("method", "request_"), CALLS, ids=[name for name, _ in CALLS])
-def test_request_waits_until_its_token_is_applied(method: str, request_: Any, behind: Behind) -> None:
+def test_request_waits_until_the_member_has_applied_the_entry_that_created_its_auth_token(
+    method: str, request_: Any, behind: Behind
+) -> None:
     call = behind.start(method, request_, headers=next_token(behind))
     assert (call.sent, call.status) == ([], None)
     behind.settle()
@@ -78,7 +80,7 @@ def test_request_waits_until_its_token_is_applied(method: str, request_: Any, be
     assert not getattr(call.sent[0], "canceled", False)
 
 
-def test_stream_messages_are_buffered_until_the_token_is_applied(behind: Behind) -> None:
+def test_stream_messages_are_buffered_until_the_member_knows_the_auth_token(behind: Behind) -> None:
     """The messages stay in order, and the buffer is limited for each client."""
     patient, greedy = (behind.start(*CALLS[2], headers=next_token(behind)) for _ in range(2))
     for key in (b"second", b"third"):
@@ -93,7 +95,9 @@ def test_stream_messages_are_buffered_until_the_token_is_applied(behind: Behind)
 
 
 @pytest.mark.parametrize("call", CALLS[:3], ids=["unary", "server stream", "stream"])
-def test_wait_for_a_token_stops_on_client_cancel_or_leader_change(call: tuple[str, Any], behind: Behind) -> None:
+def test_request_stops_waiting_for_its_auth_token_on_cancellation_or_leader_change(
+    call: tuple[str, Any], behind: Behind
+) -> None:
     gone, left_alone = (behind.start(*call, headers=next_token(behind)) for _ in range(2))
     gone.reset()
     behind.ask_leader()

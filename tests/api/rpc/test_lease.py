@@ -93,7 +93,7 @@ def test_leases_are_listed_in_order_of_remaining_ttl() -> None:
     assert listed.header.revision == 1
 
 
-def test_keep_alive_answers_in_order_and_missing_leases_with_ttl_0() -> None:
+def test_keep_alive_responses_are_in_order_and_report_ttl_0_for_missing_leases() -> None:
     served = WatchMember()
     served.grant(5, 60)
     session, call = served.keep_alive()
@@ -110,7 +110,7 @@ def test_keep_alive_response_encoding_matches_protobuf() -> None:
     assert call.raw == [reply.SerializeToString() for reply in call.sent]
 
 
-def test_half_close_ends_the_stream_with_ok() -> None:
+def test_stream_ends_with_status_ok_when_the_client_stops_sending() -> None:
     served = WatchMember()
     session, call = served.keep_alive()
     renew(session, 1)
@@ -152,7 +152,7 @@ def test_waiting_renewal_fails_when_leadership_is_lost() -> None:
     assert served.leases.sessions == {}
 
 
-def test_client_disconnect_during_a_waiting_renewal_releases_its_session() -> None:
+def test_client_disconnect_during_a_waiting_renewal_frees_the_keep_alive_stream() -> None:
     served = WatchMember()
     served.grant(5, 2)
     session, call = served.keep_alive()

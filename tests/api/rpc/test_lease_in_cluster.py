@@ -83,7 +83,7 @@ def test_lease_requests_time_out_while_the_leader_has_unapplied_entries() -> Non
     )
 
 
-def test_a_known_lease_is_renewed_at_once_while_the_leader_is_behind() -> None:
+def test_existing_lease_is_renewed_immediately_while_the_leader_has_unapplied_entries() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 60)
     SlowApplier(cluster.first)

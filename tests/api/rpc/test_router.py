@@ -41,7 +41,7 @@ class World:
 
 
 @pytest.mark.parametrize("order", list(itertools.permutations((1, 2, 3))))
-def test_interceptors_run_in_position_order_regardless_of_registration_order(order: tuple[int, ...]) -> None:
+def test_interceptors_run_in_priority_order_regardless_of_registration_order(order: tuple[int, ...]) -> None:
     world = World()
     for place in order:
         world.router.intercept(place, [UNARY], world.noting(str(place)))
@@ -63,7 +63,7 @@ def test_interceptor_added_later_also_applies_to_requests_with_a_cached_route(pa
     assert world.call(*more, path=path) == ["outer", "inner"]
 
 
-def test_interceptor_replaces_the_interceptor_at_its_position_and_applies_only_to_its_methods() -> None:
+def test_new_interceptor_replaces_the_previous_one_and_applies_only_to_its_listed_methods() -> None:
     world = World()
     for name in ("before", "after"):
         world.router.intercept(1, [UNARY, b"/not.served/Here"], world.noting(name))

@@ -58,7 +58,7 @@ def image_of(call: Any) -> bytes:
     return b"".join(message.blob for message in call.sent[:-1])
 
 
-def test_remaining_bytes_counts_down_and_the_digest_comes_last(backend: RocksBackend) -> None:
+def test_snapshot_stream_counts_down_the_remaining_bytes_and_ends_with_the_checksum(backend: RocksBackend) -> None:
     stream, call, turns = begin(backend.snapshot().rows)
     stream.step()
     turns.run()

@@ -19,7 +19,7 @@ def message(session: Any, **union: Any) -> None:
 PROGRESS = {"progress_request": rpc.WatchProgressRequest()}
 
 
-def test_watch_sends_created_and_then_events_with_the_member_header() -> None:
+def test_watch_stream_confirms_the_creation_and_then_sends_events() -> None:
     served = WatchMember()
     session, call = served.watch()
     served.create(session, b"k")
@@ -88,7 +88,7 @@ def test_watch_request_without_a_known_field_is_ignored() -> None:
     assert call.open and call.take() == []
 
 
-def test_an_empty_create_request_watches_the_smallest_key() -> None:
+def test_watch_with_an_empty_key_is_treated_as_a_watch_on_the_zero_byte_key() -> None:
     served = WatchMember()
     session, call = served.watch()
     session.message(b"\x0a\x00")

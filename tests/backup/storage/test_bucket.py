@@ -52,7 +52,7 @@ def acquired(objects: Objects, writer: str) -> BucketLock:
     return lock
 
 
-def test_no_revision_is_lost_after_storage_outage_kill_and_compaction(
+def test_no_revision_is_lost_if_the_bucket_is_down_the_backup_is_killed_and_the_source_compacts(
     objects: Objects, gateway: BadGateway, tmp_path: Path
 ) -> None:
     with EtcdProcess(str(require_tool("etcd"))) as source:
@@ -97,7 +97,7 @@ def test_active_writer_prevents_others_from_acquiring_the_lock(
         BucketLock(objects, "second", lambda _: first.hold()).acquire()
 
 
-def test_inactive_writer_loses_the_lock_and_cannot_release_the_lock_of_the_new_writer(
+def test_inactive_writer_loses_the_lock_and_cannot_release_it_afterward(
     objects: Objects, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(locks, "SECONDS", 1e-6)
@@ -117,7 +117,9 @@ def test_lock_is_acquired_without_waiting_if_released_or_held_by_the_same_writer
 
 
 @pytest.mark.parametrize("fault", ["lost answer", "lost request", "error"])
-def test_lock_is_acquired_after_one_failed_write(objects: Objects, gateway: BadGateway, fault: str) -> None:
+def test_lock_is_acquired_even_if_the_first_write_to_the_bucket_fails(
+    objects: Objects, gateway: BadGateway, fault: str
+) -> None:
     gateway.next_puts = [fault]
     with patch.dict(os.environ, AWS_ENDPOINT_URL=gateway.url):
         acquired(Objects(objects.url), "first")

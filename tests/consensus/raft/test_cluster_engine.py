@@ -116,7 +116,7 @@ def test_read_on_a_follower_makes_the_leader_send_its_new_commit_index() -> None
     assert {(one.to, one.commit) for one in told if one.type == raftpb.MsgApp} == {(2, 5), (3, 5)}
 
 
-def test_follower_does_not_acknowledge_a_commit_update_but_responds_to_a_probe() -> None:
+def test_follower_responds_to_an_empty_append_only_if_it_carries_no_new_commit_index() -> None:
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     follower.step(message(raftpb.MsgApp, term=2, logTerm=2, index=3, commit=3, entries=[raftpb.Entry(Term=2, Index=4)]))
     news = message(raftpb.MsgApp, term=2, logTerm=2, index=4, commit=4)
@@ -238,7 +238,7 @@ def test_read_index_responses_from_before_a_restart_are_ignored() -> None:
 # -- writes -----------------------------------------------------------------------------------------------------------
 
 
-def test_persisting_an_empty_batch_does_not_mark_earlier_batches_as_persisted() -> None:
+def test_finishing_an_empty_wal_write_does_not_mark_earlier_writes_as_durable() -> None:
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     entries = [raftpb.Entry(Term=2, Index=4)]
     follower.step(message(raftpb.MsgApp, term=2, logTerm=2, index=3, commit=4, entries=entries))
@@ -411,7 +411,7 @@ def test_proposal_lost_with_a_dead_leader_is_reported_as_lost() -> None:
     assert (follower.answered, follower.lost) == (["kept", "new"], ["lost"])
 
 
-def test_follower_can_reclaim_unsent_proposals_to_retry_them() -> None:
+def test_follower_retries_proposals_that_were_never_sent_to_the_leader() -> None:
     cluster = Cluster(3)
     cluster.elect(3)
     follower = cluster.members[1]

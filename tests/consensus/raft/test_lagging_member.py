@@ -29,7 +29,7 @@ def in_flight(cluster: Cluster) -> int:
     return sum(len(data) for _, to, data in cluster.sent if to == 3)
 
 
-def test_data_in_flight_to_a_lagging_member_stays_within_the_window() -> None:
+def test_data_in_flight_to_a_lagging_member_stays_within_the_flow_control_limit() -> None:
     cluster = Cluster(3)
     leader = lagging(cluster)
     most, send = 0, leader.send

@@ -61,7 +61,7 @@ def test_empty_append_is_delivered_after_the_entries_that_precede_it() -> None:
     assert log.stepped == [append(0, 2), append(2), append(3, 0)]
 
 
-def test_other_messages_bypass_held_appends() -> None:
+def test_other_raft_messages_are_not_delayed_by_buffered_out_of_order_appends() -> None:
     log = Log()
     heartbeat = raft_pb2.Message(type=raft_pb2.MsgHeartbeat, to=1, term=2).SerializeToString()
     log.early.take(append(5))
@@ -82,7 +82,9 @@ def test_out_of_order_appends_are_passed_to_raft_if_the_missing_append_does_not_
     assert len(log.timers) == 1
 
 
-def test_appends_beyond_the_buffer_limit_are_not_held(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_out_of_order_appends_beyond_the_buffer_limit_are_delivered_immediately(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(append_reorder, "MAX_HELD_BYTES", 2 * len(append(5)))
     log = Log()
     for index in (7, 6, 5):

@@ -63,7 +63,7 @@ def test_decoded_appends_have_the_sender_and_receiver_of_their_stream() -> None:
     assert ends == {(int(headers["x-server-from"], 16), int(headers["x-raft-to"], 16))}
 
 
-def test_link_heartbeats_are_dropped_when_decoding_a_message_stream() -> None:
+def test_connection_keepalive_messages_are_dropped_when_decoding_a_peer_stream() -> None:
     _, body = recorded("message.answer")
     assert MESSAGE_HEARTBEAT in body
     found = [raft_pb2.Message.FromString(data) for data in decoded(decode_messages, [body])]
@@ -133,11 +133,11 @@ def test_oversized_message_is_rejected_from_its_length_prefix(
     "release",
     ["0808", "0808100018002000280030004000500058006800", "08081000180020002800300040004a060a0012001000500058006800"],
 )
-def test_link_heartbeats_of_all_etcd_versions_are_recognized(release: str) -> None:
+def test_connection_keepalive_messages_of_all_etcd_versions_are_recognized(release: str) -> None:
     assert stream_codecs.is_link_heartbeat(bytes.fromhex(release))
 
 
-def test_raft_heartbeat_is_not_a_link_heartbeat() -> None:
+def test_raft_heartbeat_is_not_mistaken_for_a_connection_keepalive_message() -> None:
     assert not stream_codecs.is_link_heartbeat(raft_pb2.Message(type=HEARTBEAT, to=2, term=5).SerializeToString())
 
 

@@ -86,7 +86,7 @@ def test_message_is_dropped_and_reported_when_the_queue_is_full(active: bool) ->
     asyncio.run(main())
 
 
-def test_link_heartbeats_are_sent_and_do_not_reach_raft(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_connection_keepalive_messages_are_sent_and_do_not_reach_raft(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transport, "BEAT", 0.01)
 
     async def main() -> None:

@@ -183,7 +183,7 @@ def test_message_is_reported_as_unsent_only_if_the_connection_was_refused(run: R
     run(main())
 
 
-def test_closed_stream_is_not_reported_as_a_process_exit(run: Run) -> None:
+def test_peer_is_not_considered_dead_when_only_its_stream_closes(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             closed: set[stream_writer.StreamWriter] = set()

@@ -76,7 +76,7 @@ def test_pyetcd_member_inherits_client_urls_of_old_member_on_same_host(
     assert f"--listen-client-urls={inherited}" in back
 
 
-def test_remote_command_is_shell_quoted_twice() -> None:
+def test_remote_command_is_quoted_for_both_the_local_and_the_remote_shell() -> None:
     run = fill_template("ssh {host} {command}", PLACE, ["etcd", "--name=p", "--x=a b"])
     assert shlex.split(run) == ["ssh", "10.0.0.4", "etcd --name=p '--x=a b'"]
 
@@ -123,7 +123,7 @@ def test_missing_binary_is_named_in_error(tmp_path: Path) -> None:
         Launcher(tmp_path, "", print).start(make_address("p", "127.0.0.1"), ["/no/etcd"])
 
 
-def test_launcher_detects_finished_restart_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_launcher_detects_that_a_restart_command_has_finished(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The user's command must not be run repeatedly."""
     launcher = Launcher(tmp_path, "true", print)
     launcher.start(PLACE, ["etcd"], ["before"])

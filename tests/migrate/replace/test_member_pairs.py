@@ -56,7 +56,7 @@ def test_new_member_replaces_old_member_on_same_host() -> None:
     ]
 
 
-def test_pairs_are_rebuilt_from_cluster_when_state_file_is_lost() -> None:
+def test_mapping_of_old_to_new_members_is_rebuilt_when_the_state_file_is_lost() -> None:
     """Member p has replaced a member, q has joined but its partner is still present, and r has not joined yet."""
     found = pair_members(cluster("bcpq"), [make_address("p"), make_address("q"), make_address("r")])
     assert [(each.old.name, each.joins.name) for each in found] == [("", "p"), ("b", "q"), ("c", "r")]
@@ -84,7 +84,7 @@ def test_address_of_existing_member_is_rejected() -> None:
         pair_members(cluster("abc"), [replace(make_address("a"), name="p"), make_address("q"), make_address("r")])
 
 
-def test_pairs_are_corrected_after_manual_membership_changes() -> None:
+def test_mapping_of_old_to_new_members_is_corrected_after_manual_membership_changes() -> None:
     """Member c was removed and added again with a new ID. Member a, which should have stayed, was removed."""
     view = cluster("bcpq")
     there = [
@@ -118,7 +118,7 @@ def test_rollback_returns_members_to_their_original_addresses() -> None:
     ]
 
 
-def test_member_pair_round_trips_through_json() -> None:
+def test_old_and_new_member_addresses_round_trip_through_json() -> None:
     for each in (
         MemberPair(1, make_address("a"), make_address("p"), compared=True),
         MemberPair(1, make_address("a"), make_address("b"), stays=True),

@@ -47,7 +47,7 @@ def test_learner_is_not_used_as_endpoint(tmp_path: Path) -> None:
     assert record.resolve_endpoints([]) == list(make_address("b").client_urls)
 
 
-def test_restart_after_rollback_reuses_recorded_member_pairs(tmp_path: Path) -> None:
+def test_replacement_after_a_rollback_reuses_the_recorded_member_addresses(tmp_path: Path) -> None:
     """The pairs are recorded so that the pyetcd members keep the addresses that they inherited."""
     there = [MemberPair(8, make_address("a"), make_address("p")), MemberPair(9, make_address("b"), make_address("r"))]
     record, view = ReplaceRecord(tmp_path / NAME, TO_UPSTREAM), cluster("pr")

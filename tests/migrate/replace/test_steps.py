@@ -136,7 +136,7 @@ def _over(size: int = 3) -> FakeCluster:
     return fake
 
 
-def test_completion_restarts_all_members_with_leader_last() -> None:
+def test_finalizing_a_replacement_restarts_all_members_and_the_leader_last() -> None:
     fake = _over()
     leader = fake.view.leader
     fake.exchanges = mark_for_completion(fake.view, fake.exchanges)
@@ -145,7 +145,7 @@ def test_completion_restarts_all_members_with_leader_last() -> None:
     assert fake.restarted[-1] == leader
 
 
-def test_completion_starts_failed_member_before_restarting_others() -> None:
+def test_finalizing_a_replacement_starts_a_failed_member_before_restarting_others() -> None:
     fake = _over()
     fake.exchanges = mark_for_completion(fake.view, fake.exchanges)
     fake.fail(next(each.id for each in fake.view.members if each.name == "p1"))
@@ -153,7 +153,7 @@ def test_completion_starts_failed_member_before_restarting_others() -> None:
     assert fake.acts == ["start"]
 
 
-def test_completion_fails_while_etcd_members_remain_or_a_member_is_down() -> None:
+def test_finalizing_a_replacement_fails_while_etcd_members_remain_or_a_member_is_down() -> None:
     fake = _fake(3)
     while "remove" not in fake.acts:
         fake.turn()

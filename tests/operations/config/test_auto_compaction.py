@@ -31,7 +31,7 @@ def run(compactor: PeriodicCompactor, step: float, ticks: int, *, fails: tuple[i
     return found
 
 
-def test_one_hour_retention_samples_every_six_minutes() -> None:
+def test_one_hour_retention_records_the_revision_every_six_minutes() -> None:
     # The first compaction runs after a full hour, and later compactions run hourly. The window has eleven samples.
     assert run(PeriodicCompactor(ns(HOUR), 0.0, 100), 6 * MINUTE, 35) == {10: 100, 20: 109, 30: 119}
 
@@ -41,11 +41,11 @@ def test_one_day_retention_waits_a_day_and_then_compacts_hourly() -> None:
     assert found == {240: 100, 250: 109, 260: 119}
 
 
-def test_short_retention_shortens_the_sampling_interval() -> None:
+def test_short_retention_period_records_the_revision_more_often() -> None:
     assert run(PeriodicCompactor(ns(5.0), 0.0, 100), 0.5, 21) == {10: 100, 20: 109}
 
 
-def test_failed_compaction_is_retried_at_the_next_sample() -> None:
+def test_failed_compaction_is_retried_at_the_next_interval() -> None:
     assert run(PeriodicCompactor(ns(HOUR), 0.0, 100), 6 * MINUTE, 24, fails=(10, 11)) == {
         10: 100, 11: 100, 12: 101, 22: 111,
     }  # fmt: skip

@@ -102,7 +102,7 @@ def test_field_of_any_type_is_logged_as_valid_json(tmp_path: Path) -> None:
     assert record["msg"] == 'quo"te\n' and record["a"] == "\ufffd" and record["c"] == {"k": [1]}
 
 
-def test_repeated_lines_are_sampled(tmp_path: Path) -> None:
+def test_repeated_log_lines_are_rate_limited(tmp_path: Path) -> None:
     log = Log(tmp_path / "log")
     for n in range(350):
         log.log.info("again", n=n)

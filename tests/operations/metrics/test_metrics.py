@@ -271,7 +271,7 @@ def test_gc_pauses_are_reported_as_a_summary() -> None:
     assert quantiles == ["0", "0.25", "0.5", "0.75", "1", None, None]
 
 
-def test_slow_and_failed_entries_trigger_their_callbacks() -> None:
+def test_slow_or_failed_raft_entries_are_reported_to_the_metrics() -> None:
     told: list[tuple[str, float]] = []
     found = RequestTimings(0.1)
     found.on_slow_apply = lambda field, message, outcome, seconds: told.append((f"slow {field}", seconds))

@@ -17,7 +17,7 @@ CALLS: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("method", CALLS)
-def test_slow_proposal_report_identifies_the_client_request(method: str) -> None:
+def test_warning_about_a_slow_write_identifies_the_client_request(method: str) -> None:
     world, slow = AuthWorld(), list[tuple[Any, float]]()
     world.member.durations.on_slow_answer = lambda proposal, seconds: slow.append((proposal.call, seconds))
     call = world.start(method, CALLS[method])

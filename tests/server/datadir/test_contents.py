@@ -147,7 +147,9 @@ def bytes_in(path: Path) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("case", [name for name, (_, kind) in CASES.items() if kind is DirKind.UNCLEAR])
-def test_opening_an_ambiguous_directory_fails_with_the_reason(case: str, whole: Path, tmp_path: Path) -> None:
+def test_opening_a_directory_with_conflicting_data_fails_with_the_reason(
+    case: str, whole: Path, tmp_path: Path
+) -> None:
     CASES[case][0](Maker(tmp_path / "data", whole))
     with pytest.raises(UnusableDirectory) as error:
         open_directory(str(tmp_path / "data"), "", Logger(LogOutput([])))

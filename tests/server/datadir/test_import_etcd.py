@@ -320,7 +320,7 @@ def kill_when(server: Server, appears: Path, delay: float) -> bool:
 # -- members of a multi-node cluster ---------------------------------------------------------------------------------
 
 
-def test_force_new_cluster_on_one_of_three_etcd_members_matches_etcd(tmp_path: Path, stopped: list[Server]) -> None:
+def test_force_new_cluster_flag_gives_the_same_result_as_in_etcd(tmp_path: Path, stopped: list[Server]) -> None:
     require_tool("etcd")
     three = [Server(UPSTREAM_ETCD, tmp_path / name) for name in ("m0", "m1", "m2")]
     urls = [f"http://127.0.0.1:{server.peer_port}" for server in three]

@@ -72,7 +72,7 @@ def test_join_fails_when_the_cluster_check_fails(
         join(responses, *flags)
 
 
-def test_member_joins_as_the_only_permitted_learner(join: Join) -> None:
+def test_learner_can_join_when_it_fills_the_last_learner_slot(join: Join) -> None:
     assert join({"/members": [A, B | {"isLearner": True}]}).own_id == 2
 
 

@@ -37,7 +37,7 @@ class World:
         return call
 
 
-def test_throttling_policy_queues_writes_and_admits_other_requests_immediately() -> None:
+def test_throttling_queues_writes_and_lets_other_requests_pass() -> None:
     world = World()
     world.fence.set(WritePolicy.SLOW)
     for number in b"123":
@@ -54,7 +54,7 @@ def test_throttling_policy_queues_writes_and_admits_other_requests_immediately()
     assert world.passed[4:] == [b"3", b"4"]
 
 
-def test_queued_writes_fail_when_the_policy_changes_to_rejecting_writes() -> None:
+def test_queued_writes_fail_when_the_mirror_starts_rejecting_writes() -> None:
     world = World()
     world.fence.set(WritePolicy.SLOW)
     call = world.call(PUT, b"1")

@@ -98,12 +98,12 @@ def test_quota_allows_a_request_that_needs_no_space_or_stays_below_the_limit(
 
 
 @given(st.integers(min_value=-1, max_value=1 << 40), st.integers(min_value=0, max_value=1 << 40), transactions)
-def test_quota_allows_every_request_unless_the_database_is_nearly_full(flag: int, size: int, r: rpc.TxnRequest) -> None:
+def test_quota_check_is_skipped_unless_the_database_is_nearly_full(flag: int, size: int, r: rpc.TxnRequest) -> None:
     quota = Quota(lambda: size, flag, len(r.SerializeToString()))
     assert quota.near or quota.fits(txn_cost(r))
 
 
-def test_quota_refresh_detects_a_nearly_full_database() -> None:
+def test_quota_detects_a_nearly_full_database_after_reading_its_size_again() -> None:
     sizes = [0]
     quota = Quota(lambda: sizes[0], 1 << 30, 1000)
     assert not quota.near
@@ -118,7 +118,7 @@ def machine(quota: Quota) -> StateMachine:
     return StateMachine(*parts, quota)
 
 
-def test_entry_over_the_quota_is_applied_and_flagged_as_exceeding_the_quota() -> None:
+def test_entry_over_the_quota_is_applied_and_reported_as_exceeding_it() -> None:
     full = machine(Quota(lambda: 4096, 4096, 1000))
     outcome = full.apply("put", rpc.PutRequest(key=b"k", value=b"v"), 0.0)
     assert isinstance(outcome, ApplyResult) and not outcome.fits and len(outcome.changes) == 1

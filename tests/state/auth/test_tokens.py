@@ -111,7 +111,7 @@ def test_zero_ttl_defaults_to_five_minutes(time: Time) -> None:
     assert SimpleTokens(0, time, random.randbytes).ttl == 300.0
 
 
-def test_empty_token_provider_issues_and_accepts_no_tokens() -> None:
+def test_no_token_is_issued_or_accepted_if_the_token_provider_is_disabled() -> None:
     assert NoTokens().find(b"x", 1) is None
     with pytest.raises(AuthFailed):
         NoTokens().assign("u", 1, "", 1)

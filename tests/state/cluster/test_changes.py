@@ -135,7 +135,7 @@ def test_removal_is_rejected_until_peers_have_been_connected_for_five_seconds(se
     check_removal(three, 2, {1: math.inf, 2: 5.1, 3: 5.1}.__getitem__, strict=True)
 
 
-def test_unstarted_voters_count_toward_quorum_only_without_strict_checks() -> None:
+def test_members_that_never_started_count_toward_quorum_only_if_strict_reconfig_check_is_off() -> None:
     membership = cluster(VOTER, MemberInfo(4, ("http://w:1",)))
     check_removal(membership, 1, alone, strict=False)
     with pytest.raises(NotEnoughStarted):

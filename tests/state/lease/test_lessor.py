@@ -67,7 +67,7 @@ def test_remaining_ttl_is_truncated_to_whole_seconds() -> None:
     assert [answer and answer[1] for answer in remaining] == [9, 9, 8, 1, 0, 0, 0, -1]
 
 
-def test_expired_leases_are_returned_in_expiry_order_and_returned_again_until_revoked() -> None:
+def test_expired_leases_are_listed_in_expiry_order_until_they_are_revoked() -> None:
     lessor = primary()
     for id in range(1, 6):
         lessor.grant(id, 10 - id, 0.0)
@@ -94,7 +94,7 @@ def test_renewal_postpones_expiry() -> None:
     assert lessor.expired(9.0) == [1]
 
 
-def test_renewal_uses_the_checkpointed_ttl_if_a_checkpoint_remains() -> None:
+def test_renewal_uses_the_checkpointed_ttl_until_the_checkpoint_is_cleared() -> None:
     """etcd behaves the same way when checkpoints have been disabled and an old checkpoint remains."""
     lessor = primary()
     lessor.grant(1, 10, 0.0)
@@ -113,7 +113,7 @@ def test_repeated_renewals_do_not_grow_the_expiry_queue() -> None:
     lessor.check()
 
 
-def test_waiter_on_an_expired_lease_is_notified_of_the_revoke() -> None:
+def test_renewal_waiting_on_an_expired_lease_is_notified_of_the_revocation() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[int | None] = []
@@ -122,7 +122,7 @@ def test_waiter_on_an_expired_lease_is_notified_of_the_revoke() -> None:
     assert heard == [None]
 
 
-def test_waiter_on_an_expired_lease_is_notified_of_lost_leadership() -> None:
+def test_renewal_waiting_on_an_expired_lease_is_notified_of_lost_leadership() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[bool] = []
@@ -200,7 +200,7 @@ def test_many_simultaneous_expirations_are_spread_out_after_a_leader_change() ->
     assert max(ends) <= 3 * REVOKE_RATE // 4 + 1
 
 
-def test_expirations_below_the_revoke_rate_are_not_spread_out() -> None:
+def test_lease_expirations_are_not_spread_out_if_there_are_only_a_few() -> None:
     lessor = Lessor(MemoryBackend())
     for id in range(1, REVOKE_RATE):
         lessor.grant(id, 30, 0.0)

@@ -146,7 +146,7 @@ def test_hash_of_an_emptied_store_matches_etcd(etcd: Etcd) -> None:
         pair.same_hash(at)
 
 
-def test_sort_order_of_equal_entries_matches_etcd(etcd: Etcd) -> None:
+def test_order_of_keys_with_equal_sort_values_matches_etcd(etcd: Etcd) -> None:
     """The ranges have random sizes of up to a few hundred keys."""
     pair = Pair(etcd, 7)
     draw = pair.random

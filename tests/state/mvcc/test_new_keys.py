@@ -43,7 +43,7 @@ def test_batched_puts_equal_individual_puts(transactions: list[tuple[list[PutRow
     )
 
 
-def test_index_stays_valid_when_batched_puts_split_leaves() -> None:
+def test_index_stays_valid_when_batched_puts_split_btree_leaves() -> None:
     store = Store(MemoryBackend())
     names = [b"%05d" % number for number in range(5 * FULL)]
     for part in (names[::2], names[1::2]):

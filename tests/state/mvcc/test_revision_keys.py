@@ -8,7 +8,7 @@ from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 
 
-def test_revision_key_set_behaves_like_a_builtin_set_and_discards_processed_keys() -> None:
+def test_set_of_revision_keys_behaves_like_a_builtin_set() -> None:
     random = Random(1)
     keys = {main_key(random.randrange(5000)) for _ in range(2000)}
     dropped = RevisionKeySet()

@@ -376,7 +376,7 @@ Guarantees.TestCase.settings = settings(max_examples=examples(200), stateful_ste
 TestGuarantees = Guarantees.TestCase
 
 
-def test_no_event_is_repeated_when_a_partly_compacted_revision_is_read_in_parts() -> None:
+def test_no_event_is_repeated_when_a_watcher_reads_a_partly_compacted_revision() -> None:
     """The revision's first change has been compacted, and the next change must arrive exactly once."""
     run = Guarantees()
     run.begin(gather=100, batch=80, reading=(True, True))

@@ -37,7 +37,7 @@ def test_compacted_snapshot_cancels_only_watchers_that_need_the_compacted_revisi
     assert world.said() == [(0, "canceled compact=4", 0), (1, "5", 5)]
 
 
-def test_idle_watcher_survives_a_snapshot_compacted_at_a_revision_the_member_already_applied() -> None:
+def test_up_to_date_watcher_is_not_canceled_when_a_compacted_snapshot_is_installed() -> None:
     world = World()
     world.stream.create(b"quiet")
     for _ in range(4):

@@ -137,7 +137,7 @@ def test_watcher_with_a_compacted_start_revision_is_canceled() -> None:
     assert world.said() == [(-1, "", 6)]
 
 
-def test_a_catch_up_response_has_the_current_revision_in_its_header() -> None:
+def test_response_with_historical_events_has_the_current_revision_in_its_header() -> None:
     world = World(puts=3)
     world.stream.create(b"k", start_revision=2)
     world.put(b"unrelated")
@@ -146,7 +146,7 @@ def test_a_catch_up_response_has_the_current_revision_in_its_header() -> None:
     assert world.said() == [(0, "2 3 4", 5)]
 
 
-def test_a_catch_up_response_has_at_most_1000_revisions() -> None:
+def test_response_with_historical_events_has_at_most_1000_revisions() -> None:
     world = World(puts=2500)
     world.stream.create(b"k", start_revision=2)
     world.said()
@@ -360,7 +360,7 @@ def stalled(world: World) -> None:
     world.said()
 
 
-def test_full_stream_buffers_no_more_events_and_catches_up_after_draining() -> None:
+def test_stream_with_a_full_send_buffer_pauses_and_later_catches_up() -> None:
     world = World()
     stalled(world)
     before, pending = world.store.revision, world.sink.pending
@@ -398,7 +398,7 @@ def test_stalled_watcher_is_canceled_when_compaction_overtakes_it() -> None:
     assert world.said() == [(0, f"canceled compact={world.store.revision}", 0)]
 
 
-def test_progress_is_not_sent_to_a_full_stream() -> None:
+def test_progress_notification_is_not_sent_while_the_send_buffer_is_full() -> None:
     world = World()
     stalled(world)
     world.stream.report_progress()

@@ -68,9 +68,7 @@ def read(path: Path) -> Buckets:
 
 @settings(max_examples=examples(30), suppress_health_check=NOT_CHECKED)
 @given(rows=rows, data=st.data())
-def test_rows_from_returns_all_rows_at_or_after_the_start_key(
-    tmp_path: Path, rows: list[Row], data: st.DataObject
-) -> None:
+def test_scan_returns_all_rows_at_or_after_the_start_key(tmp_path: Path, rows: list[Row], data: st.DataObject) -> None:
     begin = data.draw(st.binary(max_size=2) | st.sampled_from([key for key, _ in rows] or [b""]))
     with BboltReader(str(save(tmp_path / "db", image_of({"key": rows})))) as reader:
         assert list(reader.rows_from("key", begin)) == [row for row in rows if row[0] >= begin]
@@ -275,7 +273,7 @@ def test_inconsistent_freelist_is_rejected(tmp_path: Path, free: list[int], word
 
 @settings(suppress_health_check=NOT_CHECKED, max_examples=examples(200))
 @given(st.lists(st.tuples(st.integers(0, 10**9), st.binary(min_size=1, max_size=8)), min_size=1, max_size=4))
-def test_random_corruption_raises_broken_file_or_yields_sorted_keys(
+def test_randomly_corrupted_file_is_either_rejected_or_read_with_sorted_keys(
     tmp_path: Path, changes: list[tuple[int, bytes]]
 ) -> None:
     """The reader must terminate and raise no other exception. Values have no checksum, so they may be corrupt."""

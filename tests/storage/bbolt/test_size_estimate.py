@@ -23,7 +23,7 @@ def pages_of(sizes: list[int]) -> int:
 
 
 @given(st.integers(min_value=0, max_value=20_000), st.integers(min_value=1, max_value=600))
-def test_page_estimate_for_equal_rows_is_within_one_percent(size: int, count: int) -> None:
+def test_page_count_estimate_for_rows_of_equal_size_is_within_one_percent(size: int, count: int) -> None:
     real = pages_of([size] * count)
     assert abs(account_of([size] * count) - real) <= 2 + real // 100
 

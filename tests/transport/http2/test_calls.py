@@ -46,7 +46,7 @@ def test_unary_call_returns_headers_data_and_trailers_and_is_counted() -> None:
     assert raw.connection.output.traffic.received == raw.connection.output.traffic.sent == 15
 
 
-def test_admission_check_runs_only_once_for_requests_with_identical_headers() -> None:
+def test_header_validation_is_cached_for_requests_with_identical_headers() -> None:
     asked = []
 
     class Counting(EchoRouter):
@@ -227,7 +227,7 @@ def test_call_fails_with_deadline_exceeded_when_its_timeout_passes() -> None:
     assert raw.router.methods[WAIT].handled[4] == 1 and raw.router.methods[WAIT].handled[0] == 1
 
 
-def test_output_callback_runs_once_per_batch_of_deferred_responses_and_not_for_immediate_responses() -> None:
+def test_socket_write_is_scheduled_once_for_each_batch_of_delayed_responses() -> None:
     raw = Raw()
     raw.feed(raw.call(1, b"x"))
     assert raw.announced == 0
@@ -256,7 +256,7 @@ def test_handler_exception_fails_only_its_own_call() -> None:
     assert raw.answers(3)[1] == ("data", message(b"ok"))
 
 
-def test_send_many_packs_messages_into_few_frames() -> None:
+def test_batch_of_messages_is_packed_into_few_frames() -> None:
     raw = Raw()
     raw.feed(f.window_frame(0, 1 << 30), f.settings_frame({f.INITIAL_WINDOW_SIZE: 1 << 30}))
     raw.feed(raw.open(1, headers(ECHO)))

@@ -16,7 +16,7 @@ def sent_data(raw: Raw, stream: int) -> bytes:
     return b"".join(payload for kind, payload in raw.answers(stream) if kind == "data")
 
 
-def test_a_reply_waits_for_the_stream_window() -> None:
+def test_response_waits_for_the_stream_flow_control_window() -> None:
     raw = Raw()
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 4}))
     raw.feed(raw.call(1, b"0123456789"))
@@ -28,7 +28,7 @@ def test_a_reply_waits_for_the_stream_window() -> None:
     assert raw.answers(1)[-1][0] == "headers end"
 
 
-def test_sending_waits_while_a_setting_makes_the_window_negative() -> None:
+def test_sending_pauses_while_the_flow_control_window_is_negative() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     call = raw.connection.state.streams[1]
@@ -88,7 +88,7 @@ def test_peer_max_frame_size_is_respected_and_used() -> None:
     assert max(len(payload) for kind, payload in raw.answers(3) if kind == "data") == 40_000
 
 
-def test_on_drain_is_called_when_pending_data_falls_below_the_low_water_mark() -> None:
+def test_drain_callback_runs_when_pending_data_falls_below_the_low_water_mark() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     call = raw.connection.state.streams[1]
@@ -103,7 +103,7 @@ def test_on_drain_is_called_when_pending_data_falls_below_the_low_water_mark() -
     assert drained == [0]
 
 
-def test_exception_in_on_drain_fails_the_call() -> None:
+def test_exception_in_the_drain_callback_fails_the_call() -> None:
     errors: list[Exception] = []
     raw = Raw(on_error=errors.append)
     raw.feed(raw.open(1, headers(ECHO)))

@@ -30,7 +30,7 @@ def test_fourth_ping_on_a_connection_without_calls_causes_goaway() -> None:
     assert raw.sent.count(PONG) == 4
 
 
-def test_pings_at_min_time_are_allowed_while_a_call_is_open() -> None:
+def test_pings_at_the_minimum_interval_are_allowed_while_a_call_is_open() -> None:
     raw = Raw()
     raw.feed(raw.call(1, fields=headers(WAIT)))
     assert all(strikes(raw, [5.0 * number for number in range(1, 30)]))
@@ -150,7 +150,7 @@ def test_graceful_stop_waits_five_seconds_for_the_ping_ack() -> None:
 
 @pytest.mark.parametrize("increment", [0, 33, 1 << 20, f.MAX_WINDOW])
 @pytest.mark.parametrize("answered", [False, True])
-def test_bandwidth_probe_fast_path_matches_frame_by_frame_parsing(increment: int, answered: bool) -> None:
+def test_fast_path_for_grpc_bandwidth_probes_matches_the_general_frame_parser(increment: int, answered: bool) -> None:
     """After each response, Go's client sends a WINDOW_UPDATE and a PING in one write, which uses a fast path."""
     probe = f.window_frame(0, increment) + PING
 

@@ -44,7 +44,7 @@ def test_resetting_many_long_lived_streams_together_keeps_the_connection(path: b
     assert raw.answers(streams[-1] + 2)[1] == ("data", message(b"still here"))
 
 
-def test_streams_reset_in_the_next_socket_read_count_toward_the_rapid_reset_limit() -> None:
+def test_streams_that_are_reset_shortly_after_opening_count_toward_the_rapid_reset_limit() -> None:
     raw = Raw()
     opened = opener(raw, WAIT)
     stream = 1

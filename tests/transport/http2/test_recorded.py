@@ -179,7 +179,7 @@ def official(directory: Path) -> Iterator[int]:
             process.kill()
 
 
-def test_recording_covers_exactly_the_requests_in_this_file(rewrite: bool, tmp_path: Path) -> None:
+def test_every_test_request_has_a_recorded_etcd_response(rewrite: bool, tmp_path: Path) -> None:
     """With --rewrite, this test first records the responses again."""
     if rewrite:
         RECORDED.parent.mkdir(exist_ok=True)

@@ -73,7 +73,7 @@ def test_stream_follows_the_state_transition_table(state: StreamState, given: St
         assert after is outcome.state
 
 
-def test_trailers_end_a_server_streaming_request() -> None:
+def test_client_trailers_end_the_request_of_a_server_streaming_call() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(DOWN)), f.frame(f.DATA, 0, 1, message(b"x")))
     assert raw.answers(1) == []

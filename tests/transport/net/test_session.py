@@ -25,7 +25,7 @@ class Wire(StringTransport):
         self.ended += 1
 
 
-def test_connection_lost_while_closing_is_not_closed_again() -> None:
+def test_connection_is_closed_only_once_if_it_drops_during_shutdown() -> None:
     for lost, ended in ((False, 1), (True, 0)):
         clock, wire = Clock(), Wire()
         session = Session(Connections(ReactorLoop(clock)), "me:1", partial(Connection, EchoRouter()))

@@ -44,7 +44,7 @@ class Sleeper:
         self.ticks.append(now)
 
 
-def test_many_wakeups_fire_on_time_using_one_event_loop_timer() -> None:
+def test_many_scheduled_callbacks_fire_on_time_using_one_event_loop_timer() -> None:
     clock = Clock()
     wheel = TimerWheel(clock)
     sleepers = [Sleeper() for _ in range(100)]
@@ -57,7 +57,7 @@ def test_many_wakeups_fire_on_time_using_one_event_loop_timer() -> None:
         assert len(sleeper.ticks) == 1 and asked <= sleeper.ticks[0] <= asked + 2 * GRANULARITY
 
 
-def test_rescheduling_a_wakeup_replaces_its_earlier_time() -> None:
+def test_rescheduling_a_callback_replaces_its_earlier_time() -> None:
     clock = Clock()
     wheel = TimerWheel(clock)
     sleeper = Sleeper()
@@ -69,7 +69,7 @@ def test_rescheduling_a_wakeup_replaces_its_earlier_time() -> None:
     assert len(sleeper.ticks) == 1
 
 
-def test_canceled_wakeup_is_removed_and_never_fires() -> None:
+def test_canceled_timer_is_removed_and_never_fires() -> None:
     clock = Clock()
     wheel = TimerWheel(clock)
     sleeper = Sleeper()

@@ -200,7 +200,7 @@ def test_peer_port_serves_probing_and_hashkv_over_tls(sides: Sides, world: World
         assert re.search(r'\{"header":\{"revision":\d+\},"hash":\d+,"compact_revision":-1,"hash_revision":1\}', hashed)
 
 
-def test_peer_port_negotiates_http2_but_does_not_serve_it(sides: Sides, world: World) -> None:
+def test_http2_request_to_the_tls_peer_port_fails_as_in_etcd(sides: Sides, world: World) -> None:
     for server in sides.values():
         assert server.curl(PEER_URL + "/version", *world.shown("good", "curl")).startswith("curl: (5")
 
