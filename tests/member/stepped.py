@@ -29,7 +29,7 @@ CONTEXT = json.dumps({"id": MEMBER_ID, "peerURLs": ["http://localhost:2380"], "n
 
 
 class SteppedLoop:
-    """A simulated member.dependencies.Loop. ``run`` runs all actions that are due, and ``advance`` advances the clock."""
+    """A simulated event loop. ``run`` runs all actions that are due, and ``advance`` advances the clock."""
 
     def __init__(self, now: Callable[[], float] | None = None) -> None:
         self.time = 1000.0

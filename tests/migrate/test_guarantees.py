@@ -24,7 +24,8 @@ PROMISES = {
         "test_event_leads_to_expected_state"
     ),
     "An interrupted cutover or rollback is always undone or finished.": (
-        "test_event_leads_to_expected_state test_graceful_stop_during_cutover_unblocks_writes_to_the_source_and_reports_it"
+        "test_event_leads_to_expected_state "
+        "test_graceful_stop_during_cutover_unblocks_writes_to_the_source_and_reports_it"
     ),
     "A migration never blocks writes for a cutover or rollback that is known to fail.": (
         "test_nospace_alarm_blocks_cutover_and_rollback"

@@ -55,7 +55,7 @@ class Thread:
 
 
 class Loop(Thread):
-    """Implements pyetcd.member.dependencies.Loop for one process. ``running`` is the thread that is currently executing."""
+    """The simulated event loop of one process. ``running`` is the thread that is currently executing."""
 
     def __init__(self, clock: Clock, on_exit: Callable[[float], object]) -> None:
         super().__init__(clock)

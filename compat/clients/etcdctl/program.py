@@ -14,7 +14,7 @@ import sys
 import time
 from pathlib import Path
 
-from story import STORIES, Step  # in the same directory as this program
+from scenarios import STORIES, Step  # in the same directory as this program
 
 ENDPOINT, FOLDER = os.environ["COMPAT_ENDPOINT"], os.environ["COMPAT_FOLDER"]
 BIG = "k" * 3_000
