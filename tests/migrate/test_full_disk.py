@@ -84,7 +84,7 @@ def settled(mirror: Mirror) -> str:
     """Wait until nothing is stalled and the next operation can start, and return the state."""
     assert until(lambda: is_settled(look(mirror))), look(mirror)
     state = str(look(mirror)["state"])
-    if state == "following" and "no verification" in str(ask(mirror.data_dir, "cutover", dry_run=True)["obstacles"]):
+    if state == "following" and not look(mirror).get("verify", {}).get("passed"):
         assert ask(mirror.data_dir, "verify")["passed"]
     return state
 
