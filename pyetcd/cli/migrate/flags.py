@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from pyetcd.cli.access_flags import access_flags as access_flags
-from pyetcd.cli.access_flags import access_from_args as access_from_args
-from pyetcd.cli.access_flags import split_endpoints as split_endpoints
+from pyetcd.cli.access_flags import access_flags
 from pyetcd.command_line.parser import CommandParser
 
 FENCES = ("auth", "nospace", "corrupt", "command", "none")
