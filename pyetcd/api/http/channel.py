@@ -112,7 +112,10 @@ class GatewayChannel(http.HTTPChannel):
         return bool(self._handlingRequest)
 
     def connectionLost(self, reason: Any = None) -> None:
-        """Also break Twisted's reference cycles, so that the body of an interrupted request is freed immediately."""
+        """Clean up after the connection has closed.
+
+        This method breaks Twisted's reference cycles, so that the body of an interrupted request is freed immediately.
+        """
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
         self.refused = True
         self.requests = []
@@ -135,9 +138,9 @@ class GatewayChannel(http.HTTPChannel):
         return command.decode("latin-1"), path.decode("latin-1")
 
     def answer_early(self) -> None:
-        """Dispatch a request before its body arrives, because no handler accepts the body.
+        """Pass a request to the router without waiting for its body, because no handler would use the body.
 
-        The connection closes afterward.
+        The connection closes after the response.
         """
         self.persistent = False
         request = self.requests[-1]
@@ -170,7 +173,10 @@ class GatewayChannel(http.HTTPChannel):
         self.transport.abortConnection()  # type: ignore[union-attr]
 
     def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> Upgraded:
-        """Switch protocols. Like Go, abort the connection if the client sent more data before the upgrade."""
+        """Send the response header ``head``, and pass all further input to ``receiver`` instead of parsing it as HTTP.
+
+        As in Go, the connection is aborted if the client sent more data before the upgrade.
+        """
         self._upgraded = Upgraded(self, receiver)
         if self._buffer:
             self.abort()

@@ -23,7 +23,8 @@ class StatusSource(Protocol):
     def storage_version(self) -> str | None:
         """The storage version, such as ``"3.7.0"``.
 
-        It is None if unknown, and empty if the emulated release has no storage version.
+        The value is None if the version is unknown. It is an empty string if the emulated etcd release has no storage
+        version.
         """
 
     def alarms(self) -> Iterable[str]:

@@ -103,8 +103,9 @@ def peer_site(
 
 
 class WithBody:
-    """An HTTP handler that needs the request body. If ``rejects_large`` is false, an oversized body is passed
-    as None.
+    """An HTTP handler that needs the request body.
+
+    If ``rejects_large`` is false, a request whose body is too large still reaches the handler, with None as its body.
     """
 
     body_limit = _LARGEST_BODY
@@ -141,8 +142,9 @@ def _check_method(method: str, done: Done, request: Request) -> bool:
 
 
 def _posted(kind: type[M], request: Request, done: Done) -> M | None:
-    """Return the message in the body of a POST request. If the request is invalid, reject the request and
-    return None.
+    """Decode the body of a POST request as a protobuf message of class ``kind``, and return the message.
+
+    If the request is invalid, pass an HTTP error response to ``done`` and return None.
     """
     if request.method != "POST":
         done(http_error(405, "Method Not Allowed"))
@@ -237,7 +239,10 @@ class PeerHandlers:
             self._member.linearizable(partial(self._send_downgrade_status, done), WaitingRequest(done))
 
     def _send_downgrade_status(self, done: Done, error: EtcdError | None) -> None:
-        """Respond with the downgrade status after a linearizable read, because joining members rely on it."""
+        """Respond with whether a downgrade is in progress. ``error`` is set if the preceding linearizable read failed.
+
+        The read ensures that the status is current, because a member that joins the cluster relies on the status.
+        """
         if error is not None:
             done(http_error(500, "failed linearized read: context deadline exceeded"))
             return

@@ -64,7 +64,10 @@ class RaftSnapshots:
         self._transport = transport
 
     def __call__(self, request: Request, done: Done) -> None:
-        """Reject a snapshot request that was not accepted earlier as a streamed upload."""
+        """Reject a snapshot request.
+
+        A valid snapshot request is handled as a streamed upload and does not reach this method.
+        """
         self._transport.refused_snapshots += 1
         done(HANG_UP if request.method == "POST" else method_not_allowed("POST"))
 

@@ -96,12 +96,16 @@ class GatewayRequest(http.Request):
             on_lost()
 
     def _cleanup(self) -> None:
-        """Twisted calls this method when the response is complete."""
+        """Clean up the request. Twisted calls this method when the response is complete."""
         self._break_cycles()
         super()._cleanup()  # type: ignore[no-untyped-call]
 
     def _break_cycles(self) -> None:
-        """Let the request be freed immediately, because the server runs full garbage collections very rarely."""
+        """Break the request's reference cycles, so that its memory is freed immediately.
+
+        Otherwise, the memory would stay in use for a long time, because the server rarely runs a full garbage
+        collection.
+        """
         self.on_lost = self.on_drain = self.on_end = self._upload = self._write_buffer = None
 
     def client_ended(self) -> None:
@@ -248,7 +252,11 @@ class GatewayRequest(http.Request):
         return self.method != b"HEAD" or bool(answer.body)
 
     def _connection(self, answer: Response, known: bool) -> str:
-        """Decide whether the connection stays open, and return the Connection header's value or an empty string."""
+        """Decide whether the connection stays open, and return the value of the Connection header.
+
+        An empty string means that the header is omitted. ``known`` is true if the client can find the end of the
+        response without the connection being closed.
+        """
         if answer.close:
             self.channel.persistent = False
             return ""

@@ -82,9 +82,10 @@ attribute can read the body as a stream (BeginUpload).
 
 
 class WaitingRequest:
-    """Presents an HTTP request and its ``done`` callback as a WaitingCall.
+    """An adapter that gives an HTTP request the WaitingCall interface of an RPC that waits for its result.
 
-    If the work that produces the response fails, the connection is closed.
+    ``done`` is the callback that sends the response. If the work that produces the response fails, the connection is
+    closed.
     """
 
     open = True
@@ -118,7 +119,7 @@ class ResponseWriter(Protocol):
     def pending(self) -> int:
         """The number of response bytes that the client has not read yet.
 
-        A long response pauses while the number is not zero.
+        The sender of a long response pauses until this number is zero.
         """
 
     def add_headers(self, headers: dict[str, str]) -> None:

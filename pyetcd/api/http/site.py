@@ -38,4 +38,4 @@ class GatewayFactory(Factory):
         return channel
 
     log: Callable[[Any, http.Request], None] = lambda self, request: None
-    """Twisted would write an access log here; etcd has none."""
+    """Twisted's hook for the access log. The hook does nothing, because etcd has no access log."""

@@ -80,9 +80,9 @@ class AuthService:
             self.guard.propose(call, field, body, r, partial(done, call))
 
     def _answer_root(self, call: Call, result: Result) -> None:
-        """Send the result only if the caller has the ``root`` role.
+        """Send the result of an auth request if the caller has the ``root`` role, and otherwise fail the request.
 
-        As with other root-only auth requests, the role is checked after the log entry has been applied.
+        As with the other auth requests that require root, the role is checked after the log entry has been applied.
         """
         if self.guard.admits_root(call):
             self._answer(call, result)

@@ -1,6 +1,6 @@
 """Identifies callers and checks their permissions before a service handles a request (docs/protocol/auth.md).
 
-While authentication is disabled, each check costs only one attribute test.
+While authentication is disabled, each check returns immediately after testing one flag.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pyetcd.transport.http2.call import Call
 
 TOKEN_HEADERS: Final = (b"token", b"authorization")
-"""The first header that is present is used, even if it is empty."""
+"""The headers that can carry an auth token. The first header that is present is used, even if it is empty."""
 FROM_GATEWAY: Final = b"grpcgateway-accept"
 BEARER: Final = b"Bearer "
 _LONGEST_INDEX: Final = 20  # digits
@@ -72,9 +72,10 @@ class Guard:
         return index.isdigit() and len(index) < _LONGEST_INDEX and int(index) >= self.member.applied_index
 
     def _from_certificate(self, call: Call) -> Caller | None:
-        """Return the caller that the client certificate names.
+        """Return the caller that the client certificate's common name identifies, or None if there is no name.
 
-        The certificate of a gateway is not used to identify the gateway's clients.
+        Also return None for a request that came through a JSON gateway, because the certificate would identify the
+        gateway instead of the gateway's client.
         """
         if self._common_name is None:
             return None
@@ -106,9 +107,9 @@ class Guard:
     # -- reading ----------------------------------------------------------------------------------------------------
 
     def reader(self, call: Call, check: Callable[[Caller, Any], None], r: Any) -> Caller:
-        """Authorize a read with the function ``check``, and return the caller.
+        """Use the function ``check`` to authorize the read request ``r``, and return the caller.
 
-        After the read, pass the caller to ``check_still`` to detect permission changes.
+        After the read, pass the caller to ``check_still`` to detect whether permissions changed during the read.
         """
         caller = self.caller(call) or ANONYMOUS
         check(caller, r)
@@ -117,7 +118,8 @@ class Guard:
     def check_still(self, caller: Caller) -> None:
         """Raise AuthOldRevision if users or roles have changed since the caller was authorized.
 
-        A token from any other auth revision fails this check, even one from a later revision.
+        The auth revision counts the changes to users and roles. The check fails whenever the caller's auth revision
+        differs from the current auth revision, even if the caller's is higher.
         """
         if caller.revision != 0 and caller.revision != self.auth.revision:
             raise AuthOldRevision

@@ -1,7 +1,7 @@
 """etcdserverpb.Cluster: lists and changes the members (docs/protocol/membership.md).
 
 Without the Raft extension, a member must remain the only voter. A request to add a second voter is rejected, because
-nothing could be committed after that entry.
+this member could not commit any entry that needs a second vote.
 """
 
 from __future__ import annotations
@@ -101,9 +101,11 @@ class ClusterService:
         self.member.peers.welcome(for_call(call, partial(self._propose_addition, call, new)))
 
     def _propose_addition(self, call: Call, new: MemberInfo) -> None:
-        """Propose the addition of a member, unless the quorum would be at risk or a second voter is not supported.
+        """Propose adding the member ``new`` to the cluster.
 
-        As in etcd, other invalid additions are proposed and then rejected when they are applied.
+        The request is rejected immediately if it would put the quorum at risk, or if it adds a second voter and the
+        Raft extension is missing. As in etcd, other invalid additions are proposed and then rejected when they are
+        applied.
         """
         change = changes.addition(new)
         try:

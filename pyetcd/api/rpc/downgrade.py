@@ -1,7 +1,7 @@
 """Maintenance.Downgrade: validates, enables or cancels a downgrade of the cluster by one minor release.
 
-The rules are in docs/protocol/maintenance.md#downgrade. Enabling a downgrade only records the job.
-member/version_monitor.py then lowers the cluster version.
+The rules are in docs/protocol/maintenance.md#downgrade. Enabling a downgrade only records that the downgrade was
+requested. member/version_monitor.py then lowers the cluster version.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
-"""Maps the exceptions in pyetcd.errors to the gRPC codes and exact messages that clients receive
-(docs/protocol/errors.md).
+"""Maps the exceptions in pyetcd.errors to the gRPC codes and exact messages that clients receive.
 
-The official clients identify errors by message, so the message matters more than the code. In a few cases, which are
-marked, etcd sends a different code than it declares. The table has the code that etcd sends.
+See docs/protocol/errors.md.
+
+The official clients identify errors by message, so the message matters more than the code. For a few errors, the code
+that etcd sends differs from the code that its source declares. The table in this module marks those errors and has the
+code that etcd sends.
 """
 
 from __future__ import annotations

@@ -24,7 +24,10 @@ class HealthService:
         self._watching: dict[Call, None] = {}
 
     def pause(self, paused: bool) -> None:
-        """Report NOT_SERVING while ``paused``, so that health-checking clients use other members."""
+        """Report NOT_SERVING if ``paused`` is true, and SERVING otherwise.
+
+        Clients that check the server's health use other members while this member reports NOT_SERVING.
+        """
         status = NOT_SERVING if paused else SERVING
         if status != self._status:
             self._status = status

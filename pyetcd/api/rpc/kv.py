@@ -125,9 +125,10 @@ class KVService:
         self.quick_reads.sample(self.member.now() - start_time)
 
     def _awaited_key(self, call: Call, body: bytes, start_time: float, error: EtcdError | None) -> None:
-        """Answer a single-key read on the fast path after the wait for the read index.
+        """Respond to a single-key read on the fast path, now that the member has finished waiting for the read index.
 
-        Errors, slow reads and authentication are handled by the general path.
+        The read takes the general path instead if the wait failed with ``error``, if the wait was slow, or if
+        authentication is enabled.
         """
         seconds = self.member.now() - start_time
         if error is not None or seconds > self._unusual or self.auth.enabled:
@@ -204,7 +205,11 @@ class KVService:
     # -- writes -------------------------------------------------------------------------------------------------
 
     def put(self, call: Call, body: bytes) -> None:
-        """Propose a put. The most frequent kind, with only a key and a value, is parsed without decoding a message."""
+        """Propose a Put request to the Raft log.
+
+        Most Put requests contain only a key and a value. Such a request is parsed directly, without the protobuf
+        library.
+        """
         r = simple_put.parse(body)
         if r is None or self.quota.near:
             self._put(call, body)
@@ -282,8 +287,9 @@ class KVService:
         self.guard.propose(call, "compaction", body, r, answer)
 
     def _answer_after_physical_compaction(self, call: Call, result: Result) -> None:
-        """Respond to a Compact request with ``physical`` set once the old revisions have been removed, even if the
-        result is a Compacted error.
+        """Respond to a Compact request that has the ``physical`` option, after the old revisions are removed.
+
+        A Compacted error also waits for the removal. Any other error is sent immediately.
         """
         if isinstance(result, EtcdError) and not isinstance(result, Compacted):
             fail(call, result)

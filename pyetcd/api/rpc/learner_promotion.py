@@ -30,7 +30,7 @@ from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.cluster.quorum import check_promotion
 
 READY: Final = 0.9
-"""The fraction of the leader's log that a learner must have."""
+"""The fraction of the leader's log that a learner must have before it can be promoted."""
 
 
 _REASONS: Final[dict[type[EtcdError], str]] = {

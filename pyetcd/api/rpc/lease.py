@@ -37,8 +37,10 @@ _parse_keep_alive: Final = rpc.LeaseKeepAliveRequest.FromString
 
 
 class LeaseService:
-    """The Lease service. Grants and revocations go through the Raft log, and the lessor handles renewals and
-    queries.
+    """The Lease service.
+
+    Grants and revocations go through the Raft log, and the lessor (the component that tracks leases) handles renewals
+    and queries.
     """
 
     def __init__(self, member: Member, guard: Guard | None = None) -> None:
@@ -61,7 +63,10 @@ class LeaseService:
         ]
 
     def end_all(self, code: Code, text: str, *, only_with_leader: bool = False) -> None:
-        """End all keep-alive streams at shutdown. With ``only_with_leader``, end only those that require a leader."""
+        """End all keep-alive streams with the gRPC status ``code`` and the message ``text``, for example at shutdown.
+
+        If ``only_with_leader`` is true, end only the streams whose clients require the cluster to have a leader.
+        """
         for session in list(self.sessions):
             if not only_with_leader or session.call.metadata.has_leader:
                 session.closed()

@@ -31,8 +31,11 @@ def renew_immediately(member: Member, id: int) -> int:
 class Renewal:
     """A lease renewal that may have to wait for a quorum, a lease checkpoint, a revocation or unapplied log entries.
 
-    done    receives the result if ``start`` returns LATER.  NotPrimaryLessor means that another member has to answer.
-    permit  raises an EtcdError if the caller may not renew the lease.  It is called again after every wait.
+    The callback ``done`` receives the result if ``start`` returns LATER. A NotPrimaryLessor error means that this
+    member is not the leader, so another member has to renew the lease.
+
+    The callback ``permit`` raises an EtcdError if the caller may not renew the lease. It is called again after every
+    wait.
     """
 
     def __init__(
@@ -77,7 +80,7 @@ class Renewal:
     def start_when_current(self) -> int:
         """Start the renewal after all committed entries have been applied.
 
-        Return LATER, which means that the result is passed to the callback.
+        Always return LATER, which means that the ``done`` callback receives the result.
 
         Raises NotPrimaryLessor.
         """
@@ -95,8 +98,9 @@ class Renewal:
         return self._is_confirmed or now < self._member.leadership.confirmed_until
 
     def _clear_checkpoint(self) -> None:
-        """Reset the lease's checkpoint to the full TTL on every member, so that the next leader does not shorten the
-        lease.
+        """Reset the lease's checkpoint (its stored remaining TTL) to the full TTL on every member.
+
+        Otherwise, the next leader would use the old checkpoint and shorten the renewed lease.
         """
         request = rpc.LeaseCheckpointRequest(checkpoints=[rpc.LeaseCheckpoint(ID=self._id, remaining_TTL=0)])
         cleared = partial(self._checkpoint_cleared, self._member.lessor.checkpoint_serial)

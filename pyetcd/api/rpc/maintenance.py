@@ -160,7 +160,10 @@ class MaintenanceService:
         call.reply(self.member.header(revision) + response.SerializeToString())
 
     def _work(self, call: Call, steps: Iterator[Any], answer: Callable[[Call, Any], None], timings: Histogram) -> None:
-        """Run an incremental computation, one short step per event loop iteration, until a step returns the result."""
+        """Run the iterator ``steps`` over several event loop iterations, and pass its result to ``answer``.
+
+        The duration is recorded in the histogram ``timings``.
+        """
         run_in_slices(steps, self.member.soon, partial(self._done, call, answer, timings, self.member.now()), call)
 
     def _done(

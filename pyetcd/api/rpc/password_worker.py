@@ -19,7 +19,10 @@ if TYPE_CHECKING:
     from pyetcd.storage.worker import Worker
 
 MAX_QUEUED_JOBS: Final = 4096
-"""The queue limit, beyond which jobs are rejected. A full queue is minutes of work, and the limit bounds memory use."""
+"""The maximum number of queued jobs, which bounds memory use. Further jobs are rejected.
+
+A full queue takes minutes to process.
+"""
 
 T = TypeVar("T")
 

@@ -62,7 +62,7 @@ def begin(guard: Guard, call: Call, r: Any, error: EtcdError | None) -> None:
 
 
 def send_count(guard: Guard, caller: Caller, call: Call, q: Query) -> None:
-    """Send the number of keys as a single message."""
+    """Respond to a count-only request with a single message that has the number of keys in the range ``q``."""
     member = guard.member
     result = member.store.range(q)
     send(call, member.header(result.revision) + count_field(result.count))
@@ -170,7 +170,11 @@ class Chunks:
         self.call.finish()
 
     def adjust(self, kvs_size: int) -> None:
-        """Double, keep or halve the limit for the next chunk, based on the last response's size as etcd measures it."""
+        """Adjust the maximum number of keys in the next chunk.
+
+        The maximum is doubled, kept or halved, based on the size of the last response as etcd measures it. ``kvs_size``
+        is the size in bytes of the key-value entries in that response.
+        """
         limit = self.limit
         header = 3 + len(varint(self.revision))
         size = header + kvs_size + 2 + 1 + len(varint(limit + 1))

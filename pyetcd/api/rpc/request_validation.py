@@ -95,9 +95,9 @@ Interval = tuple[bytes, bytes | None]  # [start, end), or only the key start if 
 def changed_keys(ops: Sequence[rpc.RequestOp]) -> tuple[set[bytes], list[Interval]]:
     """Return the keys that ``ops`` and their nested transactions put, and the intervals they delete.
 
-    Raises DuplicateKey. Two quirks match etcd. Nested transactions are visited in order, so a delete in one conflicts
-    only with the puts of later siblings. A from-key delete counts as the literal interval [key, "\\0"), which overlaps
-    nothing.
+    Raises DuplicateKey. Two quirks match etcd. Nested transactions are visited in order, so a delete in a nested
+    transaction conflicts only with the puts of later sibling transactions. A delete of all keys from a given key onward
+    counts as the literal interval [key, "\\0"), which overlaps nothing.
     """
     puts: set[bytes] = set()
     deletes = [interval(op.request_delete_range) for op in ops if op.WhichOneof("request") == "request_delete_range"]
@@ -111,9 +111,9 @@ def changed_keys(ops: Sequence[rpc.RequestOp]) -> tuple[set[bytes], list[Interva
 
 
 def merge_nested(r: Txn, puts: set[bytes], deletes: list[Interval]) -> None:
-    """Add the keys that a nested transaction changes.
+    """Extend ``puts`` and ``deletes`` with the changes of the nested transaction ``r``.
 
-    Only one of its branches runs, so both branches may write the same key.
+    Only one branch of a transaction runs, so both branches may write the same key.
     """
     then_puts, then_deletes = changed_keys(r.success)
     else_puts, else_deletes = changed_keys(r.failure)

@@ -58,7 +58,7 @@ class ServiceRouter:
         return known[method.path]
 
     def by_version(self) -> Iterator[tuple[str, Iterable[Method]]]:
-        """Yield each API version that clients have sent, with its methods and their counters."""
+        """Yield each API version that clients have sent, with the methods that hold that version's call counters."""
         yield "unknown", self.methods.values()
         for version, methods in list(self._versions.items()):
             yield version.decode("utf-8", "replace"), list(methods.values())

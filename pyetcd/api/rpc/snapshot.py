@@ -1,7 +1,8 @@
 """Maintenance.Snapshot: streams a point-in-time copy of the state as a bbolt file.
 
-See docs/protocol/maintenance.md#snapshot. The file is generated during the transfer, in slices of half a millisecond
-between other work, and no faster than the client reads it. Writes during the transfer are not included.
+See docs/protocol/maintenance.md#snapshot. The file is generated during the transfer, in steps of half a millisecond
+that alternate with other work, and no faster than the client reads the file. Writes during the transfer are not
+included.
 
 A snapshot of 200,000 revisions of 300 B (92 MB) takes 0.7 s of CPU and 20 MB of memory. etcd takes 0.5 s of CPU.
 """
@@ -33,8 +34,10 @@ Rows = Callable[[str], Iterable[Row]]
 
 
 class SnapshotStream:
-    """Streams a snapshot to one client. ``rows`` reads the database, and is released when the stream succeeds, fails or
-    is canceled.
+    """Streams a snapshot to one client.
+
+    ``rows`` is the function that reads the database. The stream releases its reference to that function when the stream
+    succeeds, fails or is canceled.
     """
 
     def __init__(
@@ -99,7 +102,7 @@ class SnapshotStream:
 def messages(image: Image, version: str) -> Iterator[bytes | None]:
     """Yield the SnapshotResponse messages that carry the file's contents and then its SHA-256 digest.
 
-    None is yielded for a unit of work that produced no output.
+    After a step that produced no message, the generator yields None, so that the caller can pause.
     """
     counted = 0
     for pages in image.measure():

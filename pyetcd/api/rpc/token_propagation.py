@@ -17,7 +17,10 @@ from pyetcd.transport.http2.call import Call
 from pyetcd.transport.http2.method import Inbound, Kind, Method, Start
 
 MAX_BUFFERED_BYTES: Final = 1024 * 1024
-"""The number of request bytes that a stream buffers while it waits. Beyond this, its token is checked immediately."""
+"""The maximum number of request bytes that a stream buffers while it waits for its auth token to become known.
+
+If more bytes arrive, the token is checked immediately.
+"""
 
 
 def wait_for_token(guard: Guard, method: Method, start: Start) -> Start:

@@ -69,7 +69,10 @@ class WatchService:
         return session
 
     def end_all(self, code: Code, text: str, *, only_with_leader: bool = False) -> None:
-        """End all streams at shutdown. With ``only_with_leader``, end only those that require a leader."""
+        """End all Watch streams with the gRPC status ``code`` and the message ``text``, for example at shutdown.
+
+        If ``only_with_leader`` is true, end only the streams whose clients require the cluster to have a leader.
+        """
         for session in list(self.sessions):
             if not only_with_leader or session.call.metadata.has_leader:
                 session.fail(code, text)
@@ -181,7 +184,9 @@ class WatchSession:
     # -- periodic progress --------------------------------------------------------------------------------------
 
     def _schedule_tick(self) -> None:
-        """Schedule the next progress notification, at a multiple of the interval since the stream was opened.
+        """Schedule the next progress notification.
+
+        Notifications are due at whole multiples of the progress interval, counted from when the stream was opened.
 
         The timer runs only while a watcher has requested progress notifications.
         """

@@ -26,8 +26,9 @@ class Responder(Protocol):
         """End the response with status OK."""
 
     def fail(self, code: int, text: str, *, by_service: bool) -> None:
-        """End the response with an error. ``by_service`` is False if the error is the gateway's own expired
-        deadline.
+        """End the response with the gRPC status ``code`` and the message ``text``.
+
+        ``by_service`` is False if the gateway itself ends the call because the call's deadline has passed.
         """
 
 

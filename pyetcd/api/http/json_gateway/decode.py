@@ -27,7 +27,7 @@ class _Message:
         self.parts: list[tuple[int, bytes]] = []
         self.seen: set[int] = set()
         self.taken: set[str] = set()
-        """Oneofs that are set."""
+        """The names of the protobuf oneof groups for which a field has already been read."""
         self.list: Field | None = None
         """The field whose list of messages is being read."""
 
@@ -80,7 +80,11 @@ def _open_object(tokens: TokenReader) -> None:
 
 
 def _element(tokens: TokenReader, message: _Message) -> Field | None:
-    """Open the next object in a list of messages and return the list's field, or return None at the end of the list."""
+    """Advance to the next element of the JSON array that ``message`` is reading.
+
+    Consume the element's opening brace and return the repeated field that the array belongs to. Return None at the end
+    of the array.
+    """
     field = message.list
     if tokens.peek() == b"]":
         tokens.read()
@@ -91,7 +95,11 @@ def _element(tokens: TokenReader, message: _Message) -> Field | None:
 
 
 def _field(tokens: TokenReader, name: Token, message: _Message) -> Field | None:
-    """Read one field of a JSON object. If the value is a nested message, enter that object and return the field."""
+    """Read the value of the JSON field ``name`` into ``message``.
+
+    If the value is a nested message, consume only its opening brace and return the field, so that the caller decodes
+    the nested message next.
+    """
     field = message.schema.by_name.get(name.text)
     if field is None:
         if name.text[:1] == "[":
@@ -122,10 +130,10 @@ def _field(tokens: TokenReader, name: Token, message: _Message) -> Field | None:
 
 
 def _check_extension(tokens: TokenReader, name: Token, schema: MessageSchema) -> None:
-    """Reject the name of a protobuf extension that etcd knows, because none of those extensions applies to this
-    message.
+    """Raise JSONValueError if the JSON field ``name`` names a protobuf extension that etcd knows.
 
-    Other extension names count as unknown fields.
+    None of those extensions applies to the message type ``schema``. The name of any other extension is treated as an
+    unknown field.
     """
     extension = name.text[1:-1]
     if extension in EXTENSIONS and name.text[-1] == "]":

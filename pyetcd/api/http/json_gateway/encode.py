@@ -1,8 +1,8 @@
 """Converts protobuf messages to JSON, with the .proto field names, 64-bit integers as strings, and no unset fields.
 
 Like etcd's gateway, the encoder has two styles. A unary response is formatted as by protojson, with a space after each
-comma. (protojson decides this for each build, and the etcd release binary has the spaces.) A stream message is
-compacted as by encoding/json, without spaces and with HTML special characters escaped.
+comma. (Whether protojson writes these spaces varies between builds. The etcd release binary writes them.) A stream
+message is compacted as by encoding/json, without spaces and with HTML special characters escaped.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _SPECIAL = re.compile('[\x00-\x1f"\\\\]')
 _SPECIAL_IN_HTML = re.compile('[\x00-\x1f"\\\\<>&\u2028\u2029]')
 
 Write = Callable[[Any, list[bytes]], None]
-"""Appends a value's JSON."""
+"""A function that converts one value to JSON and appends the result to the output."""
 
 
 def _escape(found: re.Match[str]) -> str:
@@ -121,7 +121,9 @@ class Encoder:
     # -- large messages ---------------------------------------------------------------------------------------------
 
     def pieces(self, body: Iterable[bytes], schema: MessageSchema) -> Iterator[bytes]:
-        """Yield the JSON for an encoded message that arrives in chunks, buffering little more than one field.
+        """Yield the JSON for an encoded message that arrives in chunks.
+
+        Only about one protobuf field is buffered at a time.
 
         The top-level fields must be grouped and in declaration order, which is how the server writes them.
         """

@@ -58,7 +58,8 @@ def _whole_value(whole: bytes, fraction: bytes, exponent: bytes | None) -> int |
 def integer_text(text: str, kind: str) -> int | None:
     """Return the integer in a JSON string.
 
-    As in protojson, trailing text is ignored unless its first character could be part of the number.
+    As in protojson, text after the number is ignored, unless that text begins with a character that can appear in a
+    number.
     """
     if text.strip(_BLANKS) != text:
         return None

@@ -106,9 +106,9 @@ class SingleBody(RequestBody):
 
 
 class StreamBody(RequestBody):
-    """The body of a streaming request, with one message for each JSON value.
+    """The body of a streaming request, in which each JSON value is one request message.
 
-    The first invalid value half-closes the call.
+    The first invalid value ends the stream of request messages, as if the client had half-closed the call.
     """
 
     _waits = _ended = _complete = False
@@ -183,9 +183,9 @@ class BodyFeeder:
 
 
 def leave_unread(writer: ResponseWriter, size: int) -> None:
-    """Leave ``size`` bytes of a request body unread.
+    """Handle a request whose last ``size`` body bytes will not be read.
 
-    If that exceeds ``UNREAD``, close the connection after the response.
+    If ``size`` exceeds the limit ``UNREAD`` (256 KiB), the connection is closed after the response.
     """
     if size > UNREAD:
         writer.close_after()

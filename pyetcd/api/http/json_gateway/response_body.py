@@ -28,7 +28,11 @@ Soon = Callable[[Callable[[], object]], object]
 def send_error(
     writer: ResponseWriter, code: int, text: str, *, trailers: bool = False, by_service: bool = False
 ) -> None:
-    """Send an error as the entire response. ``trailers`` says whether the client accepts trailers (the TE header)."""
+    """Send an error as the entire response.
+
+    ``trailers`` is true if the client's TE header says that the client accepts trailers. ``by_service`` is true if the
+    error comes from a gRPC service instead of the gateway.
+    """
     status = HTTP_CODES.get(code, 500)
     headers = dict(JSON)
     if code == Code.UNAUTHENTICATED:

@@ -80,7 +80,9 @@ class Scanner:
         return None
 
     def _run(self, pattern: re.Pattern[bytes], start: int) -> int:
-        """Return the end offset of a regular expression match in the buffer.
+        """Match ``pattern`` in the buffer at offset ``start``.
+
+        Return the end of the match, or ``start`` if nothing matches.
 
         The match object is not kept, because it could prevent resizing the buffer.
         """
@@ -260,7 +262,7 @@ def negative(scanner: Scanner, byte: int) -> None:
 
 
 def zero(scanner: Scanner, byte: int) -> bool:
-    """The scanner state after a leading zero, which cannot be followed by more digits."""
+    """Scan the byte after a leading zero, where JSON allows no further digit."""
     if byte == 0x2E:
         scanner.state = point
     elif byte in b"eE":
@@ -271,7 +273,7 @@ def zero(scanner: Scanner, byte: int) -> bool:
 
 
 def integer(scanner: Scanner, byte: int) -> bool:
-    """The scanner state after the digits of an integer. The integer can end or continue in the same ways as a zero."""
+    """Scan the byte after the digits of an integer, by the same rules as the byte after a leading zero."""
     return zero(scanner, byte)
 
 

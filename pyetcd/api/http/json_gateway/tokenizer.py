@@ -71,8 +71,9 @@ class TokenReader:
                 return
 
     def fault(self, position: int, text: str, kind: str = "") -> JSONValueError:
-        """Return an error in protojson's format. Whether protojson puts a normal or a nonbreaking space after the
-        prefix depends on the etcd build.
+        """Return a JSONValueError in protojson's format, with ``text`` and the line and column of ``position``.
+
+        The ``proto:`` prefix is followed by a nonbreaking space. Some builds of etcd use a normal space instead.
         """
         before = self.value[:position]
         line = before.count(b"\n") + 1

@@ -13,7 +13,7 @@ from pyetcd.api.http.json_gateway.statuses import StatusError
 from pyetcd.transport.http2.method import Code
 
 _LONG, _MANY_PARTS = 32 << 10, 10_000
-"""A value with at least this many bytes and this many parts is converted on a thread."""
+"""A JSON value is converted on a thread if it has at least _LONG bytes and _MANY_PARTS commas and colons."""
 _BROKEN = StatusError(Code.INTERNAL, "internal error")
 
 Outcome = bytes | ValueError | StatusError

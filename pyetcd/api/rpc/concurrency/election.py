@@ -33,7 +33,10 @@ NO_LEADER: Final = "election: no leader"
 
 
 def if_created(key: bytes, revision: int, success: rpc.RequestOp, failure: list[rpc.RequestOp]) -> rpc.TxnRequest:
-    """Return a transaction that compares the create revision of a key. Revision 0 means that the key does not exist."""
+    """Return a transaction that runs ``success`` if ``key`` was created at ``revision``, and ``failure`` otherwise.
+
+    A ``revision`` of 0 tests that the key does not exist.
+    """
     compare = rpc.Compare(target=rpc.Compare.CREATE, key=key, create_revision=revision)
     return rpc.TxnRequest(compare=[compare], success=[success], failure=failure)
 
@@ -98,9 +101,10 @@ class ElectionService:
     def _with_leader(
         self, call: Call, r: election.ProclaimRequest | election.ResignRequest, then: Callable[[], object]
     ) -> None:
-        """Call ``then`` once the request's leader key has a lease.
+        """Ensure that the ``leader`` field of the request ``r`` has a lease ID, and then call ``then``.
 
-        If the request names no lease, a new lease is granted first, as for a session of etcd's client.
+        If the field has no lease ID, a new lease is granted first, as etcd's client does for a new session. The call
+        fails if the field is missing.
         """
         if not r.HasField("leader"):
             fail_request(call, MISSING_LEADER)

@@ -91,9 +91,7 @@ class InternalClient:
     # -- writing ------------------------------------------------------------------------------------------------
 
     def with_lease(self, call: Call, lease: int, then: Callable[[int], object]) -> None:
-        """Call the callback ``then`` with ``lease``, or with a newly granted lease if the caller did not pass a
-        lease.
-        """
+        """Call ``then`` with the lease ID ``lease``, or with the ID of a newly granted lease if ``lease`` is 0."""
         if lease:
             then(lease)
             return
@@ -166,10 +164,11 @@ def fail_request(call: Call, error: EtcdError | str) -> None:
 
 
 class QueueWait:
-    """Waits until the caller is first in the queue of a lock or an election, which is when no key under ``prefix`` is
-    older than ``revision``.
+    """Waits until the caller is first in the queue of a lock or an election.
 
-    As in etcd, one predecessor is watched at a time.
+    The caller is first when no key under ``prefix`` is older than ``revision``.
+
+    As in etcd, only the key directly ahead of the caller's key is watched.
 
     ``then`` is called when the caller is first in the queue. ``leave`` is called if the caller disconnects or an error
     occurs, and must remove the caller's key from the queue.

@@ -61,11 +61,10 @@ class LeaderObserver:
         self._open_watch(leader.key, b"", result.revision, self._changed)
 
     def _candidate(self, response: rpc.WatchResponse) -> None:
-        """Handle new candidate keys while there is no leader.
+        """Handle a watch response for the candidates' keys while the election has no leader.
 
-        The first key that is put belongs to the new leader, so report and watch that key.
-
-        Within a revision, the first put wins.
+        The first key that is put belongs to the new leader. Report that leader to the client, and then watch the
+        leader's key.
         """
         for event in response.events:
             if event.type != DELETE:
