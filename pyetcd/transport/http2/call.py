@@ -11,11 +11,14 @@ from typing import Final, Protocol
 from pyetcd.transport.http2.method import Inbound, Metadata, Method
 
 BACKLOG_BYTES: Final = 16 * 1024 * 1024
-"""The buffered bytes above which a connection is backlogged. Handlers then defer or send from shared memory."""
+"""The number of buffered bytes above which a connection counts as backlogged.
+
+Handlers then postpone their responses, or send them lazily instead of copying the data.
+"""
 
 
 class Observed(Protocol):
-    """An observer that is notified when a call ends (transport/http2/call_observer.py).
+    """The interface of an observer that is notified when a call ends (see transport/http2/call_observer.py).
 
     ``count`` is the number of keys that a range request found.
     """
@@ -29,9 +32,9 @@ class Observed(Protocol):
 class Call(Protocol):
     """An RPC that waits for its response. The methods do nothing once ``open`` is False.
 
-    Both implementations inherit from this class. It is still a Protocol, so that compiled handlers also accept the
-    recording calls of tests. Both implementations repeat the field types, because mypy would otherwise infer them from
-    the first value, which is often None.
+    Both implementations inherit from this class. The class is nevertheless a Protocol, so that handlers compiled with
+    mypyc also accept the fake calls that tests use. Both implementations repeat the field types, because mypy would
+    otherwise infer them from the first value, which is often None.
     """
 
     __slots__ = ("deadline", "inbound", "observed", "on_cancel", "on_drain", "open")

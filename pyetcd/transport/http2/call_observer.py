@@ -1,7 +1,8 @@
 """Observes calls until they end, for request logs, call histograms and traces.
 
 An observed call has an ObservedCall in ``observed`` and reports its end to that object. An interceptor observes the
-calls of some methods from the start. Any other call can be adopted once it turns out to be slow.
+calls of some methods from the start. Observation of any other call begins (``adopt``) only when the call turns out to
+be slow.
 """
 
 from __future__ import annotations
@@ -76,7 +77,10 @@ class CallObserver:
             call.observed = ObservedCall(self, call, self.now() - seconds, message)
 
     def counted(self, call: Call, message: Any, count: int, seconds: float) -> None:
-        """Record that a read is about to get its response. ``count`` is the number of keys in its range."""
+        """Record ``count``, the number of keys in the range of a read that is about to get its response.
+
+        ``seconds`` is the duration of the read so far. If the read is slow and is not observed yet, start observing it.
+        """
         if seconds > self._patience:
             self.adopt(call, seconds, message)
         if call.observed is not None:

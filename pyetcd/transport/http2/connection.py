@@ -300,7 +300,11 @@ def _replenish_window(state: ConnectionState) -> None:
 
 
 def _acknowledge(state: ConnectionState) -> None:
-    """Acknowledge received PINGs now, or later in the same write as a response that is about to be sent."""
+    """Acknowledge the PING frames that have been received.
+
+    If the newest call is waiting for its response, the acknowledgments are delayed briefly, so that they can share a
+    write with that response.
+    """
     call = state.streams.get(state.last_stream)
     if call is None or call.phase is not _MESSAGE_COMPLETE:
         state.output.acknowledge()
@@ -311,9 +315,8 @@ def _acknowledge(state: ConnectionState) -> None:
 def _start_complete(state: ConnectionState) -> None:
     """Start the unary calls whose request message has arrived, and reject calls to unknown methods.
 
-    Both happen even if the client has not ended the stream yet.
-
-    This runs after the buffer is parsed, so that an immediately following END_STREAM takes effect first, as in gRPC-Go.
+    Calls are started or rejected even if the client has not ended the stream yet. This function runs after the buffer
+    is parsed, so that an immediately following END_STREAM takes effect first, as in gRPC-Go.
     """
     whole, state.complete_calls = state.complete_calls, []
     for call in whole:

@@ -110,7 +110,7 @@ class ConnectionState:
         self.acks_due = NEVER
         """The latest time at which pending PING acknowledgments are sent."""
         self.wake_at = min(self.preface_at, self.ping_at)
-        """The time at which ``lifetime.tick`` is due."""
+        """The time at which ``connection_timers.tick`` is due."""
 
         # termination
         self.draining = False

@@ -34,9 +34,10 @@ def deadline(state: ConnectionState, timeout: float) -> float:
 
 
 def age(state: ConnectionState) -> None:
-    """Update which streams count as long-lived, and can therefore be reset without counting against the rate limit.
+    """Update which streams count as long-lived. A client may reset a long-lived stream without being rate limited.
 
-    The streams that were open at the previous update become long-lived. If that update was long ago, all streams do.
+    The streams that were open at the previous update become long-lived. If that update was long ago, all open streams
+    become long-lived.
     """
     state.lasting = state.last_stream if state.now >= state.aging_at + LONG_LIVED_SECONDS else state.recent
     state.recent = state.last_stream

@@ -1,6 +1,7 @@
 """Handles the control frames SETTINGS, PING, WINDOW_UPDATE, RST_STREAM, PRIORITY and GOAWAY (RFC 9113 §6.3–§6.9).
 
-Each handler validates its frame, charges it to the flood budget if it makes no progress, and applies it.
+Each handler validates its frame, and then applies the frame. A frame that does not advance any request counts against
+the client's rate limit (limits.py).
 """
 
 from __future__ import annotations
@@ -43,11 +44,12 @@ _PING_HEAD: Final = FRAME.pack(8 << 8 | PING, 0, 0)
 
 
 def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
-    """Handle a WINDOW_UPDATE followed by a PING in one step. Return False if the buffer contains other frames.
+    """Handle a WINDOW_UPDATE frame followed by a PING frame in one step. Return False if this fast path does not apply.
 
-    The effect is that of ``on_window_update`` and ``on_ping``. Go's client sends this pair with the request after each
-    response, to measure the bandwidth. This path applies only after the server has sent data. That data pays for both
-    frames, however small the window increment is (limits.py).
+    The effect is the same as that of ``on_window_update`` and ``on_ping``. Go's client measures the bandwidth by
+    sending this pair of frames with the first request after each response. The fast path applies only if the server has
+    sent data since the last PING. In that case, neither frame counts against the rate limit (limits.py), however small
+    the window increment is.
     """
     output = state.output
     if not output.wrote or len(buffer) - at < PROBE_SIZE:

@@ -31,7 +31,10 @@ _TWO_MESSAGES: Final = "cardinality violation: received multiple request message
 
 
 def on_data(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
-    """Handle any DATA frame. The caller has already charged it to the connection window."""
+    """Handle a DATA frame on the general path.
+
+    The caller has already subtracted the frame's size from the connection's receive window.
+    """
     if not stream:
         raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "DATA on stream 0")
     data = unpadded(flags, payload)

@@ -14,7 +14,10 @@ from pyetcd.transport.http2.frames import END_HEADERS, MIN_MAX_FRAME, ErrorCode,
 from pyetcd.transport.http2.headers import HuffmanString
 
 MAX_CONTINUATIONS: Final = 128
-"""The number of frames that may be less than full. A well-behaved client fills all frames except the last."""
+"""The number of frames in one header block that may be smaller than the maximum frame size.
+
+A well-behaved client fills all frames except the last.
+"""
 
 MAX_FIELDS: Final = 65_536
 
@@ -25,8 +28,9 @@ LONG: Final = 4096
 class BlockAssembly:
     """A header block that is still arriving.
 
-    Bytes, frames and fields are all limited, because a fragment may be empty and a one-byte field may expand greatly.
-    Above ``limit``, the request's stream is reset (method_lookup.py). Above twice that limit, the connection is closed.
+    The numbers of bytes, frames and fields are all limited, because a frame may be empty and a one-byte field may
+    expand greatly. If the headers are larger than ``limit`` bytes, the request's stream is reset (method_lookup.py). If
+    they are more than twice that size, the connection is closed.
     """
 
     __slots__ = (

@@ -19,7 +19,8 @@ _LONG_BLOCK: Final = 64 * 1024
 class HeadCache:
     """A cache of the decoded and validated request header blocks of one connection.
 
-    Equal blocks contain equal fields only while HPACK's dynamic table is unchanged.
+    A cached result is valid only while HPACK's dynamic table is unchanged, because the same bytes can decode to
+    different fields after a change.
     """
 
     def __init__(self, resolver: RequestResolver) -> None:

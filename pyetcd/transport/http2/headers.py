@@ -175,7 +175,11 @@ class HeaderDecoder:
         return tuple(fields)
 
     def _literal(self, block: bytes, position: int, prefix: int, full: int, index: int, fields: list[Field]) -> int:
-        """Read one literal field and return its end offset. With a ``prefix`` of 6, also add the field to the table."""
+        """Read one literal header field at ``position``, append it to ``fields``, and return its end offset.
+
+        ``prefix`` is the number of bits in the prefix of the field's name index. A 6-bit prefix means that the field is
+        also added to the dynamic table. A grpc-timeout field is stored in ``timeout`` instead of ``fields``.
+        """
         if index == 0:
             name, position = _string(block, position + 1)
         else:

@@ -2,9 +2,9 @@
 
 Frames that cause work or responses without advancing a request are charged to a token bucket. This covers floods of
 RST_STREAM, SETTINGS, PRIORITY, empty DATA, tiny WINDOW_UPDATE, and frames on closed streams. A bucket refills over
-time. For frames that accompany legitimate traffic, it also refills with that traffic. An empty bucket causes the
-connection error ENHANCE_YOUR_CALM (RFC 9113 §10.5). PINGs follow gRPC-Go's separate policy
-(docs/protocol/grpc.md#keep-alive-pings).
+time. If a kind of frame normally accompanies requests and responses, each request or response also adds tokens to its
+bucket. An empty bucket causes the connection error ENHANCE_YOUR_CALM (RFC 9113 §10.5). PINGs follow gRPC-Go's separate
+policy (docs/protocol/grpc.md#keep-alive-pings).
 """
 
 from __future__ import annotations
@@ -34,13 +34,19 @@ CONTROL: Final = (10_000, 1_000.0)
 """The limit on other frames that make no progress, as (burst, rate per second)."""
 
 WORK: Final = 4
-"""The tokens earned per request or sent DATA frame. A client may send two tiny WINDOW_UPDATEs per DATA frame."""
+"""The number of rate limit tokens that a client gains for each request and for each DATA frame that it is sent.
+
+A client may send two tiny WINDOW_UPDATE frames per DATA frame.
+"""
 
 TINY_WINDOW: Final = 1_024
-"""A WINDOW_UPDATE of fewer bytes costs one token. Larger updates are limited by the data that they acknowledge."""
+"""A WINDOW_UPDATE with an increment below this many bytes costs one rate limit token.
+
+Larger updates are free, because their number is limited by the data that they acknowledge.
+"""
 
 WOKEN: Final = 16
-"""The number of stalled calls that a SETTINGS frame may resume per token."""
+"""A SETTINGS frame that enlarges the stream windows costs one rate limit token per this many calls that it resumes."""
 MAX_RESUME_COST: Final = 1_000
 """The maximum tokens that a SETTINGS frame costs for resuming calls."""
 
@@ -123,7 +129,8 @@ class TokenBucket:
     def spend(self, now: float, work: int = 0, cost: int = 1) -> None:
         """Take ``cost`` tokens for a frame. Raises HTTP2ConnectionError if the bucket is empty.
 
-        ``work`` is the connection's total legitimate work, which earns tokens.
+        ``work`` is the total number of requests and response DATA frames on the connection. Any increase in that number
+        adds tokens to the bucket.
         """
         self._tokens -= cost
         if self._tokens >= 0:
@@ -137,9 +144,9 @@ class TokenBucket:
 
 
 class PingPolicy:
-    """Limits the rate of a client's PINGs.
+    """Limits the rate of a client's PING frames by counting the PINGs that arrive too early.
 
-    Any data or headers that the server sends on a stream clear the strikes, and the next PING is always allowed.
+    Whenever the server sends data or headers on a stream, the count is reset and the next PING is always allowed.
     """
 
     __slots__ = ("_last", "_min_time", "_strikes", "_without_stream")

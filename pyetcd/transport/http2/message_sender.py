@@ -1,6 +1,7 @@
 """Sends response messages immediately if flow control allows, and otherwise buffers them.
 
-Buffered data is sent in one burst per event loop iteration. Calls share each burst in round-robin slices.
+Each event loop iteration sends a limited amount of buffered data, called a burst. The calls take turns adding data to
+each burst, in round-robin order.
 """
 
 from __future__ import annotations
@@ -19,9 +20,9 @@ SLICE: Final = 64 * 1024
 """The bytes that a waiting call may send before the next call may send."""
 
 HELD_WHOLE: Final = 512 * 1024
-"""A lazily read body below this size counts in full against the memory limit.
+"""A lazily read response body below this size, in bytes, counts in full against the memory limit.
 
-Many small bodies can hold a lot of memory.
+Such bodies are counted because many small bodies together can use a lot of memory.
 """
 
 LOW_WATER: Final = 32 * 1024
@@ -31,7 +32,7 @@ LARGEST_FRAME: Final = 64 * 1024
 """The maximum size of a DATA frame, even if the peer allows more. The limit keeps streams interleaved."""
 
 MAX_PIECES: Final = 100
-"""Output with more pieces is joined before it is written."""
+"""Output that consists of more than this many byte strings is joined before it is written."""
 
 
 def send_headers(output: Output, call: Stream) -> None:
@@ -150,8 +151,8 @@ def _enqueue(output: Output, call: Stream) -> None:
 def take(output: Output) -> bytes | list[Piece]:
     """Remove and return the queued frames, plus up to BURST bytes of buffered response data.
 
-    A burst is returned in pieces. Joining several hundred kilobytes would make the kernel allocate and zero new memory
-    each time, which costs more than sending the data.
+    The response data is returned as a list of byte strings. Joining several hundred kilobytes would make the kernel
+    allocate and zero new memory each time, which costs more than sending the data.
     """
     large = bool(output.waiting)
     if large:
@@ -195,7 +196,8 @@ def _pump(output: Output) -> None:
 def _push(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
     """Send up to SLICE bytes of the buffered data of a waiting call.
 
-    The call leaves ``waiting`` if its window or its data is exhausted, and otherwise moves to the end of the queue.
+    The call is removed from the queue ``output.waiting`` if its flow control window is used up or it has no more data.
+    Otherwise, the call moves to the end of the queue.
     """
     limit = min(SLICE, output.room, output.initial_window + call.credit)
     if send_buffer and limit <= 0:

@@ -94,7 +94,7 @@ def gunzip(body: bytes, limit: int) -> bytes:
 
 
 def _next_member(body: memoryview, out: bytearray, limit: int) -> memoryview:
-    """Decompress one gzip member, and return the bytes that follow it.
+    """Decompress one member (one of the concatenated gzip streams in a message), and return the bytes that follow it.
 
     zlib copies any input beyond the end of a member, so the input is fed in small pieces at first. Otherwise, a message
     of 100,000 empty members would take seconds.

@@ -102,9 +102,11 @@ class Router(Protocol):
     methods: dict[bytes, Method]
 
     def admit(self, metadata: Metadata, method: Method) -> tuple[int, str] | None:
-        """Return a status code and message if a call is rejected because of its headers or a missing leader.
+        """Return the status code and message with which to reject a call, or None if the call may start.
 
-        This is called once per distinct header block, or for every call if ``Metadata.has_leader`` is set.
+        A call is rejected because of its headers, or because it requires a leader and the cluster has none. This method
+        is called once per distinct header block. If the request requires a leader (``Metadata.has_leader``), the method
+        is called for every call.
         """
 
     def variant(self, metadata: Metadata, method: Method) -> Method:

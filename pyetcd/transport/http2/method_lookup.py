@@ -95,7 +95,8 @@ class RequestResolver:
     def resolve(self, fields: tuple[Field, ...], timeout: bytes | None = None) -> RequestHead:
         """Validate and route the fields of a header block.
 
-        ``timeout`` is a literal grpc-timeout, which is passed only if it is malformed.
+        ``timeout`` is the value of a grpc-timeout header that was sent as an HPACK literal. The caller passes that
+        value only if it is malformed, so that the request is rejected.
         """
         head = RequestHead()
         try:
@@ -203,10 +204,10 @@ class RequestResolver:
         return None
 
     def ended_with_headers(self, call: Call) -> None:
-        """Handle a request whose HEADERS frame ends the stream.
+        """Handle a request whose HEADERS frame ends the stream, so that no request message follows.
 
-        gRPC-Go does not notify its handlers, so the call waits until its deadline or until the client disconnects
-        (docs/protocol/grpc.md#refused-requests).
+        gRPC-Go does not tell its handlers that such a stream has ended. The call therefore waits until its deadline or
+        until the client disconnects (docs/protocol/grpc.md#refused-requests).
         """
 
     def _unknown(self, path: bytes) -> str:

@@ -35,7 +35,7 @@ REMEMBERED: Final = 1024
 
 
 def _ignore() -> None:
-    """Do nothing, because the connection is lost."""
+    """Do nothing. This function replaces the output callback after the connection has closed."""
 
 
 class Stream(Call):
@@ -84,10 +84,11 @@ class Stream(Call):
 class Output:
     """The sending half of a connection (RFC 9113 §5.2).
 
-    The hot path checks only ``room``, the number of DATA bytes that may still be queued before the next take. ``room``
-    starts at ``_granted``, which is the smaller of the peer's connection window and the rest of the current burst. It
-    is zero while the transport is full. The used amount is deducted from the window and the burst whenever one of these
-    inputs changes.
+    The hot path checks only ``room``, the number of DATA bytes that may still be queued before the pending output is
+    next written to the socket. ``room`` starts at ``_granted``, which is the smaller of the peer's connection window
+    and the unused part of the limit on bytes per write (the burst). ``room`` is zero while the transport is full.
+    Whenever the window, the burst or the transport's state changes, the bytes used so far are deducted from the window
+    and the burst.
 
     A call with data to send is in ``waiting``, or in ``stalled`` if its stream window is exhausted.
     """
@@ -127,7 +128,7 @@ class Output:
         self.small = MIN_MAX_FRAME
         """The largest DATA size in bytes that fits both in one frame and in the window of a new stream."""
         self._most_credit = 0
-        """An upper bound of the credit of all calls."""
+        """An upper bound for the ``credit`` attribute (the extra flow control window) of every call."""
         self.writable = True
         self._window = DEFAULT_WINDOW
         self._burst = BURST
@@ -206,7 +207,8 @@ class Output:
     def mute(self) -> None:
         """Remove the output callback, which forms a reference cycle with the connection.
 
-        The cycle would last until a garbage collection, and old objects are never collected (process.serve).
+        Only the garbage collector could free the cycle, and the server does not collect long-lived objects (see
+        process.serve).
         """
         self._announce = _ignore
 
@@ -253,7 +255,9 @@ class Output:
         self.abort(call.stream, block, ended)
 
     def abort(self, stream: int, block: bytes, ended: bool) -> None:
-        """End a stream with a header block, followed by RST_STREAM(NO_ERROR) unless the client has sent END_STREAM.
+        """End a stream with a header block, followed by RST_STREAM(NO_ERROR) unless ``ended`` is true.
+
+        ``ended`` means that the client has sent END_STREAM.
 
         An empty block marks the end of a plain HTTP response and is sent as an empty DATA frame.
         """
@@ -269,7 +273,10 @@ class Output:
         self.remember_reset(stream)
 
     def remember_reset(self, stream: int) -> None:
-        """Drop later frames on this stream, because the client has not seen the reset yet."""
+        """Record that the server has reset ``stream``, so that later frames on that stream are ignored.
+
+        The client may have sent those frames before it saw the reset.
+        """
         recently_reset = self.recently_reset
         recently_reset[stream] = None
         if len(recently_reset) > REMEMBERED:

@@ -50,7 +50,10 @@ class PlainStream:
 
     @property
     def held(self) -> int:
-        """The body bytes received so far. The receiver limits each request, and the connection limits their total."""
+        """The number of body bytes received so far.
+
+        The receiver limits this number for each request, and the connection limits the total for all requests.
+        """
         return len(self._piece) + self._given
 
     cut_off = False
@@ -66,7 +69,7 @@ class PlainStream:
         return None
 
     def message(self, body: bytes) -> None:
-        """Do nothing, because ``next`` never returns a message."""
+        """Do nothing, because the body of a plain HTTP request is not split into gRPC messages."""
 
     def half_close(self) -> None:
         self._receiver.ended()

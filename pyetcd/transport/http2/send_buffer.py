@@ -1,7 +1,8 @@
 """Buffers the unsent part of a response, and compresses its messages.
 
 gRPC sends a message's compressed length first, so the entire message must be compressed before any of it is sent.
-Compressing 28 MB takes a second of CPU time, so it is done in slices that alternate with other calls and connections.
+Compressing 28 MB takes a second of CPU time, so the compression runs in short steps that alternate with other calls and
+connections.
 """
 
 from __future__ import annotations
@@ -30,10 +31,10 @@ class Traffic:
 
 
 class Compressor:
-    """The messages of one call that still have to be compressed.
+    """Compresses the queued response messages of one call incrementally.
 
-    ``held`` is the number of bytes in memory, counting compressed output and messages that were added whole. ``done``
-    has the pieces of finished messages, which the sender removes.
+    ``held`` is the number of bytes in memory, which includes the compressed output and the queued messages that are not
+    read lazily. ``done`` has the byte strings of the fully compressed messages, which the sender removes.
     """
 
     __slots__ = ("_empty", "_engine", "_messages", "_packed", "_piece", "done", "held")
@@ -97,7 +98,8 @@ class Compressor:
 class SendBuffer:
     """The part of a response that has not been sent yet.
 
-    Buffered chunks are sent first, then a lazy source or the messages to compress, and finally the trailers.
+    Buffered chunks are sent first, then the data that is read lazily from an iterator or still has to be compressed,
+    and finally the trailers.
     """
 
     __slots__ = ("chunks", "compressor", "held", "offset", "source", "source_left", "trailers")

@@ -20,7 +20,7 @@ _NO_MESSAGE: Final = "cardinality violation: received no request message from no
 def charge(state: ConnectionState, cost: int = 1) -> None:
     """Count a frame that makes no progress against the client's rate limit, which protects against frame floods.
 
-    Requests and response DATA frames count as legitimate work, which earns tokens for such frames.
+    Each request and each response DATA frame increases the number of such frames that the client may send.
     """
     state.control.spend(state.now, state.last_stream // 2 + state.output.data_frames, cost)
 
@@ -60,14 +60,20 @@ def apply_input(state: ConnectionState, stream: int, stream_input: StreamInput) 
 
 
 def stream_error(state: ConnectionState, call: Stream, code: ErrorCode) -> None:
-    """Reset a stream because of a client error. The reset counts against the client's rate limit for resets."""
+    """Reset a stream because of a client error.
+
+    The reset counts against the same rate limit as the resets that the client sends.
+    """
     state.output.reset(call, code)
     state.lengths.pop(call.stream, None)
     state.resets.spend(state.now)
 
 
 def handle_overload(state: ConnectionState) -> None:
-    """Refuse new calls because too much data is buffered. Above twice the limit, close the connection."""
+    """Start refusing new calls, because the connection has buffered more data than its limit allows.
+
+    If the buffered data exceeds twice the limit, close the connection instead.
+    """
     state.refusing = True
     if state.output.held > 2 * state.settings.max_held:
         raise HTTP2ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "too much data held for this connection")

@@ -57,7 +57,7 @@ def bind(
     Args:
         reuse_port: Allows other sockets to listen on the same port.
         listen: If false, connections are refused until the caller calls ``listen`` on the socket.
-        beside: Bound sockets whose addresses must stay exclusive. Linux allows a second bind until they listen.
+        beside: Bound sockets whose addresses must not be reused. Linux checks this only once they listen.
     """
     if address.path:
         return _bind_path(address.path, listen)

@@ -27,7 +27,10 @@ IDLE_SECONDS = 1.0
 
 
 class ApplicationReactor:
-    """Wraps a reactor, and gives it a monotonic ``seconds`` and ``callLater``. Other attributes are the reactor's."""
+    """A wrapper around a Twisted reactor whose ``seconds`` and ``callLater`` methods use a monotonic clock.
+
+    All other attributes are delegated to the wrapped reactor.
+    """
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
@@ -77,7 +80,10 @@ class _MonotonicTimers:
             self._wake_for_next()
 
     def _cancel(self, call: object) -> None:
-        """Drop canceled timers when they make up half of the heap."""
+        """Record that the timer ``call`` was canceled.
+
+        Remove the canceled timers once they make up half of the timer heap.
+        """
         self._canceled += 1
         if self._canceled * 2 > len(self._heap):
             self._heap = [entry for entry in self._heap if entry[2].active() and entry[2] is not call]

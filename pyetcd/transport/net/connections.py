@@ -15,7 +15,7 @@ LAST_TURNS: Final = 0.1
 
 
 class OpenConnection(Protocol):
-    """A connection whose protocol is not gRPC or is not known yet."""
+    """The interface of a connection whose protocol is not gRPC or is not known yet."""
 
     def shut_down(self) -> None:
         """Close after the in-flight requests have finished, or immediately if there are none."""
@@ -24,7 +24,7 @@ class OpenConnection(Protocol):
 
 
 class GRPCConnection(OpenConnection, TimerTarget, Protocol):
-    """A gRPC connection."""
+    """The interface that a port needs from each of its gRPC connections."""
 
     def flush(self) -> None:
         """Write all output of this event loop iteration."""
@@ -60,13 +60,17 @@ class Connections:
         self._check_stopped()
 
     def mark(self, session: GRPCConnection) -> None:
-        """Flush ``session`` at the end of this event loop iteration."""
+        """Schedule the pending output of ``session`` to be written at the end of this event loop iteration."""
         if not self._dirty:
             self.loop.soon(self.flush)
         self._dirty.append(session)
 
     def flush(self) -> None:
-        """Write the pending output. A caller that has produced many responses may call this to avoid a delay."""
+        """Write the pending output of all connections.
+
+        This method runs automatically once per event loop iteration. A caller that has produced many responses may call
+        it earlier to send them sooner.
+        """
         dirty, self._dirty = self._dirty, []
         for session in dirty:
             session.flush()

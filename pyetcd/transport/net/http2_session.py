@@ -55,7 +55,8 @@ class Session(Protocol):
     def _wants_flush(self) -> bool:
         """Return whether a flush is needed at the end of this event loop iteration.
 
-        A read often produces no output yet, because its requests are still being written to the WAL.
+        Often there is no output yet after data has been received, because the requests in that data are still being
+        written to the WAL.
         """
         state = self.connection.state
         output = state.output

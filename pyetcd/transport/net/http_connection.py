@@ -31,7 +31,8 @@ class HTTPConnection(Protocol):
     def readConnectionLost(self) -> None:
         """Handle the client's half-close: close the connection unless the HTTP channel still has a response to send.
 
-        Only the channel in api/http can report a pending response.
+        Only the HTTP channel class in api/http can report a pending response. With any other channel, the connection is
+        always closed.
         """
         ended = getattr(self._channel, "client_ended", None)
         if ended is None or not ended():

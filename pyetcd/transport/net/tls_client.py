@@ -15,7 +15,8 @@ from pyetcd.transport.net.tls_transport import TLSTransport
 class ClientHandshake(Protocol):
     """The Twisted protocol that runs the client's TLS handshake and verifies the server with ``context``.
 
-    A TLSTransport without a protocol then replaces it. ``done`` fires with that TLSTransport, or fails with an OSError.
+    After the handshake, a TLSTransport takes over the connection. The caller has to attach an application protocol to
+    that TLSTransport. The Deferred ``done`` fires with the TLSTransport, or fails with an OSError.
     """
 
     transport: Any

@@ -34,7 +34,7 @@ _EARLY: Final = 256 * 1024
 class ServerHandshake(Protocol):
     """The Twisted protocol that runs the server's TLS handshake.
 
-    A TLSTransport replaces it once the client is accepted.
+    Once the client is accepted, a TLSTransport takes over the connection.
     """
 
     transport: Any
@@ -84,7 +84,10 @@ class ServerHandshake(Protocol):
         self._port.remove_other(self)
 
     def shut_down(self) -> None:
-        """Abort a connection that is still in its handshake. After the handshake, the next protocol handles this."""
+        """Abort the connection if it is still in its handshake.
+
+        After the handshake, the negotiated application protocol is responsible for shutting down the connection.
+        """
         self.abort()
 
     def abort(self) -> None:

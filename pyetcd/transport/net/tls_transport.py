@@ -82,9 +82,9 @@ class TLSTransport(Protocol):
             self.readConnectionLost()
 
     def _read_on(self, first: bytes) -> tuple[bytes, bool]:
-        """Decrypt the remaining TLS records and join them to ``first``.
+        """Decrypt the remaining TLS records, and append their data to ``first``, the data that is already decrypted.
 
-        Return the data and whether the peer has closed TLS.
+        Return the combined data and whether the TLS session has ended.
         """
         pieces, incoming = [first], self._incoming
         try:

@@ -1,7 +1,7 @@
 """OpenSSL contexts for outgoing connections, and the checks of the server's certificate.
 
-The certificate libraries are imported at the first handshake. Members without peer TLS save 50 ms of CPU time at each
-start.
+The certificate libraries are not imported until the first handshake. This saves 50 ms of CPU time at each start of a
+member that does not use peer TLS.
 """
 
 from __future__ import annotations
@@ -58,7 +58,10 @@ class ClientContexts:
         return (info.client_cert_file or info.cert_file, info.client_key_file or info.key_file)
 
     def _new_context(self) -> ssl.SSLContext:
-        """Create a context without ALPN, because etcd's peer listeners negotiate h2 but cannot serve it."""
+        """Create a TLS context that does not offer application protocols (ALPN).
+
+        If HTTP/2 (h2) were offered, etcd's peer listeners would select it although they cannot serve it.
+        """
         from pyetcd.transport.tls.contexts import choose_suites, load_pair, trust
         from pyetcd.transport.tls.files import authorities
 

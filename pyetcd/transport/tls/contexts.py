@@ -73,7 +73,10 @@ class ServerContexts:
 
 
 def trust(context: ssl.SSLContext, known: bytes | None, purpose: ssl.Purpose) -> None:
-    """Require a certificate from one of the ``known`` CAs (DER), or from a system CA if ``known`` is None."""
+    """Configure ``context`` to require a certificate that is signed by a trusted CA.
+
+    ``known`` has the trusted CA certificates in DER format. If ``known`` is None, the system's CAs are trusted.
+    """
     context.verify_mode = ssl.CERT_REQUIRED
     # Go trusts every certificate in the file, even if it is not a root.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN

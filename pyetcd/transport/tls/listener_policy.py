@@ -20,10 +20,10 @@ _NUMBERS = {"TLS1.2": 0x0303, "TLS1.3": 0x0304}
 
 
 class ClientRejected(Exception):
-    """A client was rejected.
+    """The error for a client that is rejected before or after its TLS handshake.
 
-    ``alert`` is sent to the client if the handshake has not started. ``certificate`` is the certificate that the client
-    presented.
+    ``alert`` is the TLS alert that is sent to the client if the handshake has not started. ``certificate`` is the
+    certificate that the client presented.
     """
 
     def __init__(self, text: str, alert: int | None = None, certificate: Certificate | None = None) -> None:
@@ -50,8 +50,8 @@ RunOnThread = Callable[[Callable[[], object], Callable[[BaseException | None], N
 class Security:
     """Accepts or rejects the clients of one listener.
 
-    With ``own_address_only``, a certificate must match the client's source address. This applies to peers and metrics
-    scrapers.
+    If ``own_address_only`` is true, a client's certificate must match the client's source address. The listeners for
+    peers and for metrics use this option.
     """
 
     def __init__(

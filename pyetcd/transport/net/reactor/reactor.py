@@ -1,7 +1,8 @@
 """A Twisted reactor on an asyncio-compatible event loop.
 
 Connections use the loop's own transports, which need a quarter of the CPU time of Twisted's. A process may run any
-number of these reactors, each on its own thread. None is the global reactor unless ``install`` is called.
+number of these reactors, each on its own thread. A reactor becomes Twisted's global reactor only if it is created with
+``install``.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Resolves host names on dedicated threads.
 
-The event loops use a small thread pool for all lookups, and an unresponsive name server blocks a thread for ten seconds
-or more. Names that /etc/hosts or another server could resolve would have to wait for those threads.
+By default, an event loop uses one small thread pool for all lookups, and an unresponsive name server blocks a thread
+for ten seconds or more. Names that /etc/hosts or another server could resolve would have to wait for those threads.
 """
 
 from __future__ import annotations

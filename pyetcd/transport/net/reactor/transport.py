@@ -131,7 +131,11 @@ class LoopTransport(asyncio.Protocol):
         return self.connected and not self._refuses and not self.disconnecting
 
     def _regulate(self) -> None:
-        """Resume reading if the protocol has consumed all data and is not paused. Report EOF after the last data."""
+        """Pause or resume reading from the socket.
+
+        Reading continues only if the protocol has consumed all received data, has not paused the transport, and is not
+        closing the connection. If the peer has closed its side, report EOF after the last data is consumed.
+        """
         if self._unread and not self._reads_soon and self._takes_more():
             self._reads_soon = True
             self._soon(self._read_on)
