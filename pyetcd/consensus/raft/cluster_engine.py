@@ -190,7 +190,10 @@ class ClusterEngine:
                 self.tell_commit()  # the sender cannot serve the read until it knows the commit index
 
     def _has_destination(self) -> bool:
-        """Return whether the local or remote leader would currently accept a proposal."""
+        """Return whether there is a leader that would accept a proposal now.
+
+        Return False if there is no leader, or if this member is the leader and is transferring its leadership.
+        """
         leader = self.leader
         return leader != 0 and not (self._transfer_ticks and leader == self.node_id)
 
@@ -200,9 +203,10 @@ class ClusterEngine:
                 self._core.step(message)
 
     def propose(self, batch: Sequence[tuple[bytes, object]]) -> None:
-        """Propose ``(data, request)`` pairs to the leader.
+        """Propose the ``(data, request)`` pairs in ``batch`` to the leader.
 
-        Unless an entry is lost, the entry appears in ``Ready.committed`` with its request.
+        When an entry is committed, it appears in ``Ready.committed`` with its ``request`` attached. An entry can also
+        be lost on its way to the leader.
         """
         self._step_forwarded()  # so that all proposals are sent in one message
         if batch and self._core.propose([data for data, _ in batch]) is None:
@@ -304,7 +308,10 @@ class ClusterEngine:
         return ready
 
     def _wait_for(self, entries: list[Entry]) -> None:
-        """Keep entries until they are committed. A new leader's entries replace the conflicting entries."""
+        """Keep ``entries`` in memory until they are committed.
+
+        Entries from a new leader replace any kept entries that conflict with them.
+        """
         waiting = self._waiting
         if entries and waiting:
             del waiting[entries[0].index - waiting[0].index :]
@@ -323,9 +330,10 @@ class ClusterEngine:
 
 
 def _advance_hard_state(state: HardState, applied: int, applied_term: int) -> HardState:
-    """Advance a hard state that lags behind the applied entries after a crash.
+    """Return the hard state with its term and commit index raised to at least those of the last applied entry.
 
-    This member cast no vote in the terms that the hard state is missing.
+    After a crash, the stored hard state can lag behind the applied entries. This member cast no vote in the terms that
+    the stored hard state is missing.
     """
     term, vote, commit = raise_term(state, applied_term)
     return HardState(term, vote, max(commit, applied))

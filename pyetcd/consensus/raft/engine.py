@@ -73,14 +73,14 @@ class Engine(Protocol):
     def process_ended(self, member: int) -> None:
         """Record that the process of ``member`` has exited.
 
-        If that member was the leader, it restarts as a follower.
+        If that member was the leader, the cluster now has no leader, because a restarted member is always a follower.
         """
 
     def take_back(self, message: bytes) -> list[tuple[bytes, object]]:
         """Return this member's proposals from an undelivered raftpb.Message, so that they can be proposed again."""
 
     def tell_commit(self) -> None:
-        """Send the commit index to the followers, if it has advanced since their last append."""
+        """Send the commit index to the followers, if it has advanced since the last append message to them."""
 
     def report_unreachable(self, member: int) -> None:
         """Record that a message to ``member`` was lost."""
@@ -97,7 +97,7 @@ class Engine(Protocol):
     def persisted(self, ready: Ready) -> None:
         """Record that ``ready`` and all earlier batches are on disk.
 
-        A batch without ``must_sync`` only has to be queued for writing.
+        If ``ready.must_sync`` is false, this method may be called as soon as the batch is queued for writing.
         """
 
     def applied(self, index: int) -> None:

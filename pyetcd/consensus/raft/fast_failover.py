@@ -12,8 +12,8 @@ class EarlyElection:
     """Decides when this member starts an election after the leader's process has exited.
 
     The voters campaign one at a time, and the sequence repeats. A repeat is needed because a busy member notices the
-    leader's exit late and rejects vote requests until then. An upstream etcd member rejects them for an election
-    timeout.
+    leader's exit late and rejects vote requests until it does. An upstream etcd member rejects vote requests for a full
+    election timeout.
     """
 
     __slots__ = ("_every", "_term", "_ticks")
@@ -22,9 +22,10 @@ class EarlyElection:
         self._every = self._term = self._ticks = 0
 
     def begin(self, before: int, voters: int, term: int) -> None:
-        """Schedule this member's election so that ``before`` of the ``voters`` voters campaign first.
+        """Schedule this member's election, so that the voters start their elections one at a time.
 
-        ``term`` is the old leader's term.
+        ``voters`` is the number of voters, and ``before`` is the number of voters that go before this member. ``term``
+        is the old leader's term.
         """
         self._ticks = 1 + _APART * before
         self._every = _APART * voters

@@ -47,9 +47,10 @@ class Requests:
         self._possibly_lost, self._term = set(self._requests), term
 
     def lost(self, term: int) -> list[object]:
-        """Return the requests that were lost with a leader, given that an entry of ``term`` is committed.
+        """Remove and return the requests that are known to be lost, now that an entry of ``term`` is committed.
 
-        No entry of an earlier term can follow a committed entry of a later term.
+        These are the requests that were marked as possibly lost in an earlier term. They can never be committed,
+        because no entry of an earlier term can follow a committed entry of a later term.
         """
         if term <= self._term:
             return []
@@ -82,9 +83,10 @@ class ReadBatch:
 class SharedReads:
     """Groups reads into ReadIndex requests.  As in etcd, reads that arrive during one request share the next request.
 
-    No context is ever sent twice.  A leader of etcd 3.5 or 3.6 copies the context into its heartbeats.  With a repeated
-    context, it would count a late heartbeat response for the retry, and could serve stale reads after it was replaced.
-    ``run`` separates the contexts of this process from those of other members and of earlier runs.
+    Each request is identified by a unique byte string, its context. No context is ever sent twice. A leader of etcd 3.5
+    or 3.6 copies the context into its heartbeats. With a repeated context, that leader would mistake a late heartbeat
+    response for a confirmation of the retry, and could serve stale reads after losing its leadership. ``run`` is a
+    value in each context that separates the contexts of this process from those of other members and of earlier runs.
     """
 
     __slots__ = ("_batches", "_last_context", "_new", "_newest", "_now", "_number", "_run", "_term")
@@ -130,7 +132,7 @@ class SharedReads:
     def last_read_index_id(self) -> int:
         """The ID of the latest ReadIndex request, for log messages.
 
-        The ID combines both halves of the request's context.
+        The ID is derived from the request's unique context.
         """
         context = self._last_context
         return (int.from_bytes(context[:8]) + int.from_bytes(context[8:])) % (1 << 64)

@@ -62,7 +62,8 @@ class HardState(NamedTuple):
 def raise_term(state: HardState, term: int) -> HardState:
     """Return the hard state with its term raised to at least ``term``, the term of an entry or a snapshot on disk.
 
-    The hard state is written last, so a crash can lose it.  No vote was sent in the higher term in that case.
+    The hard state is written after entries and snapshots, so a crash can leave it with an older term. In that case,
+    this member has sent no vote in the higher term.
     """
     return state if state.term >= term else HardState(term, 0, state.commit)
 

@@ -7,7 +7,8 @@ terms and indexes, which clients and tools can see. A new member is in term 2 at
     follower --campaign--> candidate --vote on disk--> leader
        `- returns the committed entries in the log         `- entries committed as soon as they are on disk
 
-The role goes back only at a restart, which builds a new engine from the hard state and the log after the applied index.
+The member becomes a follower again only at a restart, which builds a new engine from the hard state and the log after
+the applied index.
 """
 
 from __future__ import annotations
@@ -139,7 +140,10 @@ class SoloEngine:
         return {self.node_id: self.last_index}
 
     def transfer_leader(self, member: int) -> None:
-        """Do nothing, because a single node has no other members. The same applies to the following methods."""
+        """Do nothing, because a single node has no other member to transfer leadership to.
+
+        The methods that follow also do nothing, because they concern other members.
+        """
 
     def process_ended(self, member: int) -> None: ...
     def take_back(self, message: bytes) -> list[tuple[bytes, object]]:

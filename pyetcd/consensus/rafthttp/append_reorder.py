@@ -1,8 +1,8 @@
 """Reorders append messages (MsgApp) that arrive too early. etcd 3.7 sends the appends of a batch in reverse order.
 
-Raft would reject such appends, and the leader would start over. A backlog of 12 MB then takes 80 appends of one
-megabyte instead of 13 (docs/protocol/peers.md#faults-of-official-peers). This module holds early appends until the gap
-before them is filled.
+Raft would reject such appends, and the leader would start over. Sending a backlog of 12 MB would then take 80 appends
+of one megabyte instead of 13 (docs/protocol/peers.md#faults-of-official-peers). This module holds early appends until
+the gap before them is filled.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ _APPEND = b"\x08\x03"
 MAX_HELD_BYTES = 64 << 20
 """The maximum bytes of held appends. Further appends go to Raft, which rejects them."""
 GAP_TIMEOUT = 0.05
-"""Seconds within which the gap before the held appends must shrink.
+"""Seconds to wait for the next missing append before all held appends are passed to Raft.
 
-A leader that is only probing the log repeats the same index.
+The missing appends may never arrive. For example, a leader that is only probing the log repeats the same index.
 """
 
 
@@ -70,7 +70,10 @@ class EarlyAppends:
             self._step(message)
 
     def _check_gap(self) -> None:
-        """Keep waiting if the gap before the held appends has shrunk. Otherwise, pass all held appends to Raft."""
+        """Check whether the missing appends that precede the held appends are still arriving.
+
+        If some have arrived since the last check, keep waiting. Otherwise, pass all held appends to Raft.
+        """
         lowest = min(self._waiting, default=None)
         if lowest is not None and self._lowest is not None and lowest < self._lowest:
             self._lowest = lowest

@@ -67,7 +67,10 @@ class Dialer:
         transport.carry(protocol)
 
     async def _open(self, address: Address, protocol: Protocol) -> None:
-        """Try each IP address of the host. A LoopReactor does that itself, and has no ``resolve_host``."""
+        """Connect ``protocol`` to ``address``, trying each IP address of the host in turn.
+
+        A LoopReactor has no ``resolve_host`` method, because it tries each IP address by itself.
+        """
         resolve = None if address.path else getattr(self.reactor, "resolve_host", None)
         *first, last = [address.host] if resolve is None else await resolve(address.host)
         for host in first:

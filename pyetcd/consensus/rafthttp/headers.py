@@ -48,7 +48,7 @@ class MemberIdentity(NamedTuple):
     tables: str = ""
 
     def request_headers(self, to: int | None = None) -> dict[str, str]:
-        """Return the headers of a Raft request. Pass ``to`` when requesting a stream."""
+        """Return the headers of a Raft request. For a stream request, pass the recipient's member ID as ``to``."""
         named = {} if to is None else {"X-Raft-To": f"{to:x}"}
         if self.tables:
             named[TABLES] = self.tables
@@ -66,7 +66,7 @@ class MemberIdentity(NamedTuple):
 
         Return the error response, or None if they are valid.
 
-        Raises ValueError for a malformed version, for which etcd closes the connection.
+        Raises ValueError if a version header is malformed. etcd closes the connection in that case.
         """
         server = parse_release(headers.get("x-server-version") or _DEFAULT_VERSION)
         minimum = parse_release(headers.get("x-min-cluster-version") or _DEFAULT_VERSION)

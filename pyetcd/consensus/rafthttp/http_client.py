@@ -172,7 +172,8 @@ class PeerConnection:
     ) -> HTTPResponse:
         """Send a request and return its response.
 
-        The blocks of ``more`` are sent as chunks after ``body``. Such a request has no timeout.
+        If ``more`` is given, its blocks are sent after ``body`` with chunked transfer encoding, and the request has no
+        timeout.
         """
         exchange = await self._open(url)
         if more is not None:

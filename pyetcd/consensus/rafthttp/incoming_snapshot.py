@@ -19,7 +19,10 @@ UNKNOWN_SENDER_ID = 0
 
 
 class IncomingSnapshot:
-    """A request that carries a snapshot. ``transfers_of`` returns the snapshot counters for a sender."""
+    """Receives one incoming snapshot from the body of an HTTP request.
+
+    ``transfers_of`` is a function that returns the snapshot counters for a sender.
+    """
 
     def __init__(self, raft: Raft, refusal: Refusal | None, transfers_of: Callable[[int], Transfers]) -> None:
         self._raft = raft

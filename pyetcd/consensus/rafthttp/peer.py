@@ -24,8 +24,8 @@ from pyetcd.pb import raft_pb2
 class Peer:
     """The connections to one other member.
 
-    A ``remote`` is a peer that has identified itself in request headers but is not in the membership yet. It receives
-    only single messages.
+    A peer is called a ``remote`` if it has identified itself in request headers but is not in the membership yet. A
+    remote has no streams, so each message to it is sent in a separate POST request.
     """
 
     def __init__(

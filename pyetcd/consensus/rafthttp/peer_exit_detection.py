@@ -1,7 +1,8 @@
 """Detects that a peer's process has exited.
 
 When a process exits, the kernel closes its connections and immediately refuses new connections. A machine that is
-powered off or partitioned, or a process that is paused, refuses nothing. Only a timeout can detect those failures.
+powered off or partitioned, or a process that is paused, does not refuse connections. Only a timeout can detect those
+failures.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ class PeerProcess:
         self._ended = ended
         self._streams = 0
         self._known = False
-        """Whether a stream was open since the last detected exit. A peer that was never reached may be running."""
+        """Whether a stream to the peer has been open since the peer's last detected exit.
+
+        No exit is reported otherwise, because a peer that was never reached may still be running.
+        """
         self._refused: set[str] = set()
 
     def stream_begins(self) -> None:

@@ -22,7 +22,10 @@ def check_accepted(response: HTTPResponse) -> None:
 
 
 class Pipeline:
-    """Sends each message in its own request, at most four at a time. ``lost`` is called for each failure."""
+    """Sends each Raft message to a peer in a separate POST request, with at most four requests in flight.
+
+    The callback ``lost`` is called for each request that fails.
+    """
 
     def __init__(self, local: TransportContext, status: PeerStatus, urls: Urls, lost: Callable[[], object]) -> None:
         self._local = local

@@ -28,7 +28,7 @@ class SnapshotBody:
 
     @property
     def missing(self) -> str:
-        """The error that Go's reader reports if the body ends now, or an empty string if the message is complete."""
+        """The error text that etcd reports if the body ends now, or an empty string if the Raft message is complete."""
         if self._write is not None:
             return ""
         return "unexpected EOF" if self._message else "EOF"

@@ -75,9 +75,10 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
 
 
 def _head(ends: bytes, term: int) -> bytes:
-    """Encode the fields before the index, for an append that the ``msgapp`` stream sent in its short form.
+    """Encode the leading fields of an append message (MsgApp), up to and including the tag of the index field.
 
-    The term and the log term both come from the previous message.
+    This rebuilds an append that the ``msgapp`` stream sent in its short form. ``ends`` has the encoded fields that
+    precede the term. ``term`` comes from the previous message, and is used as both the term and the log term.
     """
     return b"%b\x20%b\x28%b\x30" % (ends, varint(term), varint(term))
 

@@ -49,7 +49,8 @@ class StreamRejected(ConnectionError):
 class StreamResponseReader(Protocol):
     """Reads the HTTP response that carries a Raft message stream.
 
-    ``ended`` fails with the reason, or fires with None if the peer closed the stream.
+    The Deferred ``ended`` fires with None if the peer closes the stream. If the stream ends in any other way, the
+    Deferred fails with the reason.
     """
 
     transport: Any

@@ -51,7 +51,10 @@ async def gather(coroutines: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
 
 
 async def with_timeout(reactor: Reactor, seconds: float, work: Coroutine[Any, Any, T]) -> T:
-    """Return the result of ``work``. Raises the built-in TimeoutError, which is an OSError, after ``seconds``."""
+    """Return the result of ``work``, or raise TimeoutError if ``work`` takes longer than ``seconds``.
+
+    The exception is Python's built-in TimeoutError, which is a subclass of OSError.
+    """
     try:
         return await Deferred.fromCoroutine(work).addTimeout(seconds, reactor)
     except Late:

@@ -32,7 +32,7 @@ from pyetcd.transport.net.reactor_loop import cancel
 MAX_REMOTES = 64
 """The maximum number of peers that are tracked although they are not in the membership.
 
-The limit is needed because the cluster ID is not a secret.
+The limit is needed because anyone who knows the cluster ID, which is not a secret, can claim to be such a peer.
 """
 MALFORMED = Refusal(400, "error unmarshalling raft message")
 MISDIRECTED = Refusal(500, "error processing raft message")
@@ -71,7 +71,7 @@ class Transport:
             self._log_peer_event("added remote peer", id, urls)
 
     def add_remote(self, id: int, urls: Sequence[str]) -> None:
-        """Make a member reachable before it appears in the local membership."""
+        """Register the peer ``id``, so that messages can be sent to the peer before it is in the local membership."""
         remotes = sum(peer.remote for peer in self.peers.values())
         if id not in self.peers and id != self.own.id and remotes < MAX_REMOTES and not self._closed:
             self._add(id, urls, remote=True)
@@ -208,7 +208,8 @@ class Transport:
     def _lost(self, id: int) -> None:
         """Schedule a report to Raft that messages to the peer ``id`` were lost.
 
-        Each peer is reported once, in a later event loop iteration, because Raft may be sending now.
+        Each peer is reported once, in a later event loop iteration, because this method can be called while Raft is in
+        the middle of sending.
         """
         if not self._unreachable:
             self._reactor.callLater(0, self._report)
