@@ -1,8 +1,8 @@
 """Applies committed log entries to the state machine in order, and responds to the clients that proposed them.
 
 Each batch is one atomic write to the backend, which includes the index of the last entry. An entry that changes very
-many keys is applied in slices over several event loop iterations. Until that entry is complete, all requests read the
-previous state and later entries wait.
+many keys is applied in short steps (time slices) over several event loop iterations. Until that entry is complete, all
+requests read the previous state and later entries wait.
 """
 
 from __future__ import annotations
@@ -76,7 +76,10 @@ class Owner(Protocol):
         """Update the peer connections to match the new membership."""
 
     def raise_no_space(self) -> None:
-        """Raise the NOSPACE alarm because an entry exceeded the quota, whichever member accepted the entry."""
+        """Raise the NOSPACE alarm because an applied entry exceeded this member's quota.
+
+        The entry may have been proposed by any member.
+        """
 
 
 class Applier:
@@ -251,7 +254,7 @@ class Applier:
         return outcome
 
     def _conclude(self, last: Entry, answers: list[Answer]) -> None:
-        """Commit the state up to the entry ``last``, then notify watchers and callers."""
+        """Commit the state up to the entry ``last``, notify the watchers, and send ``answers`` to the callers."""
         self._commit(last)
         self._advance(last.index, last.term)
         self._notify_watchers()
@@ -285,7 +288,11 @@ class Applier:
     # -- slices -------------------------------------------------------------------------------------------------
 
     def _begin_slices(self, entries: list[Entry], entry: Entry, work: SlicedWork, answers: list[Answer]) -> None:
-        """Start applying a large entry in time slices. Earlier entries are completed first, and later entries wait."""
+        """Start applying the large entry ``entry`` in short steps. ``entries`` is the batch that contains the entry.
+
+        The earlier entries of the batch are committed and answered first. The later entries wait until ``entry`` is
+        complete.
+        """
         self._continue_later(entries, entry, self._apply_in_slices(entry, work))
         if entry is not entries[0]:
             self._conclude(entries[entry.index - entries[0].index - 1], answers)
@@ -297,7 +304,10 @@ class Applier:
             self._member.next_turn(self._next_slices)
 
     def _continue_later(self, entries: list[Entry], entry: Entry, slices: Iterator[None]) -> None:
-        """Queue the entries after ``entry`` until the remaining work, the iterator ``slices``, is exhausted."""
+        """Postpone the entries that follow ``entry`` in ``entries`` until the remaining work for ``entry`` is done.
+
+        ``slices`` is an iterator that performs one short step of that work each time it is advanced.
+        """
         self._queued = entries[entry.index - entries[0].index + 1 :]
         self._slices = slices
 
@@ -340,7 +350,8 @@ class Applier:
     def _apply_in_slices(self, entry: Entry, work: SlicedWork) -> Iterator[None]:
         """Apply one large entry incrementally, and yield between time slices.
 
-        The new state becomes visible in the same event loop iteration in which it is stored with the entry's index.
+        The new state becomes visible in the same event loop iteration in which the state and the entry's index are
+        written to the backend.
         """
         proposal: Any = entry.request
         start_time = self._now()

@@ -1,10 +1,10 @@
 """Decides when the leader notifies its followers of a new commit index.
 
 The next append carries the commit index. If no append follows, the leader sends a separate message after the responses
-to clients. With a single writing client, these messages and the work they cause use a third of the CPU time of three
-members.
+to clients. When only one client writes, these separate messages account for a third of the CPU time of a three-member
+cluster.
 
-For requests other than key changes, the followers are notified before the client gets its response, as in etcd. For
+For requests that do not change keys, the followers are notified before the client gets its response, as in etcd. For
 example, a client may present a new auth token to any member immediately.
 """
 
@@ -26,7 +26,7 @@ separate notification causes all later notifications to be separate too. With th
 """
 _KEYS: Final = frozenset(("put", "txn", "delete_range"))
 _FEW: Final = 8
-"""The maximum number of entries per commit that a client with sequential writes produces."""
+"""The largest number of entries in one commit that is still attributed to a client that writes sequentially."""
 
 
 class CommitBroadcaster:
@@ -49,7 +49,10 @@ class CommitBroadcaster:
         self._is_followed = self._loop.now() < self._committed_at + WAIT
 
     def committed(self, entries: list[Entry]) -> None:
-        """Notify the followers that ``entries`` are committed, without delay if a follower's clients wait for them."""
+        """Notify the followers that ``entries`` are committed.
+
+        The notification is sent immediately if a client of a follower is waiting for any of the entries.
+        """
         self._committed_at = self._loop.now()
         if any(isinstance(entry.request, Proposal) and entry.request.field not in _KEYS for entry in entries):
             self._notify_now()

@@ -19,7 +19,7 @@ class CompactionTimings:
         index_pauses, pauses: Milliseconds for which one step on the index or on the backend blocked the event loop.
         totals: Milliseconds from the request to the end of the compaction.
         keys: The number of backend entries removed.
-        last: The Unix time at which the last pass ended, or 0 before the first pass.
+        last: The Unix time at which the last compaction ended, or 0 before the first compaction.
     """
 
     def __init__(
@@ -39,7 +39,10 @@ class CompactionTimings:
         self._queue.add(_Timed(compaction, self))
 
     def step(self, compaction: Compaction, batch_limit: int, since: float) -> bool:
-        """Run and time one step of a compaction. Return True if it was the last step."""
+        """Run and time one step of a compaction. Return True if the compaction is now complete.
+
+        ``since`` is the time at which the compaction was requested.
+        """
         pauses = self.pauses if compaction.in_backend else self.index_pauses
         start_time = self._now()
         done = compaction.step(batch_limit)

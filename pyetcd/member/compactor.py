@@ -18,7 +18,10 @@ EAGER_STEPS: Final = 3  # steps that run immediately; each takes at most 1 to 2 
 
 
 class Pass(Protocol):
-    """The background work of one compaction, as the compactor sees it. mvcc.Compaction implements this interface."""
+    """The interface of the background work that removes the revisions of one compaction.
+
+    mvcc.Compaction implements this interface.
+    """
 
     @property
     def in_backend(self) -> bool: ...
@@ -44,7 +47,8 @@ class Compactor:
     def add(self, compaction: Pass) -> None:
         """Queue the background work of a compaction.
 
-        A small compaction finishes immediately, so the next request sees its result, as with etcd.
+        A small compaction finishes immediately, so that the next request already sees its effect, as it would with
+        etcd.
         """
         for _ in range(0 if self._queue else EAGER_STEPS):
             if self._is_over(compaction):
@@ -89,7 +93,8 @@ class Compactor:
     def _is_over(self, compaction: Pass) -> bool:
         """Run one more batch of a compaction, and return True after the last batch.
 
-        Unreadable revisions cannot be removed. In that case, the pass is abandoned until the next startup.
+        If a revision cannot be read, the compaction cannot remove it, and the rest of the compaction is postponed until
+        the next startup.
         """
         try:
             return compaction.step(self.batch_limit)
@@ -98,9 +103,10 @@ class Compactor:
             return True
 
     def _schedule_step(self, pause: bool) -> None:
-        """Schedule the next step.
+        """Schedule the next step of the current compaction.
 
-        Only backend batches are separated by pauses. Index steps run in consecutive event loop iterations.
+        A step that deletes a batch from the backend is followed by a pause. Steps that only update the in-memory index
+        run in consecutive event loop iterations.
         """
         if pause:
             self.loop.later(self.pause, self._step)

@@ -86,8 +86,11 @@ class Loop(EventLoop, Protocol):
 
     @property
     def failed(self) -> Callable[[Exception, WaitingCall | None], object]:
-        """The callback that reports an exception in work for a request. It logs the exception and fails the request.
+        """The callback that handles an exception raised while serving a request.
 
-        Work that serves several requests reports each failure separately, so that the other requests are still served.
-        Exceptions in separately scheduled work reach the loop automatically (event_loop.for_call).
+        It logs the exception and fails the request.
+
+        Code that serves several requests at once calls this callback for each request that fails, so that the other
+        requests are still served. Work that is scheduled for a single request reports its exceptions automatically (see
+        event_loop.for_call).
         """

@@ -6,11 +6,12 @@ member's loop, so the server and the simulation run the same code.
     following ──Raft elects──▶ elected ──own entry applied──▶ primary
         ▲─────────Raft steps down─┴──────────────────────────────┘
 
-A lease never expires earlier than its TTL after a renewal, for this reason.  If a quorum confirms a ReadIndex request
-that was made at time t, every later leader is elected after t.  That leader gives each lease its full TTL plus one
-election timeout.  This leader acknowledges renewals only until half an election timeout after t.  The argument does not
-depend on how long an election takes, or on how long the quorum's responses waited in a socket.  A renewal that arrives
-later waits for a ReadIndex request of its own, so every later leader is elected after that renewal arrived.
+The following argument shows that a lease always lasts for its full TTL after a renewal. If a quorum confirms a
+ReadIndex request that was made at time t, every later leader is elected after t. That leader gives each lease its full
+TTL plus one election timeout. This leader acknowledges renewals only until half an election timeout after t. The
+argument does not depend on how long an election takes, or on how long the quorum's responses waited in a socket. A
+renewal that arrives later waits for a ReadIndex request of its own, so every later leader is elected after that renewal
+arrived.
 """
 
 from __future__ import annotations
@@ -34,7 +35,10 @@ from pyetcd.member.proposal import Done
 from pyetcd.state.lease.lessor import Lessor
 
 CONFIRMATION_SPAN: Final = 0.5
-"""How long a confirmation is valid, in election timeouts. No follower times out earlier. Values up to 1 are safe."""
+"""How long a quorum's confirmation of the leader stays valid, as a fraction of the election timeout.
+
+No follower starts an election within that time. Any value up to 1 is safe.
+"""
 
 
 class LeadingMember(Protocol):
@@ -139,7 +143,7 @@ class Leadership:
     def leader_refuses_connections(self) -> None:
         """Record that the leader refuses connections, which starts an early election (fast failover).
 
-        The leader may still be running behind a firewall that rejects peers.
+        A refused connection does not prove that the leader has exited, because a firewall can also refuse connections.
         """
         self._regular_election_at = self._loop.now() + self._limits.election_timeout
 
@@ -162,10 +166,12 @@ class Leadership:
             self.on_promoted()
 
     def _lease_extension(self) -> float:
-        """Return the seconds to add to every lease, to cover renewals that the previous leader may still acknowledge.
+        """Return the number of seconds that a new leader adds to every lease.
 
-        An isolated leader of upstream etcd renews leases for two election timeouts.  A regular election takes one of
-        them, so the time that fast failover has saved is added.
+        The extension covers renewals that the previous leader may still acknowledge. An upstream etcd leader that is
+        cut off from the cluster keeps renewing leases for two election timeouts. A regular election uses up the first
+        timeout, and the extension covers the second. If an early election (fast failover) was quicker than a regular
+        election, the time saved is also added.
         """
         return self._limits.election_timeout + max(self._regular_election_at - self._loop.now(), 0.0)
 
@@ -217,8 +223,9 @@ class Leadership:
     def when_confirmed(self, action: Action, call: WaitingCall | None) -> None:
         """Call ``action`` once a quorum has confirmed that this member was the leader when the request arrived.
 
-        The action never runs before this method returns.  It receives None, NotPrimaryLessor if this member steps down
-        first, or Timeout after the request timeout.  Raises NotPrimaryLessor if this member is not the primary.
+        The action never runs before this method returns. It receives None, NotPrimaryLessor if this member steps down
+        first, or Timeout after the request timeout. Raises NotPrimaryLessor if this member is not the primary lessor
+        (the leader that manages leases).
         """
         self._wait(Waiter(action, call, self._loop.now(), False))
 
@@ -262,7 +269,8 @@ class Leadership:
     def _extend_confirmation(self, requested_at: float) -> None:
         """Extend the time for which the leadership counts as confirmed by a quorum.
 
-        The time counts from the ReadIndex request, because the responses may have been delayed arbitrarily.
+        The period starts at ``requested_at``, when the ReadIndex request was made, because the responses may have been
+        delayed arbitrarily.
         """
         self.confirmed_until = max(self.confirmed_until, requested_at + self._span)
 

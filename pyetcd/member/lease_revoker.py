@@ -1,7 +1,8 @@
 """Proposes LeaseRevoke entries for expired leases, and checkpoints for long leases (docs/protocol/lease.md).
 
-A client that renewed in time must not lose its lease because this process was busy or paused.  Time therefore passes
-for leases only as far as the sockets have been read.  The revoker updates that time in the lessor ten times a second.
+A client that renewed in time must not lose its lease because this process was busy or paused. The clock that expires
+leases therefore advances only to a time by which all received renewals have been read from the sockets. Ten times a
+second, the revoker passes that time to the lessor, which is the component that tracks leases.
 """
 
 from __future__ import annotations
@@ -57,9 +58,10 @@ class LeaseRevoker:
         self._cancel = self.loop.later(CLOCK_INTERVAL, self._update_clock)
 
     def _update_clock(self) -> None:
-        """Pass the current time to the lessor after the sockets have been read.
+        """Record the current time, and pass that time to the lessor once the sockets have been read.
 
-        The rest of this event loop iteration may run before the sockets are read, but the end of the next one cannot.
+        The event loop may finish the current iteration without reading the sockets. It always reads them before the end
+        of the next iteration, so the update waits until then.
         """
         self._schedule_clock_update()
         self.loop.soon(partial(self.loop.soon, partial(self._all_read, self.loop.now())))

@@ -66,7 +66,10 @@ class Availability:
         self.failure: EtcdError | None = None
 
     def on(self, event: Event) -> None:
-        """Move to the phase that the transition table NEXT specifies for ``event``."""
+        """Change the member's phase in response to ``event``, as the transition table NEXT specifies.
+
+        The phase stays the same if the table has no entry for the event.
+        """
         self.phase = NEXT.get((self.phase, event), self.phase)
         self.refusal = self._refusal()
 

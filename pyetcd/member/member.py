@@ -108,7 +108,8 @@ class Member:
         """Run ``action`` for ``call`` once this member has applied every entry that was committed before now.
 
         A single voter is its own quorum and applies entries in the iteration that commits them, so ``action`` runs
-        immediately. In a multi-node cluster, it runs later. Callers must therefore call this method last.
+        immediately. In a multi-node cluster, ``action`` runs later. Callers cannot rely on either timing, so they must
+        do nothing more after this call.
         """
         if self.reads is None:
             action(self.availability.read_error)
@@ -186,7 +187,8 @@ class Member:
     def propose_as_leader(self, field: str, request: bytes, message: Any, done: Done) -> None:
         """Propose a request that the leader itself generates, with the permissions of the root user.
 
-        The request enters this member's log in the current term, or ``done`` receives NotPrimaryLessor.
+        The request is never forwarded to another leader. If it cannot be added to this member's log in the current
+        term, ``done`` receives NotPrimaryLessor.
         """
         refusal = self.availability.refusal if self.leadership.term else NotPrimaryLessor()
         if refusal is not None:
@@ -208,7 +210,10 @@ class Member:
         self.pending.changes.append((encode_conf_change(change._replace(id=self.next_request_id())), proposal))
 
     def raise_no_space(self) -> None:
-        """Raise the NOSPACE alarm for this member. All members then reject writes, even those with a larger quota."""
+        """Raise the NOSPACE alarm for this member.
+
+        All members then reject writes, even members that have a larger quota.
+        """
         self._events.no_space()
         alarm = activation(self.id, NOSPACE)
         self.propose("alarm", alarm.SerializeToString(), alarm, lambda result: None)
@@ -263,8 +268,8 @@ class Member:
 
         A RuntimeError means that the engine has failed, and makes the process exit.
 
-        The member could not serve any more requests after such a failure. Every later call raises the error again, so
-        the next tick detects it at the latest.
+        The process exits because the member cannot serve requests without the engine. A failed engine raises the error
+        again on every later call, so the failure is detected by the next tick at the latest.
         """
         try:
             step(*arguments)
@@ -276,7 +281,7 @@ class Member:
         self.wake()
 
     def _follow_immediately(self) -> None:
-        """Handle a new leader or term before the next request is read, without waiting for ``_turn``."""
+        """Update this member's view of the leader and the term now, so that the next request sees any change."""
         if self._closed:
             return
         try:
@@ -285,7 +290,10 @@ class Member:
             self._events.crash(error)
 
     def switch_engine(self, successor: Callable[[Engine], Engine], done: Callable[[], object]) -> None:
-        """Replace the engine once all proposals so far are applied. Later proposals wait for the new engine."""
+        """Replace the Raft engine with the engine that ``successor`` builds, once all proposals so far are applied.
+
+        Later proposals wait for the new engine. ``done`` is called when the new engine is in use.
+        """
         self.consensus.successor = Successor(successor, done)
         self.wake()
 
@@ -320,9 +328,9 @@ class Member:
             self.reads.end(Stopped())
 
     def close(self) -> None:
-        """Stop all further processing.
+        """Stop all further processing, because the WAL is about to be closed.
 
-        The WAL is about to be closed, but messages from other members may have just arrived.
+        Messages that have just arrived from other members are no longer processed.
         """
         self._closed = True
 
@@ -462,7 +470,7 @@ class Member:
     def _disk_failed(self, failure: EtcdError) -> None:
         """Stop writing permanently, because the disk has failed.
 
-        A member of a multi-node cluster exits, because the others can accept the writes.
+        In a multi-node cluster, the process also exits, because the other members can continue to accept writes.
         """
         (self._events.disk_failed if self.engine.is_alone else self._events.crash)(failure)
 

@@ -20,7 +20,7 @@ Answered = Callable[[Reply | EtcdError], object]
 
 
 class PeerAccess(Protocol):
-    """A member's access to its peers, and the operations that depend on them."""
+    """The interface through which a member sends messages to its peers and notifies the peer transport of changes."""
 
     def send(self, messages: list[tuple[int, bytes]]) -> object:
         """Send encoded raftpb.Message values. Each item is a pair of the recipient's ID and the message."""
@@ -32,7 +32,10 @@ class PeerAccess(Protocol):
         """Handle a change of the leader (``Member.leader``)."""
 
     def welcome(self, then: Callable[[], object]) -> object:
-        """Prepare to connect to a member that is about to be added. ``then`` is always called."""
+        """Prepare this member for the addition of another member, and then call the callback ``then``.
+
+        ``then`` is called even if the preparation fails.
+        """
 
     def active_for(self, member: int) -> float:
         """Return the seconds for which ``member`` has been reachable, or 0 if it is unreachable."""

@@ -17,8 +17,9 @@ Answer = tuple[Proposal, Result]
 class Pending:
     """The proposals of this member that have not been applied or failed yet, ordered by deadline.
 
-    A proposal is tracked from its creation, even while a slow disk or an election keeps it out of the Raft log. Until
-    it is submitted, its payload is in ``requests``, or in ``changes`` for a membership change.
+    A proposal is tracked from its creation, even while a slow disk or an election keeps it out of the Raft log. Until a
+    proposal is submitted to Raft, its payload waits in the attribute ``requests``, or in the attribute ``changes`` if
+    the proposal is a membership change.
     """
 
     def __init__(
@@ -69,9 +70,9 @@ class Pending:
             """The next tick retries the proposals, unless a new leader is elected first."""
 
     def take_back(self, returned: list[tuple[bytes, object]]) -> None:
-        """Keep proposals that could not be delivered to a leader.
+        """Keep the proposals in ``returned``, which could not be delivered to a leader.
 
-        ``retry_returned`` sends them to the current leader.
+        The method ``retry_returned`` later sends them to the current leader.
         """
         for data, proposal in returned:
             assert isinstance(proposal, Proposal)
@@ -85,7 +86,10 @@ class Pending:
             self._returned = []
 
     def drop_leader_proposals(self) -> None:
-        """Fail the leader's own proposals that are not in the log yet, because this member has stepped down."""
+        """Fail the proposals that this member generated as the leader and that are not in the log yet.
+
+        This method is called when this member is no longer the leader.
+        """
         dropped = [proposal for _, proposal in self.requests if isinstance(proposal, LeaderProposal)]
         if dropped:
             self.requests = [each for each in self.requests if not isinstance(each[1], LeaderProposal)]

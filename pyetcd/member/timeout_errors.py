@@ -29,7 +29,12 @@ class TimeoutErrors:
     def choose_error(
         self, start_time: float, now: float, leader: int, members: Collection[int], active_for: ActiveFor
     ) -> EtcdError:
-        """Return the error for a proposal that was made at ``start_time`` and times out at ``now``."""
+        """Return the error for a proposal that was made at ``start_time`` and times out at ``now``.
+
+        The error is LeaderFailed if the proposal was made shortly before this member was elected. It is ConnectionLost
+        if this member lost its connection to the leader or, as the leader, to a quorum. Otherwise, it is Timeout.
+        ``active_for`` returns the seconds for which a member has been reachable.
+        """
         if self._elected_at is not None and self._elected_at - self._window < start_time < self._elected_at:
             return LeaderFailed()
         if leader == self._own_id:

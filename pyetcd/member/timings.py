@@ -47,7 +47,10 @@ class LabeledHistogram:
 
 
 class QuickReads:
-    """Counts single-key reads at the current revision, and times only one in every SAMPLE reads."""
+    """Counts the reads of a single key at the current revision.
+
+    To save time, only one in 64 (SAMPLE) reads is timed.
+    """
 
     __slots__ = ("_sampled", "_seconds", "count")
 
@@ -113,7 +116,11 @@ class RequestTimings:
     # -- from the member ----------------------------------------------------------------------------------------
 
     def applied(self, field: str, message: Any, outcome: Result, seconds: float) -> None:
-        """Record an entry that failed or took at least ``fast_below`` seconds."""
+        """Record the time that it took to apply an entry, and report the entry if it was slow or failed.
+
+        This method is called only for entries that failed or took at least ``fast_below`` seconds. Faster entries are
+        counted directly.
+        """
         success = not isinstance(outcome, EtcdError) or isinstance(outcome, Compacted)
         self._applies.add(request_kind(field), success, seconds)
         if seconds > self.warning:
@@ -135,7 +142,10 @@ class RequestTimings:
         self._answered_alike(answers[begin:], now - first.deadline + timeout)
 
     def _answered_alike(self, answers: list[tuple[Proposal, Result]], seconds: float) -> None:
-        """Record requests of the same kind that arrived in the same event loop iteration."""
+        """Record the same duration, ``seconds``, for all requests in ``answers``.
+
+        The requests must be of the same kind and must have arrived in the same event loop iteration.
+        """
         field = answers[0][0].field
         if field:
             self.requests.add(request_kind(field), True, seconds, len(answers))
@@ -149,7 +159,10 @@ class RequestTimings:
             self.requests.add(request_kind(proposal.field), False, now - proposal.deadline + timeout)
 
     def watched(self, responses: int, seconds: float) -> None:
-        """Record that one batch of entries took ``seconds`` to send ``responses`` watch responses to their streams."""
+        """Record the time, ``seconds``, that it took to send the watch responses for one batch of entries.
+
+        ``responses`` is the number of watch responses.
+        """
         each = seconds / responses
         self.watch_responses.add(each, responses)
         self.watch_events.add(each, responses)

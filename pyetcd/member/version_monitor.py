@@ -103,7 +103,10 @@ class VersionMonitor:
             done(result)
 
     def _follow(self) -> None:
-        """Store the cluster version as the storage version. All versions use the same storage format."""
+        """Set this member's storage version to the cluster version.
+
+        No data has to be converted, because all versions use the same storage format.
+        """
         backend, version = self.member.backend, self.member.membership.version.encode()
         self._log_cluster_version()
         if version == UNDECIDED or (stored := backend.get(Bucket.META, STORAGE_VERSION)) == version:
