@@ -35,9 +35,10 @@ def parse_retention(mode: str, text: str) -> Retention:
 
 
 class AutoCompactor(Protocol):
-    """A compaction schedule.
+    """A schedule for automatic compactions.
 
-    The owner calls ``tick`` at ``next_tick``, compacts to the result, and then calls ``done``.
+    The caller calls ``tick`` at the time ``next_tick``. If ``tick`` returns a revision, the caller compacts to that
+    revision and then calls ``done``.
     """
 
     next_tick: float

@@ -1,7 +1,7 @@
 """The immutable configuration from which a member is assembled.
 
-Durations are in seconds, and sizes are in bytes. If a zero flag value selects etcd's default, the field holds that
-default.
+Durations are in seconds, and sizes are in bytes. For some flags, the value 0 selects a default. The field for such a
+flag holds that default instead of 0.
 """
 
 from __future__ import annotations

@@ -97,7 +97,7 @@ def _load(path: str) -> Any:
 def _has_key(flag: Flag) -> bool:
     """Return whether a flag has a top-level key in the configuration file.
 
-    The other flags belong to a section, or cannot be set in the file.
+    A flag without a top-level key is either set in a nested section or cannot be set in the file.
     """
     if flag.group in ("Security", ""):
         return flag.name in _TLS_KEYS

@@ -20,8 +20,8 @@ SHADOWED = (
 def apply_environment(settings: Settings, environ: Mapping[str, str], log: Logger) -> None:
     """Apply the environment variables for the flags that are not on the command line.
 
-    Raises ConfigError for an invalid value (the last one, as etcd does). If a variable and its flag are both set, logs
-    a fatal message and raises FatalExit.
+    Raises ConfigError if a value is invalid. As in etcd, only the last invalid value is reported. If a variable and its
+    flag are both set, this function logs a fatal message and raises FatalExit.
     """
     on_command_line = {FLAGS[name].variable for name in settings.given}
     version = environ.get("ETCD_VERSION", "")

@@ -35,8 +35,9 @@ def load_config(
 ) -> tuple[Config, Logger]:
     """Return the configuration and the logger for a parsed command line (command_line.py).
 
-    ``command`` is the full command line, which is logged. If ``instead`` is given, it replaces the configured logger,
-    whose outputs are then not opened. If the command must exit, this logs the reason and raises FatalExit.
+    ``command`` is the full command line, which is logged. ``instead`` is an optional logger to use in place of the
+    configured logger, whose outputs are then not opened. If the command must exit, this function logs the reason and
+    raises FatalExit.
     """
     log, config_error = instead or Logger(), None
     try:
@@ -65,9 +66,10 @@ def load_config(
 
 
 def _from_file(path: str, instead: Logger | None) -> tuple[Settings, Logger]:
-    """Validate a configuration file, and return its settings and logger.
+    """Read and validate the configuration file at ``path``, and return its settings and the logger.
 
-    Until the file is found to be valid, its logger receives only the validation warnings.
+    The logger is ``instead`` if that argument is given, and is otherwise built from the file's settings. Only
+    validation warnings are logged until the file is known to be valid.
     """
     settings = read_config_file(path)
     log = instead or build_logger(settings)

@@ -10,11 +10,14 @@ from pyetcd.operations.config.urls import Url
 
 
 class UnsetAdvertiseClientUrls(ConfigError):
-    """--listen-client-urls is set without --advertise-client-urls. etcd logs an additional message for this error."""
+    """The error for setting --listen-client-urls without --advertise-client-urls.
+
+    This error has its own class because etcd logs an additional message for it.
+    """
 
 
 class FatalExit(Exception):
-    """The command must exit immediately.
+    """An error that makes the command exit immediately.
 
     ``text`` is written unchanged to standard error. ``reason`` is a human-readable explanation for a terminal.
     """

@@ -2,7 +2,7 @@
 
 With ``?seconds=``, it shows the memory that is allocated during that time and not freed. Otherwise it counts the
 objects that the garbage collector tracks, and blocks all other work while it does so. Objects that were loaded at
-startup are frozen and are not counted.
+startup are excluded from garbage collection (gc.freeze) and are not counted.
 """
 
 from __future__ import annotations

@@ -197,7 +197,10 @@ class Logger:
         return Logger(self._output, self.level, name=name, clock=self._clock, sampler=self._sampler)
 
     def close(self) -> None:
-        """Close the log files, which all loggers from ``named`` share."""
+        """Close the log files.
+
+        This also affects every logger that was created with ``named``, because the files are shared.
+        """
         self._output.close()
 
     def debug(self, text: str, fields: Fields | None = None, /, **more: Any) -> None:

@@ -45,8 +45,8 @@ _TYPES = {Kind.UNARY: "unary", Kind.SERVER_STREAM: "server_stream", Kind.BIDI: "
 class _Sum:
     """The counters of one RPC, summed over all client API versions.
 
-    As in gRPC's interceptor, a failed unary call counts as a sent message, and the end of a stream counts as a received
-    message.
+    As in gRPC's interceptor, a failed unary call counts as one sent message, and the end of a client's stream counts as
+    one received message.
     """
 
     def __init__(self) -> None:
@@ -181,7 +181,7 @@ class _TTLs:
 
 
 class LogSource(Protocol):
-    """The write-ahead log, as a source of metrics."""
+    """The interface through which the disk metrics are read from the write-ahead log."""
 
     @property
     def bytes_written(self) -> int: ...

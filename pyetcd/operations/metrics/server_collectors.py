@@ -14,7 +14,7 @@ from pyetcd.operations.metrics.samples import bucket_bounds, histogram, number, 
 
 
 class ServerSource(Protocol):
-    """The overall status of the member."""
+    """The interface through which the server metrics read the overall status of the member."""
 
     @property
     def has_leader(self) -> bool: ...
@@ -119,7 +119,7 @@ class ServerCollector(Collector):
 
 
 class RareEventSource(Protocol):
-    """Counts of events that may never occur, by label value."""
+    """The interface that provides the counts of rare events, such as alarms, grouped by their metric labels."""
 
     @property
     def alarm_balance(self) -> Mapping[tuple[str, str], int]:
@@ -171,8 +171,8 @@ class HealthCollector(Collector):
 class ConstantCollector(Collector):
     """Reports zeros for the metrics that etcd always lists but that do not apply to pyetcd.
 
-    The server has no event queue, because a slow watcher reads the history later. The installation of a snapshot is not
-    counted. There are no bbolt pages to spill or rebalance.
+    No watch events are pending, because a slow watcher reads them from the history later. The installation of a
+    snapshot is not counted. There are no bbolt pages to spill or rebalance.
     """
 
     NAMES = (

@@ -1,4 +1,6 @@
-"""Emulates the metrics of etcd's v2 store. etcd copies the membership to that store for a snapshot every 100 entries.
+"""Emulates the metrics of etcd's v2 store.
+
+etcd copies the membership to its v2 store whenever it takes a snapshot, which happens every 100 entries.
 
 pyetcd makes no such copies. It derives the counts from the entries applied since the last scrape, so writes have no
 overhead.

@@ -24,16 +24,18 @@ _QUICK_READ: Final = 0.001
 
 
 def times_every_call(config: Config) -> bool:
-    """Return whether a slow-request threshold is so low that any request can exceed it."""
+    """Return whether every request must be timed.
+
+    This is the case if a threshold for slow requests is so low that any request can exceed it.
+    """
     return min(config.warning_apply_duration, config.warning_unary_request_duration) < _QUICK_READ
 
 
 class RequestObservers:
-    """The request observers (logging, histograms and tracing) that the configuration enables in addition to the plain
-    counters.
+    """The optional request observers that the configuration enables: logging, histograms and tracing.
 
-    ``paths`` has the methods for which every request is observed. ``calls`` intercepts those requests, and must be
-    notified of slow requests to the other methods.
+    ``paths`` has the paths of the gRPC methods for which every request is observed. ``calls`` is the CallObserver that
+    intercepts those requests. For all other methods, the caller must report slow requests to ``calls``.
     """
 
     def __init__(

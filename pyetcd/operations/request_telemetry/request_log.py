@@ -93,9 +93,9 @@ def _txn_contents(r: Any, size: int, body: bytes | None) -> tuple[int, int, int,
 
 
 def _succeeded(body: bytes) -> bool:
-    """Return the ``succeeded`` field of an encoded TxnResponse without decoding the rest.
+    """Return the ``succeeded`` field of an encoded TxnResponse without decoding the other fields.
 
-    Decoding a large response would block other requests.
+    Decoding all of a large response would block other requests.
     """
     if not body:
         return False
