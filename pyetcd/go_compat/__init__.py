@@ -1,1 +1,1 @@
-"""Byte-identical versions of Go's formatting, parsing and sorting, which etcd's clients and tools can observe."""
+"""Go's formatting, parsing and sorting, reproduced exactly wherever etcd's clients and tools can see the result."""

@@ -125,7 +125,11 @@ def _nearly_sorted(data: list[Pair], a: int, b: int) -> bool:
 
 
 def _sink(data: list[Pair], positions: range) -> None:
-    """Swap neighbors along ``positions`` as long as they are out of order."""
+    """Move one entry toward its sorted position.
+
+    For each index in ``positions``, swap the entry at that index with its predecessor. Stop at the first pair that is
+    already in order.
+    """
     for j in positions:
         if data[j][0] >= data[j - 1][0]:
             return

@@ -67,9 +67,9 @@ def segments(path: str) -> tuple[str, ...]:
 
 
 def redirect_location(path: str, query: str) -> str:
-    """Return the redirect location for a path that is not clean.
+    """Return the URL to redirect to when a request path has dot segments or repeated slashes.
 
-    ``path`` is already escaped. It is escaped a second time, because ServeMux does the same.
+    ``path`` is already escaped. It is escaped a second time, because Go's ServeMux does the same.
     """
     url = escape(path) + ("?" + query if query else "")
     return "".join(c if ord(c) < 0x80 else f"%{ord(c):02x}" for c in url)
