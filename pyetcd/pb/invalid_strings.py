@@ -29,8 +29,9 @@ _ERRORS_NAME_THEIR_CAUSE: Final = _errors_name_their_cause()
 def is_invalid_string(error: Exception, body: bytes, kind: Any) -> bool:
     """Return whether parsing ``body`` as a message of class ``kind`` raised ``error`` because of invalid UTF-8.
 
-    Early protobuf versions use one message for all errors. With those versions, the top-level string fields are
-    checked. etcd's requests have no other string fields.
+    Early protobuf versions use the same error text for all decoding errors. With those versions, this function checks
+    the top-level string fields of ``body`` itself. That is sufficient, because etcd's requests have no nested string
+    fields.
     """
     if _ERRORS_NAME_THEIR_CAUSE:
         return _names_invalid_strings(error)

@@ -59,7 +59,10 @@ def depth(transaction: bytes) -> int:
 
 
 def submessages(message: memoryview, *numbers: int) -> list[memoryview]:
-    """Return the values of the length-delimited fields with these numbers, without copying. Raises DecodeError."""
+    """Return the values of the length-delimited fields that have the given field numbers, without copying.
+
+    Raises DecodeError.
+    """
     found, at = [], 0
     try:
         while at < len(message):
