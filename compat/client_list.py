@@ -13,7 +13,7 @@ CLIENT_PATTERNS = ("clients/*/client.toml", "applications/*/client.toml", "*/cli
 
 
 def all_clients() -> list[Client]:
-    """Return all clients under test: first the libraries and tools, then the applications, and then the rest."""
+    """Return all clients under test. Libraries and tools come first, followed by applications and all other clients."""
     return [DirectoryClient(path.parent) for pattern in CLIENT_PATTERNS for path in sorted(ROOT.glob(pattern))]
 
 

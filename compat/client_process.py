@@ -67,7 +67,7 @@ def run_program(
 
 
 def _environment(extra_env: Mapping[str, str], target: Target) -> dict[str, str]:
-    """Return the program's environment. etcd's variables are removed, so that no ETCDCTL_* setting leaks in."""
+    """Return the environment variables for a test program, without inherited etcd settings such as ``ETCDCTL_*``."""
     plain = {name: value for name, value in os.environ.items() if not name.startswith(("ETCD", "PYTHONPATH"))}
     return {
         **plain,
@@ -138,7 +138,7 @@ def _unparsed_output(stdout: Sequence[str], errors: Path) -> list[str]:
 
 
 def _stop(process: subprocess.Popen[str]) -> None:
-    """Let the program clean up, and then kill its process group. The program is the leader of its own session."""
+    """Give a test program time to clean up, and then kill the program's entire process group."""
     process.terminate()
     with suppress(subprocess.TimeoutExpired):
         process.wait(CLEANUP_SECONDS)

@@ -1,4 +1,4 @@
-"""Install each client in its own cached environment outside the source tree, at the versions that the tree pins."""
+"""Install each client in its own cached environment outside the source tree, using pinned versions."""
 
 from __future__ import annotations
 
@@ -105,7 +105,7 @@ def _python(folder: Path, environment: Path, settings: Settings) -> None:
 
 
 def _conda(folder: Path, environment: Path, settings: Settings) -> None:
-    """Install packages from conda-forge, and then install requirements.txt with the Python among those packages."""
+    """Create a conda-forge environment, and then install requirements.txt with that environment's Python."""
     environment.rmdir()  # micromamba creates the directory
     options = ["--yes", "--quiet", "--prefix", str(environment), "--override-channels", "--channel", "conda-forge"]
     _run(["micromamba", "create", *options, *settings["packages"]], folder)

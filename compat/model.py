@@ -1,8 +1,8 @@
 """The data model of a compatibility test: servers, clients, their observations, and the result matrix.
 
-A client is a third-party library or application. A small driver program uses it and prints one line per observation, in
-the form ``feature: text``. The same program runs against both targets, and the lines of one feature from both runs form
-one cell.
+A client is a third-party library or application. A small test program uses the client and prints one line per
+observation, in the form ``feature: text``. The same program runs against both servers. Comparing the lines of one
+feature from both runs produces one cell of the result matrix.
 """
 
 from __future__ import annotations
@@ -136,9 +136,9 @@ class Row:
 def compare_transcripts(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell, ...]:
     """Compare a client's output from both servers, and return one result (cell) per feature.
 
-    A feature is not compared if neither side has a line for it, or if the program itself failed in that feature on
-    etcd. Lines of an undeclared feature get their own cell. If the program fails on only one side, the cell ``exit``
-    reports it.
+    A feature is not compared if neither output has a line for it, or if the test program failed in that feature on
+    upstream etcd. A feature that the program prints but the client does not declare also gets a cell. If the program
+    fails on only one server, an additional cell named ``exit`` reports the failure.
     """
     declared = list(client.features)
     seen = dict.fromkeys([*declared, *(line.feature for line in (*official.lines, *ours.lines))])

@@ -16,7 +16,7 @@ from .server import running
 
 @dataclass(frozen=True)
 class Commands:
-    """The two server commands, which accept etcd's flags, and the directory with etcd's tools."""
+    """The commands that start upstream etcd and the server under test, and the directory that contains etcd's tools."""
 
     official: str
     ours: str
@@ -51,9 +51,10 @@ def not_run(client: Client, reason: str) -> tuple[Cell, ...]:
 
 
 def _run_on_both(client: Client, pair: Commands) -> tuple[Transcript, Transcript]:
-    """Run a client against both servers, concurrently unless the client takes measurements.
+    """Run a client against both servers.
 
-    Most time is spent waiting for leases and restarts.
+    The two runs are concurrent, because they mostly wait for lease expiries and restarts. If the client takes
+    measurements, the runs are sequential.
     """
     jobs: list[Callable[[], Transcript]] = [
         lambda: _run_on_server(client, pair, "official", pair.official),

@@ -1,4 +1,4 @@
-"""Start both servers as new members with the same name and URLs, so that they have the same IDs."""
+"""Start upstream etcd or the server under test with a fixed name and fixed URLs, so that both have the same IDs."""
 
 from __future__ import annotations
 

@@ -1,1 +1,4 @@
-"""Applications that store their data in etcd. Each directory has the same layout as those in clients/."""
+"""Applications that store their data in etcd.
+
+Each subdirectory has a test program and a ``client.toml``, like the subdirectories of ``compat/clients``.
+"""

@@ -1,1 +1,4 @@
-"""One directory per client. Each has a test program, and a ``client.toml`` that says how to build and run it."""
+"""The third-party clients under test.
+
+Each subdirectory has a test program, and a ``client.toml`` that says how to build and run the program.
+"""

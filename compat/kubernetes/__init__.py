@@ -1,12 +1,12 @@
-"""Tests Kubernetes on an etcd server, with the API server, the controller manager and Kubernetes's storage tests.
+"""Test an etcd server with the Kubernetes API server, the controller manager and the Kubernetes storage tests.
 
 The modules, in reading order:
 
 - ``build`` builds and caches the Kubernetes binaries.
-- ``processes``, ``store`` and ``control_plane`` start the processes.
-- ``api`` sends HTTPS requests, and ``run`` is the context that each step receives.
-- ``objects``, ``read_checks``, ``expiry_checks`` and ``failures`` contain the steps.
+- ``processes``, ``etcd_backend`` and ``control_plane`` start the processes.
+- ``api`` sends HTTPS requests, and ``scenario_context`` is the context that each step receives.
+- ``write_checks``, ``read_checks``, ``expiry_checks`` and ``failures`` contain the steps.
 - ``error_log`` reads the API server's error messages.
-- ``program`` runs the steps in order, and ``storage`` runs the storage tests.
+- ``program`` runs the steps in order, and ``storage_suite`` runs the storage tests.
 - ``report`` and ``__main__`` compare the two servers.
 """

@@ -18,9 +18,9 @@ APPLY_PATCH = "application/apply-patch+yaml"
 
 
 class Api:
-    """An administrator's connection to the API server.
+    """An HTTPS client for the Kubernetes API server, authenticated as an administrator.
 
-    ``token`` has all permissions. ``authority`` is the path of the certificate to trust.
+    ``token`` is a bearer token with all permissions. ``authority`` is the path of the certificate to trust.
     """
 
     def __init__(self, port: int, token: str, authority: str) -> None:

@@ -1,4 +1,4 @@
-"""Build the Kubernetes binaries and tests from the modules that ``go/go.mod`` pins, and cache them outside the tree."""
+"""Build the Kubernetes binaries and tests at the versions in ``go/go.mod``, and cache them outside the source tree."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def storage_tests() -> tuple[Path, Path]:
 
 
 def _link_flags() -> str:
-    """Return linker flags that set the version, as Kubernetes's build scripts do. Otherwise it is reported as 0.0.0."""
+    """Return the linker flags that set the Kubernetes version. Without these flags, the binaries report 0.0.0."""
     major, minor = version().lstrip("v").split(".")[:2]
     stamps = {"gitVersion": version(), "gitMajor": major, "gitMinor": minor, "gitTreeState": "clean"}
     return " ".join(
@@ -109,7 +109,7 @@ def _copy(module: Path, target: Path) -> None:
 
 
 def _go(folder: Path, verb: str, *arguments: str) -> None:
-    """Run a Go command at low priority, compiling two packages at a time, because this is the longest build."""
+    """Run a Go command at low priority and with at most two parallel compilations, to keep the machine responsive."""
     flags = {"GOFLAGS": "-p=2 -trimpath -buildvcs=false", "CGO_ENABLED": "0"}
     try:
         done = subprocess.run(

@@ -51,9 +51,10 @@ def garbage(run: Run) -> None:
 
 
 def _delete_owner(run: Run, policy: str, left: int) -> tuple[int, float]:
-    """Delete an owner object, and return the HTTP status and the seconds until only ``left`` dependents remained.
+    """Create a ConfigMap with dependent objects, and delete it with the propagation policy ``policy``.
 
-    Raises ScenarioFailed.
+    Return the HTTP status of the deletion, and the seconds until garbage collection finished. ``left`` is the number of
+    dependents that are expected to remain. Raises ScenarioFailed.
     """
     path, name, prefix = config_maps("four"), f"owner-{policy.lower()}", f"dependent-{policy.lower()}-"
     owner = run.api.create(path, config_map(name))
@@ -72,7 +73,11 @@ def _dependent(name: str, owner: Json) -> Json:
 
 
 def _is_collected(api: Api, path: str, owner: str, prefix: str, left: int) -> bool:
-    """Return whether the owner is deleted and exactly ``left`` dependents remain, none with an owner reference."""
+    """Return whether Kubernetes has finished garbage collection for the deleted object ``owner``.
+
+    The owner must be gone, exactly ``left`` dependents must remain, and no remaining dependent may have an owner
+    reference.
+    """
     items = api.get(path)["items"]
     mine = [item for item in items if item["metadata"]["name"].startswith(prefix)]
     free = [item for item in mine if "ownerReferences" not in item["metadata"]]
@@ -89,7 +94,7 @@ def namespace(run: Run) -> None:
 
 
 def compaction(run: Run, old: str) -> None:
-    """Read at a resourceVersion from minutes ago, which the API server's periodic compaction has removed."""
+    """Wait until the API server has compacted the resourceVersion ``old``, and then list and watch at that version."""
     query = {"resourceVersion": old, "resourceVersionMatch": "Exact"}
     wait_until(
         lambda: run.api.call("GET", config_maps("one"), **query)[0] == 410,
@@ -102,7 +107,11 @@ def compaction(run: Run, old: str) -> None:
     # The API server's cache may still have all events since then, depending on how full it is.
     watched = run.api.watch(config_maps("one"), 10, resourceVersion=old)
     codes = {event["object"].get("code") if event["type"] == "ERROR" else None for event in watched}
-    run.say("compaction", f"a watch from that version expires or continues: {codes in ({410}, {None}, set())}")
+    run.say(
+        "compaction",
+        f"a watch from the compacted resourceVersion either fails with status 410 or reports no error: "
+        f"{codes in ({410}, {None}, set())}",
+    )
 
 
 def calls(run: Run) -> None:

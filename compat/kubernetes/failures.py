@@ -48,7 +48,7 @@ def server_restart(run: Run) -> None:
 
 
 class Load:
-    """Eight writers that continue through failures, and record each acknowledged write."""
+    """A write workload of eight clients that keep writing during failures and record each acknowledged write."""
 
     def __init__(self, api: Api) -> None:
         self.acknowledged: dict[str, int] = {}
@@ -77,7 +77,10 @@ class Load:
 
 
 class Follower:
-    """A client that lists once and then watches. When a watch ends, it resumes from its last revision."""
+    """A Kubernetes client that lists objects once and then watches them.
+
+    When a watch ends, the client starts a new watch from the last revision that it received.
+    """
 
     def __init__(self, api: Api, path: str) -> None:
         listed = api.get(path)
@@ -105,7 +108,7 @@ class Follower:
             self.added.append(event["object"]["metadata"]["name"])
 
     def stop(self) -> None:
-        """Stop the thread without waiting for it, because it is blocked in a read until the next event."""
+        """Tell the watch thread to stop. Do not wait for the thread, which blocks until the next event arrives."""
         self._end.set()
 
 

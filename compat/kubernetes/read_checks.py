@@ -70,7 +70,7 @@ def _median(ask: Callable[[], list[str]]) -> tuple[list[str], float]:
 
 
 def _check_pagination_snapshot(run: Run, path: str) -> None:
-    """Write between two pages, and check that the continue token keeps its revision."""
+    """Create an object between two pages of a list, and check that the later pages still use the original revision."""
     before = names(run.api.get(path))
     first = run.api.get(path, limit=str(PAGE))
     run.api.create(config_maps("five"), config_map("between-pages"))
@@ -79,11 +79,19 @@ def _check_pagination_snapshot(run: Run, path: str) -> None:
         rest, pages, versions = paged(run.api, path, **{"continue": token})
         found += rest
         run.say(
-            "lists", f"{pages + 1} pages, one resourceVersion: {versions == {first['metadata']['resourceVersion']}}"
+            "lists",
+            f"{pages + 1} pages have the same resourceVersion: {versions == {first['metadata']['resourceVersion']}}",
         )
         run.say("lists", f"remaining after the first page: {first['metadata'].get('remainingItemCount')}")
-    run.say("lists", f"an object created between two pages is in no page: {found == before}")
-    run.say("lists", f"that object is in the next list: {'five/between-pages' in names(run.api.get(path))}")
+    run.say(
+        "lists",
+        f"an object that was created during a paginated list is absent from all of its pages: {found == before}",
+    )
+    run.say(
+        "lists",
+        f"the object that was created during the paginated list appears in a later list: "
+        f"{'five/between-pages' in names(run.api.get(path))}",
+    )
 
 
 def _old_revision(run: Run) -> None:
@@ -110,7 +118,10 @@ def watch_list(run: Run) -> None:
             break
         found.append(f"{metadata['namespace']}/{metadata['name']}")
     run.measure("WatchList ms", (time.monotonic() - started_at) * 1000)
-    run.say("watch-list", f"the same objects: {sorted(found) == sorted(expected)}, closing bookmark: {closed}")
+    run.say(
+        "watch-list",
+        f"the streamed list has the expected objects: {sorted(found) == sorted(expected)}, final bookmark: {closed}",
+    )
 
 
 class Watcher:

@@ -43,12 +43,15 @@ class Run:
         print(f"!measure {name} {value:.4g}", flush=True)
 
     def sized(self, count: int) -> int:
-        """Multiply a number of objects by the scale factor, which makes a trial run smaller."""
+        """Return ``count`` multiplied by ``--scale``, but at least 10. A scale below 1 shortens the test."""
         return max(10, int(count * self.scale))
 
     @contextmanager
     def timed(self, name: str, count: int) -> Iterator[None]:
-        """Measure the rate of ``count`` operations called ``name``, and the etcd server's CPU time per operation."""
+        """Measure the throughput of ``count`` operations in the ``with`` block, and the etcd CPU time per operation.
+
+        The measurements are reported under ``name``.
+        """
         started_at, cpu = time.monotonic(), self.store.cpu_seconds()
         yield
         self.measure(f"{name}/s", count / (time.monotonic() - started_at))

@@ -1,4 +1,4 @@
-"""Render a run as a self-contained HTML page with the matrix, the differences and all observations."""
+"""Render compatibility results as a self-contained HTML page with the result matrix, differences and all output."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Send the requests of Apache APISIX over the JSON gateway: read all routes, and watch them from that revision.
+"""Send the requests that Apache APISIX sends to etcd's JSON gateway.
 
-The APISIX Admin API writes with compare-and-swap. Each data plane keeps one watch on the entire prefix. A data plane
-reads all routes again if its last revision has been compacted.
+The APISIX Admin API writes routes with compare-and-swap. Each data plane (an APISIX proxy process) reads all routes,
+and then watches the entire prefix from the revision of that read. A data plane reads all routes again if its last
+revision has been compacted.
 """
 
 from __future__ import annotations

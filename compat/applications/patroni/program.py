@@ -16,8 +16,8 @@ WAIT_SECONDS = 30.0
 def node(name: str) -> Any:
     """Return the etcd client of one Patroni node, configured as the Patroni daemon configures it.
 
-    ``use_proxies`` keeps Patroni from reading the port from the member list, in which both servers advertise the same
-    port.
+    Patroni normally connects to the addresses in the member list, but the test servers do not listen on the port that
+    they advertise. The ``use_proxies`` setting makes Patroni use the configured address instead.
     """
     store = {"host": f"{HOST}:{PORT}", "use_proxies": True}
     timing = {"ttl": TTL_SECONDS, "loop_wait": 1, "retry_timeout": 5}
@@ -35,9 +35,10 @@ def until(condition: Any) -> bool:
 
 
 def sees(dcs: Any, find: Any) -> object:
-    """Poll a node's view of the cluster until ``find`` returns a true value, and return that value.
+    """Poll the cluster state through the Patroni client ``dcs`` until ``find`` returns a true value for that state.
 
-    Each node has its own watch, so a change reaches the nodes at different times.
+    Return the result of ``find``. Polling is necessary because each Patroni node has its own watch, so a change reaches
+    the nodes at different times.
     """
     found: list[Any] = []
 

@@ -1,1 +1,1 @@
-"""Vault and Patroni with PostgreSQL, which must keep their locks through a leader failure and through migrations."""
+"""A test that Vault and Patroni keep their etcd locks during an etcd leader failure and during migrations."""

@@ -16,7 +16,11 @@ from typing import Any, NamedTuple
 
 
 class Account(NamedTuple):
-    """An installation that the account can run, a directory that it can write, and arguments for ``Popen``."""
+    """The settings for running PostgreSQL as an unprivileged user.
+
+    ``programs`` is a PostgreSQL installation that the user can run, and ``home`` is a directory that the user can write
+    to. ``popen_options`` are the arguments that make ``Popen`` switch to that user.
+    """
 
     programs: Path
     home: Path
@@ -25,9 +29,10 @@ class Account(NamedTuple):
 
 @contextmanager
 def unprivileged_account(programs: Path) -> Iterator[Account]:
-    """Use the current user, or the user nobody in place of root.
+    """Yield an Account for the current user, or for the system user ``nobody`` if the current user is root.
 
-    The user nobody cannot enter root's cache directory, so that user gets a temporary installation of its own.
+    The user ``nobody`` cannot read root's cache directory, so the packages in ``programs`` are installed again in a
+    temporary directory.
     """
     with tempfile.TemporaryDirectory(prefix="compat-postgresql-") as directory:
         home = Path(directory) / "home"
@@ -44,9 +49,10 @@ def unprivileged_account(programs: Path) -> Iterator[Account]:
 
 
 def _install_again(programs: Path, target: Path) -> None:
-    """Install the same packages, except Vault, from micromamba's cache. Raises CalledProcessError.
+    """Install the packages of the environment ``programs``, except Vault, into ``target`` from micromamba's cache.
 
-    A plain copy does not work, because PostgreSQL's binaries contain their installation path.
+    Copying the environment would not work, because PostgreSQL's binaries contain their installation path. Raises
+    CalledProcessError.
     """
     packages = [json.loads(path.read_text()) for path in programs.glob("conda-meta/*.json")]
     listing = target.with_suffix(".txt")

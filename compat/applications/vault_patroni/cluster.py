@@ -1,4 +1,4 @@
-"""Run the three etcd members that the applications start on, and migrate them as the guides describe."""
+"""Run the three-member etcd cluster that Vault and Patroni use, and migrate it to pyetcd as the guides describe."""
 
 from __future__ import annotations
 
@@ -57,7 +57,10 @@ class Cluster:
         self._store.stop()
 
     def _members(self) -> dict[int, list[str]]:
-        """Return the arguments of each process with data in this cluster's directory. Some are not our children."""
+        """Return the command line of each process whose data directory belongs to this cluster, by PID.
+
+        The processes are looked up in /proc, because some members are not children of this process.
+        """
         found = {}
         for process in Path("/proc").glob("[0-9]*"):
             with suppress(OSError):

@@ -11,7 +11,10 @@ from .waiting import wait_for
 
 
 class LockKey(NamedTuple):
-    """The key that holds a lock. If the holder loses the lock, a later key has another create revision."""
+    """The etcd key that represents a held lock.
+
+    If the lock is lost and acquired again, the new key has a different create revision.
+    """
 
     create_revision: str
     lease: str
@@ -35,9 +38,9 @@ def read_lock(urls: Sequence[str], prefix: str) -> LockKey | None:
 
 
 def is_kept(urls: Sequence[str], prefix: str, before: LockKey) -> bool:
-    """Wait until the holder renews its lease, and return whether the lock still has the key that it had before.
+    """Return whether the holder of the lock under ``prefix`` still has the key ``before`` and still renews its lease.
 
-    An unchanged key alone proves little, because the key stays until its lease expires.
+    The function waits for a lease renewal, because the key of a failed holder also remains until its lease expires.
     """
     remaining: dict[str, int] = {}
 

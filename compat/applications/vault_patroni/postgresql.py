@@ -77,14 +77,14 @@ class PatroniNode(Process):
         wait_for(has_state, f"Patroni is {'paused' if paused else 'resumed'}")
 
     def kill(self) -> None:
-        """Kill Patroni and stop PostgreSQL, which runs in a session of its own."""
+        """Kill Patroni, and stop PostgreSQL separately, because PostgreSQL runs in its own process session."""
         self.stop(signal.SIGKILL)
         command = [str(self._programs / "pg_ctl"), "stop", "--mode=immediate", f"--pgdata={self._data}"]
         subprocess.run(command, capture_output=True, **self.options)
 
 
 class Patroni:
-    """A primary and a streaming replica."""
+    """A PostgreSQL primary and a streaming replica, each managed by a Patroni process."""
 
     name = "Patroni"
     lock_prefix = "/service/demo/leader"
@@ -102,7 +102,11 @@ class Patroni:
         wait_for(lambda: request("GET", f"{self._replica.api}/replica"), "PostgreSQL has a replica")
 
     def move(self, urls: Sequence[str]) -> None:
-        """Restart Patroni with new endpoints. While the cluster is paused, PostgreSQL and the lock outlive Patroni."""
+        """Restart both Patroni nodes with the etcd endpoints ``urls``.
+
+        Patroni's pause mode is enabled during the restarts, so that PostgreSQL keeps running and the leader lock is
+        kept.
+        """
         self._set_paused(True)
         for node in (self._replica, self._primary):
             node.stop()
@@ -111,7 +115,7 @@ class Patroni:
         self._set_paused(False)
 
     def leader(self) -> object:
-        """Return a value that changes if the first primary is demoted, because a demotion restarts PostgreSQL."""
+        """Return the start time and recovery state of the original primary, which change if Patroni demotes it."""
         statement = "SELECT pg_postmaster_start_time(), pg_is_in_recovery()"
         return wait_for(lambda: self._primary.query(statement), "PostgreSQL responds")
 

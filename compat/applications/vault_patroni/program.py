@@ -38,7 +38,10 @@ def check_step(
     holders: Sequence[Application],
     restarted: Sequence[Application] = (),
 ) -> None:
-    """Run ``action``. All applications must keep their data, and ``holders`` must also keep their locks."""
+    """Run ``action``, and then check that every application still has its data.
+
+    Also check that the applications in ``holders`` have kept their etcd locks.
+    """
     before = [(one, read_lock(cluster.urls, one.lock_prefix), one.leader()) for one in holders]
     try:
         action()

@@ -44,7 +44,7 @@ class VaultNode(Process):
 
 
 class Vault:
-    """An active node and a standby node."""
+    """A Vault cluster that consists of an active node and a standby node."""
 
     name = "Vault"
     lock_prefix = "/vault/core/lock/"
@@ -78,7 +78,7 @@ class Vault:
     def leader(self) -> object:
         """Return a value that changes whenever a node becomes active."""
         api = self._active_node().api
-        return api, wait_for(lambda: request("GET", f"{api}/sys/leader"), "Vault names its leader")["active_time"]
+        return api, wait_for(lambda: request("GET", f"{api}/sys/leader"), "Vault reports its leader")["active_time"]
 
     def write_and_read_back(self, text: str) -> bool:
         """Store a secret, and return whether all secrets that were stored so far can be read."""

@@ -1,4 +1,4 @@
-"""Wait for a result during the scenario."""
+"""Poll an operation of the Vault and Patroni test until it returns a result."""
 
 from __future__ import annotations
 
