@@ -9,9 +9,9 @@ from rich.console import Console
 
 @cache
 def terminal() -> Console:
-    """Return the console, which prints server responses literally, without markup, highlighting or emoji codes.
+    """Return the shared console, which prints text literally, without markup, highlighting or emoji codes.
 
-    All output shares one console, because a console can keep its lines apart only from its own progress bar.
+    All output must use this console, because lines from another console would be mixed with the progress bar.
     """
     return Console(stderr=True, highlight=False, markup=False, emoji=False, soft_wrap=True)
 

@@ -34,9 +34,10 @@ class AllowedDifference:
         return all(actual or not required for required, actual in conditions)
 
     def permits(self, old: int, new: int, live: bool) -> bool:
-        """Return whether a numeric difference is within the tolerance that is declared as ``up to N less``.
+        """Return whether the numbers ``old`` and ``new`` are within this entry's tolerance.
 
-        Two live servers may differ by N in either direction.
+        An entry of the form ``up to N less`` allows ``new`` to be at most N below ``old``. If ``live`` is true, both
+        numbers come from running servers and may differ by N in either direction.
         """
         slack = int(self.how.split()[2]) if self.how.startswith("up to ") else 0
         return (-slack if live else 0) <= old - new <= slack
@@ -44,9 +45,11 @@ class AllowedDifference:
 
 @dataclass(frozen=True, slots=True)
 class ComparisonContext:
-    """The conditions that determine which differences a comparison permits.
+    """The properties of a test run that determine which differences a comparison permits.
 
-    The conditions are shifted counters, captured values, two running servers, a multi-node cluster, and TLS.
+    The properties say whether the server's counters are offset from the recordings, whether the case has captured
+    variables, whether two running servers are compared, whether the cluster has several members, and whether TLS is
+    used.
     """
 
     rebased: bool = False

@@ -73,8 +73,8 @@ class Outcome:
 class Step:
     """One step of a test case, such as a request with its recorded response.
 
-    ``source`` has the step's lines as written (the call, its continuation lines and its captures). ``before`` has the
-    blank lines and comments above the step.
+    ``source`` holds the step's lines from the case file, including continuation lines and lines that capture variables.
+    ``before`` holds the blank lines and comments above the step.
     """
 
     verb: StepKind
@@ -123,7 +123,10 @@ class Case:
 
     @property
     def kubernetes(self) -> str:
-        """The effect on Kubernetes if this case fails. Only cases with the requests of its API server set this."""
+        """A description of how a failure of this case would affect Kubernetes.
+
+        Only cases that send the requests of the Kubernetes API server have such a description.
+        """
         return self.headers.get("kubernetes", "")
 
     @property

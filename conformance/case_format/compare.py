@@ -128,7 +128,10 @@ def _ended_by_client(status: Status) -> bool:
 
 
 def normalize_spaces(text: str) -> str:
-    """Normalize the spaces that protobuf-go varies between builds (declared.toml: "error texts")."""
+    """Normalize the spaces in an error message, because protobuf-go varies them between builds.
+
+    The entry "error texts" in declared.toml permits this difference.
+    """
     return text.replace("\N{NO-BREAK SPACE}", " ")
 
 

@@ -77,7 +77,10 @@ HEX_DIGITS_MIN = 8
 
 @dataclass
 class Variable:
-    """A value that may differ between runs, such as a lease ID, both as recorded and as this server returned it."""
+    """A captured value that may differ between runs, such as a lease ID.
+
+    The object holds both the recorded value and the value that the server under test returned.
+    """
 
     recorded: int | str
     actual: int | str
@@ -103,7 +106,10 @@ class NumberMapping:
 
     @property
     def shifted(self) -> bool:
-        """Whether any counter has an offset, in which case hashes over revisions cannot match the recordings."""
+        """Whether any counter, such as the revision, is offset from the recordings.
+
+        In that case, hashes that include revisions cannot match the recorded hashes.
+        """
         return bool(self.revision or self.raft_term or self.raft_index or self.auth_revision)
 
     @property
@@ -207,7 +213,10 @@ class NumberMapping:
 
 
 def _sort_members(message: Message) -> None:
-    """Sort the members by their mapped IDs. Servers list them by actual ID, which differs between clusters."""
+    """Sort the members in a response by their translated IDs.
+
+    Servers list members in order of their actual IDs, and that order differs between clusters.
+    """
     if "members" in message.DESCRIPTOR.fields_by_name:
         members = getattr(message, "members")  # noqa: B009  not every message has this field
         members.sort(key=lambda member: member.ID)

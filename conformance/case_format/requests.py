@@ -43,7 +43,7 @@ GATEWAY_PATHS = {
 
 
 class _DummyVariables(dict[str, int | str]):
-    """Provides a dummy value for every variable, because the actual values do not matter here."""
+    """Provides a dummy value for every ``$name`` variable, so that a request can be parsed without running the case."""
 
     def __missing__(self, name: str) -> int:
         return 1
@@ -53,9 +53,9 @@ class _DummyVariables(dict[str, int | str]):
 
 
 def decode_request(step: Step) -> tuple[Rpc | None, Message | None]:
-    """Return the RPC and the request of a test step.
+    """Return the RPC that a test step calls, and the request message that the step sends.
 
-    The RPC is None if it is irrelevant, and the request is None if it cannot be parsed.
+    The RPC is None if the step calls no recognized RPC. The request is None if it cannot be parsed.
     """
     if step.verb is StepKind.HTTP:
         return _over_http(step)
@@ -75,7 +75,11 @@ def _request(text: str, known: Rpc) -> Message | None:
 
 
 def _over_http(step: Step) -> tuple[Rpc | None, Message | None]:
-    """Determine the RPC from the path alone, ignoring the method and headers, because a WebSocket begins as a GET."""
+    """Return the RPC and the request of an HTTP step.
+
+    Only the URL path determines the RPC. The HTTP method and headers are ignored, because even a GET request can call
+    an RPC by opening a WebSocket.
+    """
     path = normpath(unquote(step.method.lower()))
     found = next((RPCS[name] for part, name in GATEWAY_PATHS.items() if part in path), None)
     if found is None:
@@ -87,7 +91,10 @@ def _over_http(step: Step) -> tuple[Rpc | None, Message | None]:
 
 
 def compare_and_swap_txn(key: bytes, revision: int, change: rpc_pb2.RequestOp) -> rpc_pb2.TxnRequest:
-    """Return the transaction with which Kubernetes changes a key at a known revision, or creates it at revision 0."""
+    """Return the transaction that Kubernetes uses to apply ``change`` if the key's mod revision is ``revision``.
+
+    A ``revision`` of 0 means that the key must not exist yet.
+    """
     condition = rpc_pb2.Compare(target="MOD", key=key, mod_revision=revision)
     read = [rpc_pb2.RequestOp(request_range={"key": key})] if revision else []
     return rpc_pb2.TxnRequest(compare=[condition], success=[change], failure=read)

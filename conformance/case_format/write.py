@@ -38,7 +38,7 @@ def _source(step: Step) -> list[str]:
 def render_outcome(outcome: Outcome, method: str) -> list[str]:
     """Return the lines of a case file that record the responses and the status of a step.
 
-    An empty outcome gets a line, because a step without one counts as unrecorded.
+    Even an empty outcome produces a line, because a step without such a line would count as not recorded yet.
     """
     lines = []
     for response in outcome.answers:

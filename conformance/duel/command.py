@@ -136,9 +136,9 @@ def run_random_script(
 def _run_move(
     lockstep: SideBySideRunner, script: Blocks, at: int, grammar: ScriptGenerator | None
 ) -> Divergence | None:
-    """Run one move (a few related steps) on both servers, and return the difference or None.
+    """Run the group of related steps at index ``at`` of the script on both servers.
 
-    Raises UnexpectedElection.
+    Return the difference between the responses, or None if there is no difference. Raises UnexpectedElection.
     """
     for step in parse_lines(script[at]):
         outcome, divergence = lockstep.step(step, at)

@@ -29,7 +29,10 @@ class RequestGenerator:
         self.streams = streams
 
     def open(self, name: str) -> Lines:
-        """Open a watch stream. In a multi-node cluster, each stream goes to a different member."""
+        """Return the script lines that open the watch stream ``name``.
+
+        In a multi-node cluster, each stream connects to a different member.
+        """
         self.world.watchers[name] = set()
         client = f"@w{member_for_stream(name)} " if self.world.members > 1 else ""
         create = 'create_request { key: "nothing" watch_id: 1000 }'
@@ -39,7 +42,7 @@ class RequestGenerator:
         return [f"{name} settle" for name in sorted(self.world.watchers)]
 
     def client(self) -> str:
-        """Choose a random client and a random running member."""
+        """Return a script line prefix, such as ``@b2``, that selects a random client and a random running member."""
         who = self.random.choice(["", "", "@b "])
         return who if self.world.members == 1 else f"@{who[1:2] or 'a'}{self.random.choice(self.world.running())} "
 

@@ -25,9 +25,9 @@ def txn(g: RequestGenerator) -> Lines:
 
 
 def compact(g: RequestGenerator) -> Lines:
-    """Compact after all pending watch responses have been read.
+    """Generate steps that read all pending watch responses and then compact the store.
 
-    Otherwise the compaction could cancel a lagging watcher on only one of the servers.
+    If responses were still pending, the compaction could cancel a lagging watcher on only one of the two servers.
     """
     world = g.world
     target = max(1, world.revision - g.random.randrange(20)) if g.v.chance(0.7) else g.v.revision()
@@ -63,7 +63,7 @@ def lease(g: RequestGenerator) -> Lines:
 def _chosen_lease(g: RequestGenerator) -> Lines:
     """Generate steps that grant a lease with a server-chosen ID and revoke it immediately.
 
-    A key with that lease ID would make the hashes of the two servers differ.
+    No key is attached to the lease, because the two servers choose different IDs and their hashes would then differ.
     """
     g.world.chosen += 1
     name = f"L{g.world.chosen}"
@@ -106,7 +106,7 @@ def _create(g: RequestGenerator, name: str, start: int, watch_id: int) -> Lines:
 def _unsynced(g: RequestGenerator, name: str) -> Lines:
     """Generate steps that create a watcher on a future or compacted revision and cancel it immediately.
 
-    Such a watcher suppresses progress responses.
+    The watcher cannot stay open, because a stream with such a watcher does not respond to progress requests.
     """
     start = g.random.choice([g.world.revision + 2, g.world.revision + 50, max(1, g.world.compacted - 1), -1])
     lines = _create(g, name, start, 500)

@@ -39,9 +39,9 @@ def distribute_steps(steps: list[Step], members: int, random: Random) -> list[St
 
 
 def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
-    """Yield each sequence of two or more steps during which this member has no open stream.
+    """Yield the indexes of each run of two or more consecutive steps during which ``member`` has no open stream.
 
-    The first step of the case is excluded.
+    The first step of the case is never included.
     """
     streams: set[str] = set()
     busy: list[bool] = []

@@ -15,7 +15,10 @@ ROLES = ["r1", "r2", "nobody"]
 
 @dataclass
 class StoreModel:
-    """What the request generator knows about both servers' state, so that requests can deliberately hit or miss."""
+    """The request generator's model of the servers' state.
+
+    The generator uses the model to choose deliberately between things that exist and things that do not.
+    """
 
     revision: int = 1
     compacted: int = 0

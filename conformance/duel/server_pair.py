@@ -33,7 +33,7 @@ class UnexpectedElection(Exception):
 class ServerPair:
     """The reference server and the server under test, which are started or emptied for each run.
 
-    ``left_out`` counts the moves that were not permitted.
+    ``left_out`` counts, by reason, the groups of steps that were skipped as unsafe for an already running server.
     """
 
     reference: Target
@@ -43,7 +43,7 @@ class ServerPair:
 
     @property
     def external_surveys(self) -> list[Survey]:
-        """The preflight results (surveys) of the servers in this pair that were already running."""
+        """The inspection results for those servers of this pair that were already running before the test."""
         sides = (self.reference, self.endpoint)
         return [each.borrowed.survey for each in sides if isinstance(each, RemoteTarget) and each.borrowed is not None]
 

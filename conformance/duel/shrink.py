@@ -9,10 +9,11 @@ Blocks = list[list[str]]
 
 
 def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> Blocks:
-    """Minimize a script by removing moves (groups of related steps) as long as the two servers still differ.
+    """Minimize a script by removing groups of related steps (``blocks``) for as long as the two servers still differ.
 
-    ``differs`` returns the index of the differing move, or None. Halves are removed first, then quarters, and so on
-    down to single moves. Shrinking stops after ``attempts`` replays.
+    ``differs`` replays a script, and returns the index of the first group with a difference, or None. The function
+    first tries to remove halves of the script, then quarters, and so on down to single groups. It stops after
+    ``attempts`` replays.
     """
     blocks, attempts = _tail(blocks, differs, attempts)
     size = max(1, len(blocks) // 2)

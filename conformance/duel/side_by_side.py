@@ -65,9 +65,9 @@ class SideBySideRunner:
         return outcome, divergence
 
     def _wait_for_the_slower(self, step: Step, left: StepResult, right: StepResult) -> None:
-        """Repeat the step on the server that returned fewer messages.
+        """Repeat a step that reads from a stream on the server that returned fewer messages, to collect late messages.
 
-        On a busy machine, a server can be silent for longer than settle() waits.
+        On a busy machine, a server can take longer to send its watch responses than the step waits for them.
         """
         for _ in range(REPEATS):
             reference_count, endpoint_count = len(left.actual.answers), len(right.actual.answers)

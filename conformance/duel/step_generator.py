@@ -1,4 +1,4 @@
-"""Generate the next move of a differential test. A move is one or a few related steps in the case file format."""
+"""Generate the random script of a differential test in the case file format, a few related steps at a time."""
 
 from __future__ import annotations
 
@@ -39,11 +39,10 @@ Permits = Callable[[list[Step]], bool]
 
 
 class ScriptGenerator(RequestGenerator):
-    """Generates a random test script from the selected request groups, one move (a few related steps) at a time.
+    """Generates a random test script from the selected request groups, a few related steps at a time.
 
-    ``learn`` updates the generator with the reference server's responses.
-
-    ``permits`` returns whether the steps of a move may be sent. If it is None, all moves are permitted.
+    Call ``learn`` to update the generator with the reference server's responses. The callback ``permits`` returns
+    whether the generated steps may be sent. If ``permits`` is None, all steps may be sent.
     """
 
     def __init__(self, random: Random, groups: list[str], members: int = 1, permits: Permits | None = None) -> None:

@@ -9,7 +9,10 @@ POLL_SECONDS = 0.1
 
 
 class MachinePause:
-    """Polls the clock on a thread during a ``with`` block. ``late`` is the longest scheduling delay in seconds."""
+    """A context manager that detects stalls of the machine by polling the clock on a thread.
+
+    ``late`` is the longest scheduling delay that the thread observed, in seconds.
+    """
 
     def __enter__(self) -> MachinePause:
         self.late = 0.0

@@ -14,9 +14,9 @@ RELEASE = "3.7.1"
 
 
 def record(case: Case, target: Target) -> CaseResult:
-    """Record a case, replay it as a check, and write its file. Return the result of the check.
+    """Record a case, run it again to verify the recording, and write the case file. Return the second run's result.
 
-    A case that is not reproducible is not written, and its differences show what varies.
+    If the second run gives different responses, the file is not written, and the result lists the differences.
     """
     fresh = copy.deepcopy(case)
     for step in fresh.steps:

@@ -57,10 +57,11 @@ class CaseResult:
 
 
 def run_case(case: Case, target: Target, recording: bool = False, *, kubernetes: bool = False) -> CaseResult:
-    """Run one case. Server failures, including a failure to start, are reported in the result and not raised.
+    """Run one test case and return its result.
 
-    A case that differs is repeated if the machine stalled during the run, because a stall expires leases and causes
-    timeouts. With ``kubernetes``, only the requests and fields that the API server uses are tested.
+    Server failures, including a failure to start, are reported in the result and are not raised. A failed case is
+    repeated if the machine stalled during the run, because a stall expires leases and causes timeouts. If
+    ``kubernetes`` is true, only the requests and fields that the Kubernetes API server uses are tested.
     """
     if kubernetes and not case.kubernetes:
         return CaseResult(case, skipped=NOT_USED_BY_KUBERNETES)
@@ -123,7 +124,7 @@ def _run_steps(steps: Sequence[Step], session: Session, result: CaseResult, reco
 
 
 def _describe_error(error: Exception) -> str:
-    """Summarize an error in one line. grpcio's message has five lines, and a server's log has many more."""
+    """Summarize an error in one line, because grpcio errors and errors that include a server log have many lines."""
     if isinstance(error, NotReady):
         return error.sentence
     if isinstance(error, grpc.RpcError):

@@ -41,7 +41,11 @@ class StepRunner:
     """Runs the steps of one test case, and holds the clients and open calls of that case."""
 
     def __init__(self, session: Session, recording: bool, lenient: bool = False) -> None:
-        """Create a runner. With ``lenient``, which is for random scripts, an undefined variable gets a placeholder."""
+        """Create a runner.
+
+        If ``lenient`` is true, an undefined variable is replaced with a placeholder value instead of causing an error.
+        Randomly generated scripts use this option.
+        """
         self.session = session
         self.recording = recording
         self.lenient = lenient

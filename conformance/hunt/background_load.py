@@ -60,7 +60,10 @@ class BackgroundLoad:
 
 
 def flood(channel: grpc.Channel, numbers: Iterable[int], *, transactions: bool = False) -> None:
-    """Send one write for each number, with many in flight. Raises grpc.RpcError at the first failure."""
+    """Send one write request for each element of ``numbers``, with many requests in flight at a time.
+
+    Raises grpc.RpcError at the first failure.
+    """
     calls: deque[grpc.Future] = deque()
     for number in numbers:
         calls.append(_begin_write(channel, number, transactions and number % 3 == 2))

@@ -71,7 +71,7 @@ def _check_command(command: str) -> None:
     except ValueError as error:
         raise CannotTest(f"--server `{command}`: {error}") from None
     if not argv or "://" in argv[0]:
-        raise CannotTest(f"--server must be a command, got `{command}`: the hunt tests only servers that it starts")
+        raise CannotTest(f"--server must be a command, got `{command}`: this command tests only servers that it starts")
 
 
 def _restrict_to_supported(plan: Plan, executor: RoundExecutor, verdict: HuntResult) -> Plan:

@@ -35,9 +35,9 @@ class Round:
     """One round of the fault-injection test, which injects faults during a workload and then checks the guarantees.
 
     Attributes:
-        blows: The injected faults, in order.
+        injections: The injected faults, in order.
         requests: Number of recorded key-value, lease and lock requests.
-        sound: The cluster can be used for another round, because at most watch guarantees were violated.
+        sound: Whether the cluster can be reused, which is true unless a guarantee other than a watch guarantee failed.
     """
 
     def __init__(self, plan: Plan, cluster: Cluster, number: int) -> None:
@@ -98,7 +98,10 @@ class Round:
             injection.ended = time.monotonic()
 
     def _choose_target(self, fault: str) -> tuple[Node, InjectedFault]:
-        """Wait until the next fault is due and choose its member.  The leader is twice as likely as any follower."""
+        """Wait until the next fault is due, and choose the member that receives the fault.
+
+        The leader is twice as likely to be chosen as each follower.
+        """
         if was_healthy := self._random.random() < AFTER_RECOVERY:
             self._cluster.settle()
         time.sleep(self._random.uniform(0.2, 1.0))
@@ -108,7 +111,10 @@ class Round:
         return node, InjectedFault(fault, node is leader, was_healthy, time.monotonic())
 
     def _check_store(self, workload: Workload) -> Run:
-        """Raise Violated if the store broke a guarantee, which would also cause watch and lease violations."""
+        """Raise Violated if the key-value store violated a guarantee.
+
+        Such a violation ends the round, because it would also cause misleading watch and lease violations.
+        """
         workload.stop_clients()
         self._cluster.settle()
         if self.plan.members > 1:

@@ -41,7 +41,7 @@ class BrokenGuarantee(NamedTuple):
 
 
 class Violated(Exception):
-    """Ends a round early because a guarantee was violated."""
+    """The exception that ends a test round early because a guarantee was violated."""
 
     def __init__(self, guarantee: str, message: str) -> None:
         super().__init__(message)

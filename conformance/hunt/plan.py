@@ -62,7 +62,8 @@ class Plan:
     def rounds(self) -> Iterator[Plan]:
         """Yield the settings of each test round, indefinitely.
 
-        Each fault runs alone, then in groups, and then again with the background load toggled.
+        The rounds first inject each fault alone, and then inject groups of faults. This sequence is then repeated with
+        the background load toggled.
         """
         random = Random(self.seed)
         for turn in count(self.seed):

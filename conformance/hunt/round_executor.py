@@ -26,7 +26,10 @@ class RoundExecutor:
         self._healthy = False
 
     def fit(self, plan: Plan) -> tuple[Plan, dict[str, str]]:
-        """Restrict the plan to what the machine and the servers support.  Also return why each fault is skipped."""
+        """Return a copy of ``plan`` with only the faults and requests that this machine and the servers support.
+
+        Also return the reason for skipping each unsupported fault. Raises CannotTest if no fault remains.
+        """
         unmet = {**self._site.lacks, **_unmet_requirements(plan, self._ready(plan).nodes)}
         wanted = plan.faults or [name for name in FAULTS if name != NONE]
         left_out = {
@@ -49,7 +52,10 @@ class RoundExecutor:
         return test_round
 
     def _ready(self, plan: Plan) -> Cluster:
-        """Return the current cluster or a new one.  Raises CannotTest if the servers fail their first start."""
+        """Return the running cluster, or start a new cluster if there is none.
+
+        Raises CannotTest if the servers fail to start the first time.
+        """
         if self._cluster is None or not self._healthy:
             self.close()
             self._cluster, self._healthy = Cluster(plan.commands, self._site.places), True

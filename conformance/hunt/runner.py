@@ -60,7 +60,10 @@ class HuntRunner:
         return test_round
 
     def _record_violation(self, broken: BrokenGuarantee, test_round: Round) -> Violation | None:
-        """Return a new violation, or None if it is a known one or its guarantee has been reported already."""
+        """Record a violated guarantee, and return a Violation if it has to be reported.
+
+        Return None if ``--known-violations`` lists the violation, or if the same guarantee has already been reported.
+        """
         if any(self._known.has(broken.guarantee, fault) for fault in test_round.faults):
             self._verdict.known[broken.guarantee] += 1
         elif (first := self._verdict.finds.get(broken.guarantee)) is None:

@@ -16,7 +16,7 @@ class Violation:
 
     Attributes:
         sentence: What was observed.
-        seconds: Time from the start of the hunt to the violation.
+        seconds: Time from the start of the test to the violation.
         faults: The injected faults, after minimization.
         command: The command that injects these faults again.
         again: Number of attempts that reproduced the violation.
@@ -38,7 +38,10 @@ class Violation:
         return f"{self.guarantee} ({MEANINGS[self.guarantee]}) {when}: {self.sentence}"
 
     def certainty(self) -> str:
-        """Describe how reproducible the violation is. Scripts read the text before the colon from the JSON report."""
+        """Describe how reproducible the violation is, in the form ``likelihood: details``.
+
+        User scripts read the text before the colon from the JSON report, so that text must not change.
+        """
         if not self.rounds:
             return "seen once, and not tried again"
         likelihood = "certain" if self.again == self.rounds else "a matter of chance" if self.again else "rare"

@@ -1,4 +1,4 @@
-"""Run the clients and watchers of one test round, and read each part of the revision history before it is compacted."""
+"""Run the clients and watchers of one test round, and save the store's revision history before it is compacted."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Workload:
     """The clients and watchers that use the cluster during one round of the fault-injection test.
 
     Attributes:
-        hand: The key-value client through which faults send their own requests.
+        fault_client: The key-value client through which faults send their own requests.
         leases: The lease and lock clients.
         compacted: The revision of the latest compaction.
     """
@@ -146,7 +146,10 @@ class Workload:
         return Run(self._start, self.history, [], self._log, self._last[0], self.compacted, self.load.kubernetes)
 
     def watches(self) -> list[WatchHistory]:
-        """Wait until the watchers have received all changes that ``calls`` returned, and return their histories."""
+        """Wait until the watchers have received the entire revision history, and return what each watcher received.
+
+        Call ``calls`` first, because that method reads the revision history.
+        """
         self._write_mark()  # otherwise a watcher that resumed after the last revision gets no progress response
         for watcher in self._watcher_threads:
             watcher.expect(self._log)

@@ -15,7 +15,8 @@ from ..stress.history import Operation
 class InjectedFault:
     """A record of one injected fault.
 
-    ``led`` means that the fault hit the leader. ``alone`` means that all members were healthy before the fault.
+    ``led`` is true if the affected member was the leader. ``alone`` is true if all members were healthy before the
+    fault.
     """
 
     fault: str
@@ -26,7 +27,10 @@ class InjectedFault:
 
 
 class Outages:
-    """The longest time without an acknowledged put, for each fault that was injected into a healthy cluster."""
+    """Tracks the longest write outage for each kind of fault that was injected into a healthy cluster.
+
+    An outage is an interval in which no put was acknowledged.
+    """
 
     def __init__(self) -> None:
         self._gaps: dict[str, list[float]] = defaultdict(list)

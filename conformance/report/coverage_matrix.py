@@ -20,7 +20,7 @@ class Cell:
 def matrix(report: Report) -> tuple[dict[str, Cell], dict[str, str], dict[tuple[str, str], Cell]]:
     """Group the test steps into a matrix with one row per RPC and one column per page of the protocol reference.
 
-    Returns the rows (all steps of each RPC), the columns (the headings of each page), and the cells by (RPC, page).
+    Return three values: the steps of each RPC, the headings of each page, and the cells of the matrix by (RPC, page).
     """
     rows: dict[str, Cell] = {}
     columns: dict[str, set[str]] = {}

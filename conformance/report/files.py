@@ -12,14 +12,20 @@ Result = TypeVar("Result")
 
 
 def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
-    """Check before the run that the reports can be written. ``more`` names additional flags. Raises OSError."""
+    """Check that the files given with ``--json``, ``--junit`` and ``--html`` are writable. Raises OSError.
+
+    ``more`` lists the names of additional options whose files are checked.
+    """
     for name in (getattr(arguments, flag) for flag in ("json", "junit", "html", *more)):
         if name and name != "-":
             open(name, "a").close()
 
 
 def write_reports(arguments: argparse.Namespace, result: Result, **writers: Callable[[Result], str]) -> None:
-    """Write a report for each flag that is set. The keywords of ``writers`` are the flag names."""
+    """Write each report that the command line requests.
+
+    ``writers`` maps the name of an option, such as ``json``, to the function that formats that report.
+    """
     for flag, writer in writers.items():
         name = getattr(arguments, flag)
         if name == "-":

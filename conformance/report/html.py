@@ -35,7 +35,7 @@ def write_html(report: Report) -> str:
 
 
 def page(kind: str, name: str, verdict: str, good: bool, parts: list[str]) -> str:
-    """Return a page about the server ``name``, with the overall result above ``parts``."""
+    """Return an HTML page about the server ``name``, with the summary ``verdict`` above the sections ``parts``."""
     head = [
         "<!doctype html><html lang=en><meta charset=utf-8><meta name=viewport content='width=device-width'>",
         f"<title>{kind} {escape(name)}</title><style>{STYLE.read_text(encoding='utf-8')}</style>",

@@ -123,7 +123,7 @@ def default_watchers(load: Load, start: int) -> list[WatchHistory]:
 
 
 def revision(members: Members, load: Load) -> int:
-    """Return the newest revision, and close the channel."""
+    """Return the current revision of the store, and close the client ``members``."""
     with closing(members):
         return int(
             members.ask("KV/Range", rpc_pb2.RangeRequest(key=load.prefix), rpc_pb2.RangeResponse).header.revision
@@ -131,7 +131,7 @@ def revision(members: Members, load: Load) -> int:
 
 
 def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> int:
-    """Write a marker key that ends the workload, return its revision, and close the channel.
+    """Write the key that marks the end of the workload, close the client ``members``, and return the write's revision.
 
     Without this extra write, a watcher that resumed after the last change would receive no progress response.
     """

@@ -1,10 +1,10 @@
-"""Check linearizability against the store's revision history (the log).
+"""Check linearizability against the store's revision history, which this module calls the log.
 
-The check takes linear time, with any number of requests whose outcome is unknown.
+Every response contains its revision, and every written value is unique, so the log determines the order of all
+operations. The check therefore takes linear time, even if many requests have an unknown outcome.
 
-Every response contains its revision, and every written value is unique, so the log determines the position of each
-operation. Two checks remain. Each response must match the state at its position, and no operation may be ordered before
-another operation that had finished when it began.
+The module verifies two conditions. First, each response must match the state of the store at its revision. Second, if
+operation A finished before operation B began, B must not be ordered before A.
 """
 
 from __future__ import annotations
@@ -61,9 +61,9 @@ class _UnknownWrites:
                 self._deletes[op.key].append(op)
 
     def of(self, event: ObservedEvent) -> Operation | None:
-        """Return the write that caused an event, or None. Each write is matched only once.
+        """Return the client write that caused ``event``, or None. Each write is matched with at most one event.
 
-        Deletes of a key are indistinguishable, so the earliest delete is used.
+        If several deletes of the key could have caused the event, the earliest delete is chosen.
         """
         if event.pair is not None:
             return self._writes.pop(event.pair.value, None)

@@ -49,7 +49,7 @@ class Load:
 
     @property
     def mark(self) -> bytes:
-        """The marker key that ends the workload. It is written after all other keys, and sorts just before them."""
+        """The key that is written last to mark the end of the workload. It sorts just before the other keys."""
         return self.prefix[:-1] + b"-over"
 
 
@@ -119,7 +119,10 @@ class Client:
         return self.call(kind, self._random.choice(self._keys))
 
     def call(self, kind: str, key: bytes) -> bool:
-        """Run one operation, record it if it is informative, and return whether it got a response."""
+        """Run one operation, add it to the history, and return whether the server responded.
+
+        Operations that the checks cannot use, such as failed reads, are not added to the history.
+        """
         self._count += 1
         value = b"%d.%d" % (self.number, self._count) + b"." * self._load.padding
         expected = self._mods.get(key, 0)
@@ -186,7 +189,7 @@ class Watcher:
         self._call: grpc.Future | None = None
 
     def expect(self, log: dict[int, tuple[ObservedEvent, ...]]) -> None:
-        """Make the watcher wait a while for these events, even after a progress response.
+        """Make the watcher wait for its events in ``log`` for a limited time, even after a progress response.
 
         Without the wait, the checks would report a late event as lost.
         """
@@ -307,7 +310,11 @@ def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, t
 def read_changes(
     members: Members, load: Load, start: int, last: int
 ) -> tuple[dict[int, tuple[ObservedEvent, ...]], int]:
-    """Return the result of ``read_log``, and the revision up to which it is complete."""
+    """Read all changes of the workload from revision ``start`` to revision ``last`` through a watch.
+
+    Return the events by revision, and the last revision that was read. That revision is lower than ``last`` if the read
+    timed out.
+    """
     log: dict[int, list[ObservedEvent]] = {}
     end = time.monotonic() + READ_SECONDS
     while start <= last and time.monotonic() < end:

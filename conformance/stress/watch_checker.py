@@ -40,8 +40,10 @@ def check_watch(watched: WatchHistory, log: Log, last: int, compacted: int = 0) 
 
 
 def _order(watched: WatchHistory, broken: dict[str, str]) -> None:
-    """Check that revisions never decrease (ordered), are not repeated (unique), and never follow a progress response
-    that covers them (bookmarkable).
+    """Check the three watch guarantees that concern the order of events.
+
+    Revisions must never decrease ("ordered") or be repeated ("unique"). No event may arrive after a progress response
+    that already covered its revision ("bookmarkable").
     """
     newest, promised = 0, 0
     for report in watched.reports:
@@ -74,7 +76,10 @@ def _batches(watched: WatchHistory, broken: dict[str, str]) -> None:
 def _content(
     watched: WatchHistory, events: list[ObservedEvent], log: Log, compacted: int, broken: dict[str, str]
 ) -> None:
-    """Check that only requested events arrive (filtered), and that they match the log (prev_kv and is_create)."""
+    """Check that the watcher received only the events that it requested, and that the events match the store's history.
+
+    These checks cover the guarantees "filtered", "prev_kv" and "is_create".
+    """
     for event in events:
         if not watched.wants(event):
             broken.setdefault("filtered", f"{event} was delivered but not requested")
@@ -90,7 +95,11 @@ def _content(
 
 
 def _gaps(watched: WatchHistory, events: list[ObservedEvent], log: Log, last: int, broken: dict[str, str]) -> None:
-    """Check that no revision is missing (reliable), even after a resumption (resumable), or incomplete (atomic)."""
+    """Check that the watcher missed no event.
+
+    No revision may be missing ("reliable"), even after the watch was resumed ("resumable"). Each revision must arrive
+    with all of its events ("atomic").
+    """
     delivered: dict[int, set[bytes]] = {}
     for event in events:
         delivered.setdefault(event.revision, set()).add(event.key)

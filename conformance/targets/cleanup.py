@@ -52,9 +52,9 @@ def disarm(channel: grpc.Channel) -> None:
 
 
 def empty_store(channel: grpc.Channel, spared: Callable[[bytes], bool] = lambda key: False) -> list[bytes]:
-    """Delete all keys and leases, except for the ``spared`` keys and their leases. Return the remaining keys.
+    """Delete all keys and leases, except for the keys that ``spared`` selects and the leases of those keys.
 
-    Raises grpc.RpcError.
+    Return the keys that remain. Raises grpc.RpcError.
     """
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
     keys = [pair.key for pair in call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).kvs]

@@ -31,7 +31,10 @@ LINEARIZABLE_METHODS = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange"
 
 
 def is_served_locally(step: Step) -> bool:
-    """Return whether a member can respond without the leader. An empty transaction also counts as serializable."""
+    """Return whether a member can respond to the step's request without contacting the leader.
+
+    This is true for serializable requests, which include empty transactions.
+    """
     is_empty = step.method == "KV.Txn" and "request_" not in step.request
     may_be_serializable = "serializable" in step.request or step.request.startswith("raw")
     return step.method not in LINEARIZABLE_METHODS or may_be_serializable or is_empty
@@ -107,7 +110,10 @@ class ClusterSession:
             time.sleep(max(0, self._started + CONNECTED_SECONDS - time.monotonic()))
 
     def _catch_up(self, address: str) -> None:
-        """Send a linearizable read, so that the member catches up. It does so even if it then rejects the read."""
+        """Send a linearizable read to the member at ``address``, so that the member applies all committed writes.
+
+        Errors are ignored, because the member catches up even if it then rejects the read.
+        """
         with suppress(grpc.RpcError):
             call_rpc(
                 self._channel(address), "KV/Range", rpc.RangeRequest(key=b"\0", count_only=True), rpc.RangeResponse

@@ -1,4 +1,4 @@
-"""Reuse one cluster for many cases and empty it after each, because three members take seconds to start."""
+"""Reuse one cluster for many test cases, and empty it between cases, because starting a cluster takes seconds."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ class InitialState:
 class SharedClusterSession(ClusterSession):
     """A cluster that is reused for many test cases, and that appears new to each case.
 
-    ``back`` is called with the cluster when a case has ended and the cleanup has succeeded.
+    After a case has ended and the cleanup has succeeded, the callback ``back`` receives this session for reuse.
     """
 
     def __init__(self, command: str, size: int, back: Callable[[SharedClusterSession], object]) -> None:
@@ -82,7 +82,7 @@ class SharedClusterSession(ClusterSession):
         super().before(step, client)
 
     def close(self) -> None:
-        """Return the cluster for reuse, or stop it if it cannot be emptied or has lost a member."""
+        """Keep the cluster for the next case, or stop the cluster if it cannot be emptied or has lost a member."""
         try:
             self._initial_state.restore()
             member_count = len(list_members(self._initial_state.channel))

@@ -132,7 +132,7 @@ class RemoteSession:
         return self.address
 
     def before(self, step: Step, client: str) -> None:
-        """Raise CannotTest for a step that is forbidden on this server, regardless of which command sends it."""
+        """Raise CannotTest if ``step`` is not safe to run on this server. This check protects all subcommands."""
         if reason := skip_reason(self._external.survey, step):
             raise CannotTest(f"{step.method} was not sent because {reason}")
         if advice := self._external.sent(step):
@@ -167,9 +167,9 @@ class RemoteTarget:
     borrowed: ExternalServer | None = None
 
     def check(self, allow_dirty: bool) -> Probe:
-        """Inspect the endpoint without writing to it.
+        """Inspect the server without writing to it.
 
-        Raises CannotTest for an alarm, or for data without ``allow_dirty``.
+        Raises CannotTest if the server has an active alarm, or if it contains data and ``allow_dirty`` is false.
         """
         found = survey(self.address, self.credentials or PLAIN, self.login)
         if found.standing.alarms:
@@ -210,9 +210,9 @@ def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget
 
 @contextmanager
 def restore_external_servers(*targets: Target) -> Iterator[None]:
-    """Describe the already running servers, and check at the end, even after Ctrl-C, that their state is unchanged.
+    """Print a description of the already running servers, and verify their state when the ``with`` block exits.
 
-    Raises CannotTest.
+    The verification also runs after Ctrl-C. Raises CannotTest if the state of a server has changed.
     """
     external_servers = [
         each.borrowed for each in targets if isinstance(each, RemoteTarget) and each.borrowed is not None

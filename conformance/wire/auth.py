@@ -33,7 +33,10 @@ class Login:
             return self._token
 
     def forget(self) -> None:
-        """Request a new token for the next call, because a restarted server may not know the current token."""
+        """Discard the current token, so that the next request authenticates again.
+
+        A restarted server may no longer accept the current token.
+        """
         self._until = 0.0
 
     def _ask(self, channel: grpc.Channel) -> str:

@@ -1,6 +1,7 @@
-"""Read all pending responses of a watch stream, using the fact that a progress response follows all earlier events.
+"""Read all pending responses of a watch stream.
 
-No decision depends on a timeout alone, so a server on a busy machine gets the time that it needs.
+The module sends a progress request and reads until the response arrives, because the server sends that response after
+all earlier events. This method also works on a busy machine, where a fixed timeout would be too short.
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ PROGRESS = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest())
 
 
 def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
-    """Request progress until the stream responds, and return all messages before that response.
+    """Request progress on a watch stream, and return all messages that arrive before the progress response.
 
-    A stream with an unsynced watcher does not respond. In that case, stop after two silent polls. After each poll,
-    ``roundtrip`` makes another call to confirm that the server is responsive.
+    A stream with an unsynced watcher does not respond to progress requests. The function therefore also returns after
+    two requests without any response. After each such request, it calls ``roundtrip``, which sends another RPC to
+    confirm that the server is responsive.
     """
     bodies: list[bytes] = []
     silent = 0
@@ -41,10 +43,10 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
 
 
 def next_response(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
-    """Return the next message, skipping late responses to the progress requests of settle().
+    """Return the next message of a watch stream, skipping late responses to the progress requests of ``settle``.
 
-    With ``or_late``, such a response is returned if nothing else arrives, because the case itself may have requested
-    it.
+    If ``or_late`` is true and no other message arrives, the skipped progress response is returned, because the test
+    case itself may have requested it.
     """
     late = None
     while (body := call.next(timeout)) is not None and call.unanswered and is_progress(body):

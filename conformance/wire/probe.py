@@ -70,7 +70,10 @@ def probe(channel: grpc.Channel) -> Probe:
 
 
 def _names(member: rpc_pb2.Member) -> dict[str, str]:
-    """Map this server's name and URLs to those of the recordings. Values that already match are omitted."""
+    """Return a mapping from the member's actual name and URLs to the name and URLs in the recordings.
+
+    Values that already match the recordings are omitted.
+    """
     pairs = {member.name: NAME}
     pairs.update(dict.fromkeys(member.clientURLs[:1], LOCALHOST.client))
     pairs.update(dict.fromkeys(member.peerURLs[:1], LOCALHOST.peer))
@@ -98,7 +101,11 @@ def call_rpc(
     seconds: float = 10,
     none_if: Container[grpc.StatusCode] = (),
 ) -> Answer:
-    """Make a unary call. A status code in ``none_if`` yields an empty response. Raises grpc.RpcError."""
+    """Send a unary request, and return the response as a message of the class ``kind``.
+
+    If the request fails with a status code in ``none_if``, return an empty message. Otherwise a failure raises
+    grpc.RpcError.
+    """
     metadata = [("token", token)] if token else []
     call = channel.unary_unary("/etcdserverpb." + path)
     try:
@@ -110,7 +117,10 @@ def call_rpc(
 
 
 def serves_only_kubernetes(channel: grpc.Channel) -> bool:
-    """Return whether the server deletes keys only in transactions, as kine does. The test request deletes nothing."""
+    """Return whether the server lacks the DeleteRange RPC, as Kubernetes-only servers such as kine do.
+
+    The request that tests for the RPC deletes no keys.
+    """
     try:
         call_rpc(channel, "KV/DeleteRange", rpc_pb2.DeleteRangeRequest(), rpc_pb2.DeleteRangeResponse)
     except grpc.RpcError as error:

@@ -36,9 +36,9 @@ def replace(target: FaultTarget) -> None:
 
 
 def authentication_while_behind(target: FaultTarget) -> None:
-    """Enable authentication and add a user while a member is behind, so that it receives both in a snapshot.
+    """Enable authentication and add a user while the target member lags, so that a snapshot delivers both changes.
 
-    The member must then apply that user's writes.
+    After installing the snapshot, the member must apply the new user's writes.
     """
     with target.crowd.silent():
         user = f"writer-{check_revisions(target.cluster)}"
@@ -76,9 +76,9 @@ def _token(node: Node, user: str) -> str:
 def _retry_request(
     target: FaultTarget, path: str, request: Message, *, user: str = "", done: str = "already exist"
 ) -> None:
-    """Retry a request on other members until it succeeds or fails with the error ``done``.
+    """Retry a request through another member until it succeeds or fails with an error that contains the text ``done``.
 
-    That error counts as success, because the response to an earlier attempt may have been lost.
+    That error counts as success, because it shows that an earlier attempt was applied and its response was lost.
     """
     node = target.others[0]
 

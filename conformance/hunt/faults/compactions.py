@@ -51,9 +51,9 @@ def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
 
 
 def _fill_a_batch(target: FaultTarget, but: int) -> None:
-    """Write until the number of stored revisions is ``but`` less than a multiple of etcd's compaction batch size.
+    """Write keys until the number of stored revisions plus ``but`` is a multiple of etcd's compaction batch size.
 
-    After a full batch, etcd sleeps before it finishes the compaction.
+    etcd sleeps after compacting a full batch, which leaves time to kill the member before the compaction finishes.
     """
     compacted = target.compact(target.crowd.read_history(), physical=True)
     request = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=compacted)
@@ -63,7 +63,10 @@ def _fill_a_batch(target: FaultTarget, but: int) -> None:
 
 
 def _put_and_delete(target: FaultTarget) -> int:
-    """Put and delete a key, and read the history up to the delete. Return its revision, or 0 if a request failed."""
+    """Put and delete a key, and save the store's history up to the deletion for the later checks.
+
+    Return the revision of the deletion, or 0 if a request failed.
+    """
     client, key = target.crowd.fault_client, target.crowd.load.prefix + b"0"
     answered = all(client.call(kind, key) for kind in ("get", "cas", "delete"))
     deleted = (

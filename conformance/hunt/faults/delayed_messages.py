@@ -1,7 +1,9 @@
-"""Pause and replace a leader. When it resumes, deliver messages from before the pause and send it a read.
+"""A fault that tests whether a former leader serves a stale read when it receives delayed Raft messages.
 
-A follower repeats its ReadIndex request if the response takes too long. A leader that mistakes the old confirmation of
-that request for a new one assumes that it is still the leader, and serves a stale read.
+The fault pauses the leader until another member is elected. When the former leader resumes, it receives a client read
+and the messages from before the pause. Those messages include a ReadIndex request that a follower repeated, and the
+follower's confirmation of the original request. A faulty server mistakes that old confirmation for a new confirmation,
+assumes that it is still the leader, and serves a stale read.
 """
 
 from __future__ import annotations
@@ -38,7 +40,10 @@ def pause_with_late_messages(target: FaultTarget) -> None:
 
 
 def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:
-    """Delay a follower's repeated ReadIndex request, followed by its confirmation of the first request."""
+    """Make a follower repeat a ReadIndex request, and delay its messages to the leader until ``links`` is closed.
+
+    The delayed messages are the repeated request, and then the follower's confirmation of the original request.
+    """
     with cut([(leader, follower)], Machine.delay_packets_to):
         send_in_background(follower.get)
         time.sleep(ARRIVAL_SECONDS)

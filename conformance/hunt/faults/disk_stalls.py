@@ -61,10 +61,10 @@ def stall_leader_disk(target: FaultTarget) -> None:
 
 @contextmanager
 def _stalled(target: FaultTarget, node: Node, *, large_write: bool) -> Iterator[None]:
-    """Stall the disk of a member.
+    """Stall the disk of a member for the duration of the ``with`` block.
 
-    A server may write small entries on its main thread and large entries in the background.  With ``large_write``,
-    the first write that blocks is a large one, so that the rest of such a server keeps running.
+    Some servers write small entries on their main thread and large entries in the background. If ``large_write`` is
+    true, the first write that blocks is a large entry, so that the main thread of such a server keeps running.
     """
     target.cluster.wait_for(node)
     with ExitStack() as stall:

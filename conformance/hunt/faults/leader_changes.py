@@ -30,8 +30,9 @@ BULK_TRANSACTIONS, BULK_PUTS, BULK_WATCHERS = 16, 125, 60
 def refuse_leader_connections(target: FaultTarget) -> None:
     """Refuse the followers' connections to the leader, while the leader keeps running and serving its clients.
 
-    A follower may conclude that the leader's process has exited, and start an election early.  The last renewal that
-    the old leader acknowledges must still be worth a full TTL.  The possible loss grows with the election timeout.
+    A follower may conclude that the leader's process has exited, and start an election early. Even then, a lease must
+    last for a full TTL after the last renewal that the old leader acknowledged. With a longer election timeout, a
+    faulty server expires the lease earlier relative to that renewal.
     """
     target.cluster.settle()
     leader, leases = target.cluster.leader(), target.crowd.leases
@@ -58,9 +59,10 @@ def pause_leader(target: FaultTarget) -> None:
 
 
 def slow_first_commit(target: FaultTarget) -> None:
-    """Elect a leader whose quorum depends on a follower that is far behind on a slow link.
+    """Force an election in which the new leader needs a lagging follower on a slow link to form a quorum.
 
-    The first entry of the new term takes longer than a request timeout to commit.  Leases must expire afterwards.
+    The first entry of the new term then takes longer than a request timeout to commit. The fault checks that leases
+    still expire after such an election.
     """
     cluster, leases = target.cluster, target.crowd.leases
     with target.crowd.silent():
@@ -100,9 +102,9 @@ def _has_no_leader(node: Node) -> bool:
 
 
 def busy_leader(target: FaultTarget) -> None:
-    """Make the leader apply an entry more slowly than a follower, and use leases through that follower.
+    """Make the leader apply entries more slowly than a follower, and send lease requests through that follower.
 
-    The leader has then not yet applied the grants and revokes that the follower acknowledges.
+    The follower then acknowledges lease grants and revocations that the leader has not applied yet.
     """
     target.cluster.settle()
     leader, client = target.cluster.leader(), target.crowd.leases.client
@@ -136,7 +138,10 @@ def busy_leader(target: FaultTarget) -> None:
 
 @contextmanager
 def _bulk_watchers(node: Node) -> Iterator[None]:
-    """Open watchers that cost the member time for each deleted key.  A filter keeps the events off the network."""
+    """Open many watchers on a member, so that the member is slow to apply a large deletion.
+
+    The watchers filter out delete events, so they use CPU time but cause no network traffic.
+    """
     create = rpc_pb2.WatchRequest(create_request={"key": BULK, "range_end": BULK_END, "filters": ["NODELETE"]})
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
     call = node.channel.stream_stream("/etcdserverpb.Watch/Watch")(iter(requests.get, None), timeout=60)
@@ -151,7 +156,7 @@ def _bulk_watchers(node: Node) -> Iterator[None]:
 
 
 def _poll(condition: Callable[[], bool], seconds: float) -> None:
-    """Return when the condition holds or the time is up."""
+    """Wait until ``condition`` returns true, or until ``seconds`` have passed."""
     end = time.monotonic() + seconds
     while not condition() and time.monotonic() < end:
         time.sleep(POLL_SECONDS)

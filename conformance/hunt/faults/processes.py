@@ -48,7 +48,10 @@ def kill_all(target: FaultTarget) -> None:
 
 
 def power_cut(target: FaultTarget) -> None:
-    """Kill one or all members and discard unsynced data, often just after a put to a busy disk is acknowledged."""
+    """Simulate a power loss by killing one member or all members and discarding their unsynced data.
+
+    The power loss often occurs just after a member with a busy disk has acknowledged a put.
+    """
     nodes = target.random.choice([[target.node], target.cluster.nodes])
     if target.random.random() < 0.5:
         _cut_power(target, nodes)

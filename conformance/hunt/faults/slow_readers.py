@@ -1,4 +1,4 @@
-"""A fault in which a client reads a stream with many watchers so slowly that a compaction overtakes the watchers."""
+"""A fault in which a client reads a watch stream so slowly that its undelivered events are compacted."""
 
 from __future__ import annotations
 

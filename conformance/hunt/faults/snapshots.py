@@ -23,7 +23,10 @@ def write_past_log_retention(target: FaultTarget) -> None:
 
 
 def cut_off_until_snapshot(target: FaultTarget) -> None:
-    """Partition a member that has one watcher at the current revision and one at a future revision."""
+    """Partition a member from its peers until it needs a snapshot to catch up.
+
+    During the partition, the member has one watcher at the current revision and one watcher at a future revision.
+    """
     target.crowd.watch(f"pinned to member {target.node.name}", target.node, target.cluster.wait_for(target.node) + 1)
     target.crowd.watch("from a future revision", target.node, FAR_FUTURE)
     target.wait(0.5, 1.0)
@@ -36,7 +39,10 @@ def cut_off_until_snapshot(target: FaultTarget) -> None:
 
 
 def defragment_at_a_snapshot(target: FaultTarget) -> None:
-    """Deliver a snapshot during a defragmentation, and then crash the member to reveal what is on its disk."""
+    """Make a member receive a snapshot while it is defragmenting, and then crash the member.
+
+    The restart shows whether the data on the member's disk is correct.
+    """
     _send_snapshots_while_defragmenting(target, 1)
     target.wait(0.5, 1.0)
     target.crash()
@@ -58,10 +64,11 @@ def _send_snapshots_while_defragmenting(target: FaultTarget, count: int) -> None
 
 
 def _send_a_snapshot(target: FaultTarget) -> None:
-    """Make a new leader send a snapshot to the member, so that the entries from the old leader are discarded.
+    """Make the target member fall behind, and then have a newly elected leader send it a snapshot.
 
-    Those entries would arrive first and wait for the defragmentation. Also, etcd keeps its log for 30 s after it sends
-    a snapshot.
+    The leader change discards the entries that the old leader had queued for the member. Those entries would otherwise
+    arrive before the snapshot and be blocked by the defragmentation. A new leader is also needed because etcd keeps its
+    log for 30 seconds after sending a snapshot, and would send entries instead of a second snapshot.
     """
     leader = target.cluster.leader(besides=target.node)
     rest = [other for other in target.others if other is not leader]
@@ -74,7 +81,10 @@ def _send_a_snapshot(target: FaultTarget) -> None:
 
 @contextmanager
 def _defragmenting(node: Node) -> Iterator[None]:
-    """Keep a defragmentation from finishing. etcd's defragmentation waits for a snapshot stream that is never read."""
+    """Keep a defragmentation in progress on the member for the duration of the ``with`` block.
+
+    The function opens a snapshot stream and never reads it, because etcd's defragmentation waits for such streams.
+    """
     node.put(b"ballast", bytes(1_000_000))  # larger than the stream's flow control window
     with narrow_channel(node) as channel:
         backup = channel.unary_stream("/etcdserverpb.Maintenance/Snapshot")(b"", timeout=120)

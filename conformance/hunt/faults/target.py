@@ -35,9 +35,9 @@ class FaultTarget:
         time.sleep(self.random.uniform(shortest, longest))
 
     def start(self, *nodes: Node, told: int = 0) -> None:
-        """Restart members, and check that they have every revision that a client has seen.
+        """Start the members ``nodes``, and check that each has every revision that a client has seen.
 
-        Raises Violated, NotReady.
+        ``told`` is an additional acknowledged revision that the members must have. Raises Violated or NotReady.
         """
         told = max(told, self.crowd.latest_revision_seen())
         for node in nodes:
@@ -53,7 +53,11 @@ class FaultTarget:
         self.start(self.node)
 
     def compact(self, revision: int, *, physical: bool = False) -> int:
-        """Compact at a revision up to which the workload has read the history, and return that revision."""
+        """Compact the store at ``revision``, and return ``revision``.
+
+        The workload must already have read the store's history up to that revision, because the checks need the
+        history.
+        """
         self.crowd.compacted = revision
         self.node.compact(revision, physical=physical)
         return revision

@@ -60,9 +60,9 @@ def violations(history: LeaseHistory) -> list[BrokenGuarantee]:
 
 
 def overdue(calls: Sequence[LeaseCall]) -> str:
-    """Describe the violation if these requests show that a lease outlived its TTL, or return an empty string.
+    """Describe the violation if the requests ``calls`` show that a lease outlived its TTL, or return an empty string.
 
-    Each new leader restarts the TTL, so only the polls of a single term count.
+    Each new leader restarts the TTL, so only requests from a single Raft term are compared.
     """
     ttl = max(call.ttl for call in calls)
     by_term: dict[int, list[LeaseCall]] = defaultdict(list)
@@ -157,7 +157,10 @@ class _Lease:
         return None
 
     def _is_the_first_revoke(self, absence: LeaseCall) -> bool:
-        """Return whether the first revoke reported the lease as missing, which no earlier revoke can explain."""
+        """Return whether ``absence`` is the first request to revoke this lease, and it reported the lease as missing.
+
+        In that case, no earlier revocation can explain why the lease is missing.
+        """
         return absence.action is Action.REVOKE and absence.start == self._revoke_sent and not absence.exists
 
     def _must_know_the_grant(self, call: LeaseCall) -> bool:
@@ -172,7 +175,7 @@ class _Lease:
         return any(each.term == call.term == self._grant.term for each in later)
 
     def _raced_a_resume(self, renewal: LeaseCall) -> bool:
-        """Return whether a paused member may have acknowledged this renewal before it noticed a new leader."""
+        """Return whether a member may have acknowledged ``renewal`` after a pause, before noticing a new leader."""
         margin = self._step_down
         return renewal.action is Action.RENEW and any(
             pause.member == renewal.member and pause.start < renewal.end and renewal.start < pause.end + margin

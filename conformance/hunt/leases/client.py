@@ -77,7 +77,10 @@ class LeaseClient:
         return self._record(node, lease, Action.ATTACH, send).exists
 
     def read(self, node: Node, lease: int, action: Action = Action.READ) -> bool | None:
-        """Read the key of a lease.  The caller must have seen ``attach`` succeed."""
+        """Read the key that is attached to a lease. Return whether the key exists, or None if the request failed.
+
+        Call this method only after ``attach`` has succeeded for the lease.
+        """
 
         def send() -> tuple[Any, dict[str, Any]]:
             response = self._send(node, "KV/Range", rpc_pb2.RangeRequest(key=_key(lease)), rpc_pb2.RangeResponse)

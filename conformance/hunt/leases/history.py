@@ -64,7 +64,7 @@ class LeaseHistory:
     """The recorded requests and member pauses of one test round, which are checked against the lease guarantees.
 
     Attributes:
-        lag: The longest scheduling delay that the hunt measured during the round, in seconds.
+        lag: The longest scheduling delay that the test measured during the round, in seconds.
         election_seconds: The election timeout of the cluster.
     """
 

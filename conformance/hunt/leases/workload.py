@@ -69,7 +69,7 @@ class LeaseWorkload:
             yield
 
     def revoke_all(self, node: Node) -> None:
-        """Revoke the leases of the suspended clients, so that no expiry changes the store during a fault."""
+        """Revoke the leases of the suspended clients, so that no lease expires and deletes keys during a fault."""
         for lease in self._remaining():
             if self._long_timeout_client.revoke(node, lease) is None:
                 return

@@ -88,7 +88,10 @@ class Cluster:
         return header.revision
 
     def leader(self, besides: Node | None = None) -> Node:
-        """Wait for a member that reports itself as the leader. If the servers have no IDs, return the first member."""
+        """Wait until a member other than ``besides`` reports itself as the leader, and return that member.
+
+        If the servers do not report member IDs, return the first member.
+        """
         nodes = [node for node in self.nodes if node is not besides]
         if len(nodes) == 1 or not any(node.id for node in nodes):
             return nodes[0]
@@ -96,7 +99,10 @@ class Cluster:
 
 
 def _overload() -> float:
-    """Return the machine's load relative to the test's normal load, so that a starved member is not seen as dead."""
+    """Return the machine's load average per CPU, divided by the load that this test normally causes.
+
+    The factor is used to extend timeouts, so that a member on an overloaded machine is not considered dead.
+    """
     return os.getloadavg()[0] / (os.cpu_count() or 1) / USUAL_LOAD
 
 

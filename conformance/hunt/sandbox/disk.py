@@ -32,7 +32,7 @@ class Disk:
 
     @contextmanager
     def full(self) -> Iterator[None]:
-        assert self.path.is_mount(), "only a disk that the hunt has mounted may be filled"
+        assert self.path.is_mount(), "only a disk that this test has mounted may be filled"
         ballast = self.path / "ballast"
         try:
             _fill(ballast)
@@ -66,7 +66,7 @@ class PoweredDisk(Disk):
 
     def cut_power(self) -> None:
         """Shut the file system down, so that no further writes reach the disk."""
-        assert self.path.is_mount(), "only a disk that the hunt has mounted may be shut down"
+        assert self.path.is_mount(), "only a disk that this test has mounted may be shut down"
         directory = os.open(self.path, os.O_RDONLY)
         try:
             fcntl.ioctl(directory, EXT4_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))

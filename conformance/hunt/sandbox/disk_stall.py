@@ -1,7 +1,8 @@
 """Stall a member's disk by using strace to block each system call that syncs data.
 
-The kernel releases a traced process when the tracer exits, and the tracer exits with the hunt's PID namespace.  A
-stall therefore cannot outlive the hunt, even after ``kill -9``.  A frozen file system would not have this property.
+The kernel releases a traced process when strace exits, and strace exits together with the PID namespace of the
+fault-injection test. A stall therefore always ends with the test, even after ``kill -9``. A frozen file system, in
+contrast, would stay frozen.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ def check_stalls() -> None:
 @contextmanager
 def stalled_syncs(group: int) -> Iterator[None]:
     """Block the disk syncs of all processes in a process group that the test started. Raises UnsupportedHost."""
-    assert has_private_namespace("mounts"), "only processes in the hunt's own PID namespace may be traced"
+    assert has_private_namespace("mounts"), "only processes in this test's own PID namespace may be traced"
     processes = [int(path.name) for path in Path("/proc").glob("[0-9]*") if _group_of(int(path.name)) == group]
     inject = f"inject={SYNC_CALLS}:delay_enter={LONGEST_MICROSECONDS}"
     command = ["strace", "-f", "-qq", "-o", os.devnull, "-e", f"trace={SYNC_CALLS}", "-e", inject]

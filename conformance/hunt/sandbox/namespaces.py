@@ -30,7 +30,7 @@ def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
 
 
 def has_private_namespace(what: str) -> bool:
-    """Return whether the "mounts" or "network" namespace was created for this process, and not merely inherited."""
+    """Return whether this test created a private Linux namespace of the kind ``what`` ("mounts" or "network")."""
     return os.getpid() == 1 and what in os.environ.get(MARK, "").split()
 
 
@@ -47,7 +47,10 @@ def _unshare(network: bool) -> list[str]:
 
 
 def _supervise(command: Sequence[str]) -> int:
-    """Run PID 1 of the namespaces and forward signals to it, which ``unshare --fork`` does not do."""
+    """Run ``command``, which starts PID 1 of the new namespaces, and forward signals to that process.
+
+    This function is necessary because ``unshare --fork`` does not forward signals.
+    """
     first = subprocess.Popen([*FIRST_PROCESS, *command], process_group=0, close_fds=False)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda received, _: first.send_signal(received))

@@ -1,6 +1,7 @@
-"""A network namespace for each member, on a shared bridge, with links that can be cut.
+"""Give each member its own Linux network namespace on a shared bridge, so that the test can cut individual links.
 
-Everything is removed when the hunt's namespaces end.
+The bridge and the links exist only inside the test's private namespaces, so the kernel removes them when the test
+exits.
 """
 
 from __future__ import annotations
@@ -72,7 +73,10 @@ class Machine:
         self._run(f"ip neigh replace {to.address} lladdr {UNUSED_MAC} dev eth0 nud permanent")
 
     def delay_packets_to(self, to: Machine) -> None:
-        """Delay the packets that this machine sends to ``to``. The kernel queues packets for an unresolved neighbor."""
+        """Delay the packets that this machine sends to the machine ``to``.
+
+        The method marks the neighbor (ARP) entry of ``to`` as unresolved, which makes the kernel queue the packets.
+        """
         self._run(f"ip neigh replace {to.address} dev eth0 nud incomplete")
 
     def reach(self, to: Machine) -> None:
@@ -81,10 +85,10 @@ class Machine:
 
     @contextmanager
     def refused_by(self, other: Machine) -> Iterator[None]:
-        """Reset this machine's connections with ``other`` and refuse new ones, as a firewall's REJECT rule does.
+        """Reset this machine's connections to ``other`` and refuse new connections, like a firewall's REJECT rule.
 
-        The other address becomes a local address, on which no process listens.  Packets from the real owner of the
-        address must still be accepted, because the replies to them trigger the resets.
+        The method routes the address of ``other`` to this machine's loopback interface, where no process listens.
+        Packets from ``other`` are still accepted, because this machine's replies to those packets trigger the resets.
         """
         run(*self.prefix, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/conf/eth0/accept_local")
         self._run(f"ip route add local {other.address} dev lo")

@@ -158,7 +158,10 @@ class Node(ServerProcess):
 
 
 def _wait_for_group(group: int) -> None:
-    """Wait for the children of a script that has exited, because they may still hold the ports and the disk."""
+    """Wait until all processes in a process group have exited.
+
+    If the server command is a script, its child processes can hold the ports and the disk after the script has exited.
+    """
     end = time.monotonic() + STOP_SECONDS
     with suppress(ProcessLookupError, PermissionError):
         while time.monotonic() < end:

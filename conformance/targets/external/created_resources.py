@@ -25,7 +25,7 @@ class CreatedResources:
         self._any_key = False
 
     def note(self, step: Step) -> None:
-        """Record everything that this step may create."""
+        """Record the keys, users and roles that ``step`` may create on the server."""
         rpc, request = decode_request(step)
         if request is None:  # the server may still be able to parse these bytes
             self._any_key = self._any_key or (rpc is not None and rpc.name == "KV.Put")

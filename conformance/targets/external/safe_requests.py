@@ -27,7 +27,10 @@ def _always_allowed(survey: Survey, request: Message | None) -> str:
 
 
 def unclassified(survey: Survey, request: Message | None) -> str:
-    """Reject an RPC that has no safety rule, although the other RPCs of its service have individual rules."""
+    """Return the reason for skipping an RPC that is not known to be safe.
+
+    This rule is the default for services whose RPCs are classified individually.
+    """
     return skip_reasons.UNKNOWN
 
 
@@ -64,7 +67,8 @@ def _users(survey: Survey, request: Message | None) -> str:
 def _toggle_auth(survey: Survey, request: Message | None) -> str:
     """Permit enabling or disabling authentication only on an unused server, and only without a client certificate.
 
-    With authentication enabled, a client certificate identifies a user. The recordings were made without one.
+    When authentication is enabled, a client certificate identifies a user. The responses would then differ from the
+    recordings, which were made without a certificate.
     """
     return "" if survey.unused and not survey.credentials.certificate else skip_reasons.LOCKED_OUT
 

@@ -47,10 +47,10 @@ class ExternalServer:
         return self._with_retries(self._begin)
 
     def _begin(self, channel: grpc.Channel) -> NumberMapping:
-        """Empty the store.
+        """Empty the store before a case, and return the mapping of the server's IDs and counters to the recordings.
 
-        Before the first case, the store may contain keys that the survey found and that are to be deleted. Before any
-        later case, it must be empty.
+        Before the first case, the store may contain the keys that the initial inspection found and that the user agreed
+        to delete. At any later time, unexpected keys mean that another client is writing, and ServerInUse is raised.
         """
         if self._begun or not self.survey.standing.contents:
             if self._in_use:  # the cleanup after the last case failed

@@ -34,7 +34,10 @@ class StepSelection:
 
 
 def filter_steps(case: Case, survey: Survey) -> StepSelection:
-    """Skip the steps that are forbidden on this server. Skip the entire case if that would change its meaning."""
+    """Select the steps of a case that are safe to send to the server that ``survey`` describes.
+
+    The entire case is skipped if omitting an unsafe step could change the results of later steps.
+    """
     selection = StepSelection([])
     for step in case.steps:
         reason = skip_reason(survey, step) or (ENTRIES if selection.left_out and step.method == COUNTS_ENTRIES else "")
