@@ -98,7 +98,7 @@ class Places:
 
 
 class Status(Protocol):
-    """The final status of a request, as grpcio's errors expose it."""
+    """The interface of a grpcio error that provides the final status of a request."""
 
     def code(self) -> grpc.StatusCode: ...
     def details(self) -> str | None: ...

@@ -371,10 +371,10 @@ class AsyncLock:
         return self
 
     def _was_awaited_by_current_task(self) -> bool:
-        """Return whether the current task holds the lock through ``await lock``.
+        """Return whether the current task holds the lock because it ran ``await lock``.
 
-        ``asyncio.gather``, and ``asyncio.wait_for`` in Python 3.11, await the lock in a task of their own. When that
-        task has finished, the lock belongs to the task that created the lock object.
+        ``asyncio.gather``, and ``asyncio.wait_for`` in Python 3.11, await the lock in a separate helper task. After the
+        helper task has finished, the task that created the lock object counts as the holder.
         """
         acquirer, task = self._acquiring_task, asyncio.current_task()
         if acquirer is None or not self._locking.is_taken:

@@ -21,7 +21,7 @@ A = TypeVar("A")
 
 
 class _ResponseStream(Protocol):
-    """A grpcio response stream."""
+    """The interface of a grpcio response stream."""
 
     async def read(self) -> object: ...
     def cancel(self) -> bool: ...

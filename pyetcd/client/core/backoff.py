@@ -1,4 +1,7 @@
-"""Shared retry backoff. While no member responds, one probe runs on behalf of all requests of a client."""
+"""Retry backoff that the requests of a client share.
+
+While no member responds, the requests wait for a single background probe instead of retrying individually.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,8 @@ FIRST, LONGEST = 0.1, 1.0  # seconds
 def backoff_delays(chance: Callable[[], float], longest: float = LONGEST) -> Iterator[float]:
     """Yield exponentially growing retry delays, in seconds.
 
-    ``chance`` adds jitter, so that clients that fail together do not retry together.
+    ``chance`` returns a random number from 0 to 1. It adds jitter, so that clients that fail at the same time do not
+    retry at the same time.
     """
     pause = FIRST
     while True:

@@ -43,7 +43,7 @@ def _copy_buffer(argument: object) -> bytes:
 
 
 def one_key(key: Text | None) -> bytes:
-    """Return the key as bytes. None becomes an empty key, which etcd rejects."""
+    """Convert a key argument to bytes. None becomes an empty key, which etcd rejects."""
     return b"" if key is None else to_bytes(key)
 
 

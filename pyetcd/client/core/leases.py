@@ -31,10 +31,11 @@ def require_granted(grant: Grant | None) -> Grant:
 
 
 class Grant:
-    """A lease and its renewal. ``on_lost`` is called if the lease is lost while it is being kept alive, or if its
-    client is closed.
+    """A lease and the logic that renews it.
 
-    The TTL is counted from before a renewal is sent, so the lease expires locally before it expires on the server.
+    The callback ``on_lost`` is called if the lease is lost while it is being kept alive, or if its client is closed.
+    The client counts the TTL from the time at which it sent the last renewal, so the client considers the lease expired
+    before the server does.
     """
 
     def __init__(self, session: Session, on_lost: Callable[[], None] = lambda: None) -> None:
@@ -47,7 +48,11 @@ class Grant:
         self._task: Task | None = None
 
     async def open(self, ttl: int, *, patient: bool = False) -> None:
-        """Grant the lease. The server may grant a longer TTL than requested. Raises EtcdError."""
+        """Grant the lease. The server may grant a longer TTL than requested. Raises EtcdError.
+
+        If ``patient`` is true, the request is a background request, which waits during an outage until a member
+        responds.
+        """
         sent_at = self._session.transport.now()
         request = rpc.LeaseGrantRequest(TTL=validate_int(ttl, "ttl"))
         response = await self._session.call(GRANT, request, patient=patient)
@@ -61,7 +66,8 @@ class Grant:
     async def renew(self, within: float | None = None) -> None:
         """Reset the lease to its full TTL. Raises EtcdError, such as LeaseLost if the lease no longer exists.
 
-        ``within`` sets a timeout in seconds and marks the renewal as a background request.
+        If ``within`` is set, it is the timeout in seconds. The renewal is then a background request, which waits during
+        an outage until a member responds.
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseKeepAliveRequest(ID=self.id)
@@ -88,7 +94,7 @@ class Grant:
             self.on_lost()
 
     async def _sleep(self, seconds: float) -> None:
-        """Sleep until the next renewal is due. Return early if a test has expired the lease."""
+        """Sleep until the next renewal is due. Return early if a test server reports that the lease has expired."""
         while seconds > 0 and self.id not in ended.ids:
             step = min(seconds, ended.look_seconds)
             await self._session.transport.pause(step)
@@ -96,9 +102,9 @@ class Grant:
         ended.ids.discard(self.id)
 
     async def _renew_in_time(self) -> None:
-        """Renew the lease, retrying until the lease expires.
+        """Renew the lease, and retry after failures until the lease expires.
 
-        Only LeaseNotFound and ClientClosed are raised without a retry.
+        LeaseNotFound and ClientClosed are raised immediately, without a retry.
         """
         transport = self._session.transport
         for pause in backoff_delays(transport.chance):

@@ -103,7 +103,10 @@ class Candidate:
             raise LeaseLost("election: not leader")
 
     async def _enqueue(self) -> int:
-        """Put the candidate's key, unless an interrupted attempt already did. Return the key's create revision."""
+        """Join the queue by creating the candidate's key, and return the key's create revision.
+
+        If an interrupted earlier attempt has already created the key, the existing key is used.
+        """
         key = self._names.full(self.key)
         put = rpc.PutRequest(key=key, value=self._value, lease=self._grant.id)
         request = rpc.TxnRequest(

@@ -13,14 +13,15 @@ from .session import Namespace
 
 
 class Event(Protocol):
-    """A ``threading.Event`` or an ``asyncio.Event``."""
+    """The interface that ``threading.Event`` and ``asyncio.Event`` have in common."""
 
     def set(self) -> object: ...
 
 
 class Gate(Protocol):
-    """An in-process mutex. Other threads or tasks of this process wait for the mutex instead of queueing on the
-    server.
+    """The interface of the in-process mutex that guards a lock object.
+
+    Threads or tasks that share the lock object wait for this mutex before they join the lock's queue on the server.
     """
 
     async def enter(self, within: float | None) -> bool:
@@ -81,7 +82,11 @@ class ReusableLock(Generic[E]):
 
     @property
     def lost(self) -> E:
-        """The event of the latest acquisition, or of the first acquisition if there has been none yet."""
+        """The event that is set when the lock is lost.
+
+        Each acquisition has its own event. Before the first acquisition, this property returns the event that the first
+        acquisition will use.
+        """
         self._space.session.check_process()
         self._unused.warn()
         return self._lost

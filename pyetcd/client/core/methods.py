@@ -11,7 +11,7 @@ A = TypeVar("A")
 
 
 class Message(Protocol):
-    """A protobuf request."""
+    """The interface of a protobuf request message."""
 
     def SerializeToString(self) -> bytes: ...
 

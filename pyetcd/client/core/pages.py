@@ -110,9 +110,10 @@ class Pages:
         return pairs
 
     def _prepare_next_page(self, pairs: Sequence[kv.KeyValue]) -> Sequence[kv.KeyValue]:
-        """Set up the request for the next page, and return the items to keep from this page.
+        """Set up the request for the next page, and return the items to keep from the current page.
 
-        The page boundary can split the items that share the last revision, so the next page reads all of them again.
+        When items are sorted by revision, the items of the last revision may continue on the next page. Those items are
+        therefore dropped from the current page and read again with the next page.
         """
         last, field, is_descending = pairs[-1], self._selection.field, self._selection.is_descending
         if field == "key":

@@ -24,22 +24,23 @@ MAX_BACKOFF_SECONDS = 10.0  # maximum backoff in seconds after the server reject
 
 
 def ignore(key: str, value: object) -> None:
-    """Ignore a change."""
+    """Do nothing. This function is the ``on_change`` callback for a cache whose user needs no notifications."""
 
 
 log = logging.getLogger("pyetcd.client")
 
 
 class SkipValue(ValueError):
-    """Raised by ``load`` for a value of an unrelated kind. The cache skips the value."""
+    """The exception that a cache's ``load`` function raises to exclude a value from the cache."""
 
 
 class PrefixCache(Generic[V]):
     """A cache of all keys with a prefix.
 
-    ``data`` maps each key, without the prefix, to the result of ``load``. The dictionary is replaced and never
-    modified. ``changed`` is called after each replacement. ``on_change`` is called for each changed key, with None for
-    a deletion, and its result is awaited if it is awaitable.
+    ``data`` maps each key, without the prefix, to the value that the function ``load`` decoded. Each update replaces
+    this dictionary instead of modifying it, and then calls the callback ``changed``. The callback ``on_change``
+    receives each changed key and its new value, which is None for a deletion. If ``on_change`` returns an awaitable,
+    the cache awaits it.
     """
 
     def __init__(

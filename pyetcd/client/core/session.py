@@ -79,8 +79,9 @@ class Session:
     ) -> A:
         """Send a unary request and return the response. Raises EtcdError.
 
-        ``repeatable`` marks this request as safe to retry even if its method is not. ``within`` overrides the timeout,
-        in seconds. ``patient`` marks a background request, which waits for the shared probe during an outage.
+        If ``repeatable`` is true, the request is safe to retry even if its RPC normally is not. ``within`` overrides
+        the client's timeout, in seconds. If ``patient`` is true, the request does not retry on its own during an
+        outage, but waits until the client's shared background probe finds a usable member.
         """
         body = request.SerializeToString()
 
@@ -205,7 +206,10 @@ class Session:
         return False
 
     def _attempt_timeout(self, end: float, repeatable: bool) -> float:
-        """Return the timeout for one attempt. If failover is possible, reserve time for another member."""
+        """Return the timeout for one attempt to send a request whose deadline is ``end``.
+
+        If the request can be retried on another member, the timeout leaves time for that retry.
+        """
         left = max(end - self.transport.now(), PAUSE)
         return left / 2 if repeatable and len(self.endpoints) > 1 else left
 
@@ -230,7 +234,7 @@ class Session:
 
 
 class Namespace(NamedTuple):
-    """The scope of one client: a session with a cluster, and a key namespace."""
+    """The combination of a cluster session and a key prefix through which one client sends its requests."""
 
     session: Session
     names: KeyCodec

@@ -119,9 +119,10 @@ class Store:
         return await self._write(put, ttl, write)
 
     async def _write(self, put: rpc.PutRequest, ttl: int | None, write: Callable[[float | None], Awaitable[A]]) -> A:
-        """Call ``write``, first granting a lease if ``ttl`` is set. Both steps share one request timeout.
+        """Call the function ``write``, which sends the request ``put``, and return its result.
 
-        A false result means that the key was not written.
+        If ``ttl`` is set, a lease is granted for the key first, and both requests share one timeout. ``write`` returns
+        a false value if it did not write the key.
         """
         self._session.unused_locks.warn_before_write()
         if ttl is None:

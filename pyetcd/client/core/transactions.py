@@ -22,7 +22,7 @@ from .pages import Order, Selection
 
 
 class HasLease(Protocol):
-    """A lease that has been granted."""
+    """The interface of any object that provides the ID of a granted lease."""
 
     @property
     def id(self) -> int: ...
@@ -295,9 +295,10 @@ OPERATION = (
 
 
 def callables(given: Sequence[F], sentence: str) -> Sequence[F]:
-    """Validate and return the arguments in ``given``.
+    """Return the transaction conditions or operations in ``given`` after checking that each is callable.
 
-    Raises TypeError if an argument is not callable, such as the result of ``client.put``.
+    Raises TypeError, with a message that starts with ``sentence``, for any other value. A typical mistake is to pass
+    the result of ``client.put`` instead of the ``put`` operation.
     """
     for each in given:
         if not callable(each):

@@ -42,7 +42,7 @@ class Target:
 
 
 class Stream(Protocol):
-    """The responses to a streaming request."""
+    """The interface for reading the responses to a streaming request."""
 
     async def read(self) -> bytes:
         """Return the next response. Raises CallFailed on an error and at the end of the stream."""
@@ -52,14 +52,14 @@ class Stream(Protocol):
 
 
 class Task(Protocol):
-    """A background task."""
+    """The interface of a background task that can be canceled."""
 
     def cancel(self) -> object:
         """Cancel the task the next time it waits. A request that is in flight may finish first."""
 
 
 class Transport(Protocol):
-    """Sends serialized requests to any endpoint."""
+    """The interface that sends serialized requests to an endpoint, runs background tasks and provides the time."""
 
     async def call(self, target: Target, path: str, request: bytes) -> bytes:
         """Return the response to a unary request. Raises CallFailed."""
@@ -72,12 +72,10 @@ class Transport(Protocol):
         """Run ``work`` in the background until it finishes or is cancelled, or until the client is closed."""
 
     async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
-        """Run one shared operation for all callers that pass the same ``key``, and wait up to ``seconds`` for its
-        result.
+        """Run ``work`` once for all concurrent callers with the same ``key``. Wait up to ``seconds`` for the result.
 
-        The operation is started only if it is not already running.
-
-        The work continues if a caller is cancelled or times out. Raises TimeoutError, or any exception from the work.
+        ``work`` keeps running if a caller is canceled or times out. Raises TimeoutError, or any exception from
+        ``work``.
         """
 
     def now(self) -> float:

@@ -1,4 +1,4 @@
-"""Warn about a lock object that a program creates but never acquires. Such a lock excludes nobody."""
+"""Warn about a lock object that a program creates but never acquires. Such a lock provides no mutual exclusion."""
 
 from __future__ import annotations
 
@@ -69,7 +69,10 @@ class UnusedLocks:
         return UnusedLock(lock, self._pending, self._caller(), self._now())
 
     def warn_before_write(self) -> None:
-        """Warn about each lock that the caller might believe to protect its write."""
+        """Warn about unacquired locks before a write, because the caller may assume that they protect the write.
+
+        The warning covers locks that the current thread or task created, and all locks older than GRACE_SECONDS.
+        """
         for lock in self._pending.copy():
             if lock.creator == self._caller() or self._now() - lock.created_at > GRACE_SECONDS:
                 lock.warn()

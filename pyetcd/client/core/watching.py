@@ -126,8 +126,10 @@ class ResumingWatch:
         self._next = self._next or response.header.revision + 1
 
     def _refusal(self, reason: str) -> CallFailed:
-        """Return the error for a rejected watch. The first "permission denied" can count as an expired token, so that
-        the token is renewed. Later rejections are reported unchanged.
+        """Return the error for a watch that the server rejected with ``reason``.
+
+        The server can also report an expired auth token as "permission denied". The first such rejection is therefore
+        converted to a token error, which makes the client authenticate again. Later rejections are returned unchanged.
         """
         failure = watch_rejection(reason)
         if self._token_may_be_expired and KNOWN.get(failure.text) is errors.PermissionDenied:

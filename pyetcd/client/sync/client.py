@@ -307,8 +307,8 @@ class Client:
             An iterator over the changes. Use it in a ``with`` statement, or call its ``close`` method.
 
         Raises:
-            Compacted: Here or during the iteration, if undelivered changes were compacted. The error's ``revision`` is
-                the oldest revision that is still available.
+            Compacted: In this call or during the iteration, if undelivered changes were compacted. The error's
+                ``revision`` is the oldest revision that is still available.
         """
         return Watch(
             ResumingWatch(self._space, self._space.names.key_range(prefix, exact), after=after, previous=previous)

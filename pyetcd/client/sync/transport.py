@@ -22,7 +22,7 @@ JOIN_SECONDS = 1.0  # how long ``close`` waits for each busy task
 
 
 class _ResponseStream(Protocol):
-    """A grpcio response stream."""
+    """The interface of a grpcio response stream."""
 
     def __next__(self) -> bytes: ...
     def cancel(self) -> bool: ...
