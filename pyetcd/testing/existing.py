@@ -13,7 +13,8 @@ from pyetcd.testing.base import AnyEtcd
 class ExistingEtcd(AnyEtcd):
     """A substitute for ``Etcd`` that uses an existing server. ``close`` deletes the keys under its ``prefix``.
 
-    ``refused`` is called with the name of any attribute that requires an embedded server.
+    If a test uses an attribute that only an embedded server has, the callback ``refused`` is called with the
+    attribute's name, and must raise an exception.
     """
 
     def __init__(self, url: str, refused: Callable[[str], NoReturn]) -> None:

@@ -23,7 +23,7 @@ TIMEOUT_MILLISECONDS = 10_000
 
 
 class Forkable(Protocol):
-    """A server that runs in this process."""
+    """The interface of an embedded server that must be detached when the process forks."""
 
     def leave_to_parent(self) -> Config:
         """Detach from the server in a forked child, and return the server's configuration."""
@@ -68,11 +68,11 @@ def _in_child() -> None:
 
 
 def _release_descriptors(configs: list[Config]) -> None:
-    """Replace the servers' descriptors with /dev/null.
+    """In a forked child, make the file descriptors of the parent's servers refer to /dev/null.
 
-    Closing the descriptors would free their numbers, and stale objects could then close an unrelated file that reuses a
-    number. The replacement also keeps those objects from removing entries from the event loop's descriptor set, which
-    the parent and the child share.
+    The descriptors are not closed, because their numbers could then be reused, and an inherited object could close an
+    unrelated file. The redirection also prevents inherited objects from unregistering sockets from the event loop's
+    poller, which the parent and the child share.
     """
     devnull = os.open(os.devnull, os.O_RDWR)
     for descriptor in list(_server_descriptors(configs)):
@@ -99,9 +99,9 @@ def _files(config: Config) -> Iterator[tuple[int, int]]:
 
 
 class _Ports:
-    """Recognizes the sockets of the embedded servers by their ports.
+    """Recognizes the sockets of the embedded servers by their port numbers.
 
-    The kernel never assigns a listening port to another connection.
+    The port is sufficient, because the kernel never assigns a listening port to an unrelated connection.
     """
 
     def __init__(self, configs: list[Config]) -> None:

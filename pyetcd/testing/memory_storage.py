@@ -52,7 +52,7 @@ class TrimmingCheckpoints(NoCheckpoints):
 
 
 class MemoryDisk:
-    """The simulated disk of one member. Pass ``load`` to the server's ``build`` function."""
+    """The simulated disk of one member. Pass this object's ``load`` method to the server's ``build`` function."""
 
     def __init__(self) -> None:
         self.wal = RetainedWal()

@@ -21,7 +21,7 @@ Work = Callable[[EmbeddedMember], Coroutine[Any, Any, object]]
 
 
 class Run(Protocol):
-    """Runs work on the event loop of the running server and waits for the result."""
+    """The interface of a function that runs work on the test server's event loop and waits for the result."""
 
     def __call__(self, work: Work) -> object: ...
 

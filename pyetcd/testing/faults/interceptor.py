@@ -22,9 +22,9 @@ class Planned(NamedTuple):
 
 
 class CallGate:
-    """An interceptor that injects each scheduled fault into one request.
+    """An RPC interceptor that injects each fault in the list ``planned`` into one matching request.
 
-    ``chance`` can choose a fault for requests that have no planned fault.
+    If the callback ``chance`` is set, it may return a random fault for a request that has no planned fault.
     """
 
     def __init__(self) -> None:
@@ -67,7 +67,7 @@ def lose_answer(cut: Callable[[], object]) -> Act:
 
 
 class _Cutter:
-    """Resets the connection when a request ends, so that nothing written after ``ended`` reaches the client.
+    """A request observer that resets the connection when the request ends, so that the client receives no response.
 
     Implements Observed.
     """

@@ -25,8 +25,9 @@ async def advance(embedded: EmbeddedMember, seconds: float) -> list[int]:
 
 
 async def tell_ended(embedded: EmbeddedMember, leases: Collection[int]) -> None:
-    """Notify clients of expired leases before their next renewal, both on their keepalive streams and directly within
-    this process.
+    """Notify clients of expired leases immediately, instead of at their next renewal.
+
+    The notification is sent on the keep-alive streams. Clients in this process are also notified directly.
     """
     embedded.renewals.tell_ended(leases)
     ended.ids.update(leases)

@@ -19,7 +19,11 @@ PATH = b"/etcdserverpb.Lease/LeaseKeepAlive"
 
 
 class RenewalStream:
-    """A keepalive stream and the leases renewed on it. A client may assume that every response is for its own lease."""
+    """A wrapper around a keep-alive stream that records which leases the client renews on the stream.
+
+    An expiry may be reported only on a stream that renews that lease, because a client may assume that every response
+    is for its own lease.
+    """
 
     def __init__(self, session: KeepAliveSession) -> None:
         self.session = session
