@@ -24,8 +24,8 @@ TESTS = (
     "tests/testing/test_recorded_cases.py",  # Twisted, hpack and grpcio, with the responses that etcd gave
     "tests/testing/test_etcd.py",  # cryptography and bcrypt
     "tests/testing/test_contents.py",  # PyYAML
-    "tests/testing/test_plugin.py::test_conftest_that_loads_during_collection_keeps_its_own_option",  # pytest
-    "tests/testing/test_plugin.py::test_project_keeps_its_own_etcd_endpoint_option",
+    "tests/testing/test_plugin.py::test_plugin_does_not_override_an_option_of_a_late_loaded_conftest",  # pytest
+    "tests/testing/test_plugin.py::test_plugin_does_not_override_an_etcd_endpoint_option_that_the_project_defines",
     "tests/client/test_repeated_with.py",
     "tests/state/auth/test_passwords.py",
     "tests/storage/test_rocks.py",  # rocksdict

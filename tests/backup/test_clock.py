@@ -42,7 +42,9 @@ def test_short_clock_jump_is_reported_and_does_not_change_the_recorded_times(mac
 
 
 @pytest.mark.parametrize(("jump", "hold"), [(DAY, FORWARD_HOLD_MILLISECONDS), (-DAY, BACKWARD_HOLD_MILLISECONDS)])
-def test_lasting_clock_jump_is_adopted_after_its_hold_time(machine: Machine, jump: int, hold: int) -> None:
+def test_backup_accepts_a_system_clock_jump_that_lasts_for_the_waiting_period(
+    machine: Machine, jump: int, hold: int
+) -> None:
     clock = RecordingClock(str)
     machine.error = jump
     assert not clock.was_changed
@@ -52,7 +54,7 @@ def test_lasting_clock_jump_is_adopted_after_its_hold_time(machine: Machine, jum
     assert clock() == NOON + hold + jump and not clock.was_changed
 
 
-def test_small_step_back_is_followed_without_repeating_a_time(machine: Machine) -> None:
+def test_recorded_time_does_not_go_back_when_the_system_clock_is_set_back_slightly(machine: Machine) -> None:
     clock = RecordingClock(pytest.fail)  # type: ignore[arg-type]
     machine.error = -1500
     assert clock() == NOON
@@ -77,7 +79,9 @@ def change_clock(recording: Recording, moment: int) -> Archive:
     return Archive(recording.storage)
 
 
-def test_times_are_correct_or_refused_after_a_restart_with_the_clock_a_day_ahead(recording: Recording) -> None:
+def test_restore_by_time_is_correct_or_refused_after_the_backup_ran_with_its_clock_a_day_ahead(
+    recording: Recording,
+) -> None:
     recording.source.now += DAY
     recording.buffer.leases({}, (), are_all=True)
     recording.second()
@@ -90,14 +94,14 @@ def test_times_are_correct_or_refused_after_a_restart_with_the_clock_a_day_ahead
     assert [gap.kind for gap in find_gaps(archive.timeline)] == [GapKind.CLOCK]
 
 
-def test_time_that_the_clock_showed_twice_is_refused(recording: Recording) -> None:
+def test_restore_is_refused_for_a_time_that_the_system_clock_showed_twice(recording: Recording) -> None:
     archive = change_clock(recording, NOON + 2000)
     with pytest.raises(NotRestorable, match="ambiguous"):
         revision_at(archive, NOON + 4000)
     assert [revision_at(archive, NOON + each).revision for each in (1000, 7000)] == [2, 11]
 
 
-def test_time_that_the_clock_skipped_is_refused(recording: Recording) -> None:
+def test_restore_is_refused_for_a_time_that_the_system_clock_skipped(recording: Recording) -> None:
     archive = change_clock(recording, NOON + DAY)
     with pytest.raises(NotRestorable, match="has a gap"):
         revision_at(archive, NOON + DAY - 1000)

@@ -196,7 +196,7 @@ def test_gap_from_a_deleted_file_is_not_blamed_on_compaction(
     assert [gap.kind for gap in find_gaps(sample.open().timeline)] == [kind]
 
 
-def test_copy_with_newer_json_files_passes_the_check_and_restores_its_last_revision(tmp_path: Path) -> None:
+def test_archive_copy_whose_metadata_is_newer_than_its_data_passes_the_check_and_is_restorable(tmp_path: Path) -> None:
     recording = Recording(Source(), tmp_path / "archive")
     recording.second((b"a", b"1"))
     copy = Sample(tmp_path / "archive", b"", recording.source).copy_to(tmp_path / "copy")

@@ -77,14 +77,14 @@ def test_secrets_are_hidden_without_show_secrets_flag(archive: Path, capsys: pyt
         (["app", "--until=2020-01-01"], "no changes to app found in the selected time range"),
     ],
 )
-def test_empty_history_fails_with_the_reason(
+def test_history_command_fails_with_the_reason_when_no_change_matches(
     archive: Path, capsys: pytest.CaptureFixture[str], words: list[str], why: str
 ) -> None:
     assert main(["backup", "history", str(archive), *words]) == 1
     assert why in capsys.readouterr().err
 
 
-def test_check_names_every_corrupt_file(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_check_command_reports_every_corrupt_file_by_name(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["backup", "check", str(archive)]) == 0
     assert capsys.readouterr().out.endswith("whole\n")
     damaged = [sorted(archive.glob("base_*"))[0], *sorted(archive.glob("changes_*"))[2:4]]
@@ -98,7 +98,7 @@ def test_check_names_every_corrupt_file(archive: Path, capsys: pytest.CaptureFix
     assert all(str(file) in reported for file in damaged) and reported.endswith("NOT whole\n")
 
 
-def test_deleted_lists_each_deletion_with_the_revision_before_it(
+def test_history_deleted_option_lists_each_deletion_with_the_preceding_revision(
     archive: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (line,) = history(archive, capsys, "--deleted", "--since=2027-01-15T08:00:02Z").splitlines()
@@ -107,11 +107,15 @@ def test_deleted_lists_each_deletion_with_the_revision_before_it(
     assert main(["backup", "history", str(archive), "--deleted", "--since=2027-01-15T08:00:04Z"]) == 1
 
 
-def test_first_change_after_since_is_shown_as_a_diff(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_history_with_the_since_option_shows_the_first_change_as_a_diff(
+    archive: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert '- "image": "one",' in history(archive, capsys, "app", "--since=2027-01-15T08:00:02Z")
 
 
-def test_history_since_does_not_read_older_files(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_history_with_the_since_option_does_not_read_older_archive_files(
+    archive: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     for file in (*archive.glob("base_*"), min(archive.glob("changes_*"))):
         file.write_bytes(b"unreadable")
     assert len(history(archive, capsys, "--prefix", "", "--since=2027-01-15T08:00:03Z", "--json").splitlines()) == 3

@@ -76,7 +76,7 @@ def test_archive_with_newer_format_is_rejected(archive: Path, capsys: pytest.Cap
 
 
 @pytest.mark.parametrize("damage", ["cut", "changed", "foreign", "empty"])
-def test_restore_names_corrupt_change_file_and_writes_nothing(
+def test_restore_reports_which_change_file_is_corrupt_and_writes_nothing(
     archive: Path, damage: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = sorted(archive.glob("changes_*"))[-1]
@@ -89,7 +89,7 @@ def test_restore_names_corrupt_change_file_and_writes_nothing(
     assert not archive.with_suffix(".db").exists()
 
 
-def test_restore_names_corrupt_snapshot(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_restore_reports_which_snapshot_is_corrupt(archive: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (file,) = archive.glob("base_*")
     file.write_bytes(file.read_bytes()[:5000])
     assert restore(archive, "--revision=5") == 1

@@ -30,7 +30,9 @@ QUERIES = [
 
 @settings(max_examples=examples(100))
 @given(keys=st.lists(KEYS, max_size=8), wanted=KEYS | st.just(b""), is_prefix=st.booleans())
-def test_index_finds_exactly_the_selected_keys(keys: list[bytes], wanted: bytes, is_prefix: bool) -> None:
+def test_key_index_finds_exactly_the_keys_that_match_a_key_or_prefix(
+    keys: list[bytes], wanted: bytes, is_prefix: bool
+) -> None:
     index = KeyIndex(encode_index("file", 0, [(key, at, 0, 0, 0) for at, key in enumerate(keys)], []), "file")
     selector = KeySelector(wanted, is_prefix)
     assert index.keys() == keys and list(index.revisions) == list(range(len(keys)))

@@ -41,31 +41,35 @@ def test_restored_file_omits_the_history_that_the_source_had_compacted(archive: 
     assert next(key_rows(restore(archive, f"--at={at}")))[1].mod_revision == first
 
 
-def test_restore_explains_bump_revision(archive: Path, capsys: Output) -> None:
+def test_restore_output_suggests_the_bump_revision_option(archive: Path, capsys: Output) -> None:
     restore(archive, "--revision=5")
     assert "--bump-revision 1000000000 --mark-compacted" in capsys.readouterr().out
 
 
-def test_bump_that_stays_below_an_archived_revision_causes_a_warning(archive: Path, capsys: Output) -> None:
+def test_restore_warns_if_the_bumped_revision_is_lower_than_the_latest_archived_revision(
+    archive: Path, capsys: Output
+) -> None:
     assert read_revision_range(restore(archive, "--revision=5", "--bump-revision=2", "--mark-compacted")) == (7, 7)
     assert "clients may have seen revision 11" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("option", BUMP)
-def test_bump_revision_and_mark_compacted_require_each_other(archive: Path, option: str, capsys: Output) -> None:
+def test_bump_revision_and_mark_compacted_options_must_be_used_together(
+    archive: Path, option: str, capsys: Output
+) -> None:
     assert main(["backup", "restore", str(archive), "--at=latest", f"--output={archive}.db", option]) == 1
     assert "must be used together" in capsys.readouterr().err
 
 
 @pytest.mark.all
-def test_etcd_starts_at_the_bumped_revision(archive: Path, tmp_path: Path) -> None:
+def test_etcd_starts_at_the_revision_that_the_bump_revision_option_produced(archive: Path, tmp_path: Path) -> None:
     with restored_etcd(restore(archive, "--revision=5", *BUMP), tmp_path / "etcd") as etcd:
         client = Client(etcd.endpoint)
         assert [(kv.value, kv.mod_revision) for kv in client.get_all().kvs] == [(b"3", 5)]
         assert client.put(b"k", b"new") == 1006
 
 
-def test_snapshot_of_a_bumped_cluster_is_restored_and_has_no_nameless_key(archive: Path, tmp_path: Path) -> None:
+def test_restoring_a_cluster_whose_revision_was_bumped_creates_no_empty_key(archive: Path, tmp_path: Path) -> None:
     bumped = Recording(Source(), tmp_path / "bumped")
     bumped.storage.remove(BaseSnapshot(1, 1, 0, 2, NOON).name)
     name = BaseSnapshot(1, 1005, 1005, 2, NOON).name

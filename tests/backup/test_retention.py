@@ -176,7 +176,7 @@ def test_retention_deletes_nothing_when_its_input_is_corrupt(
     assert recording.storage.sizes() == before
 
 
-def test_retention_keeps_recent_data_that_precedes_a_clock_set_far_back(recording: Recording) -> None:
+def test_retention_keeps_recent_data_that_was_recorded_before_the_clock_was_set_far_back(recording: Recording) -> None:
     recording.source.now -= YEAR * SECOND
     recording.new_timeline(recording.source, is_restored=False)
     for _ in range(3):

@@ -43,7 +43,7 @@ def gap_kinds(archiver: BackupProcess) -> list[str]:
     return [gap["kind"] for gap in contents(archiver.archive)["gaps"] if gap["kind"] != "late"]
 
 
-def test_idle_source_receives_no_raft_entries(source: EtcdProcess, archiver: BackupProcess) -> None:
+def test_backup_adds_no_raft_entries_to_an_idle_source_cluster(source: EtcdProcess, archiver: BackupProcess) -> None:
     def raft_index() -> int:
         path = "/etcdserverpb.Maintenance/Status"
         return int(Client(source.endpoint).call(path, rpc.StatusRequest(), rpc.StatusResponse).raftIndex)
@@ -100,7 +100,7 @@ def test_restore_with_revision_bump_is_not_mistaken_for_a_compaction(
     assert backup("check", *archiver.words).returncode == 0
 
 
-def test_time_after_a_downgrade_is_restored_with_the_older_storage_version(
+def test_restore_to_a_time_after_a_downgrade_uses_the_older_storage_version(
     source: EtcdProcess, archiver: BackupProcess
 ) -> None:
     etcdctl(source, "downgrade", "enable", "3.6")
@@ -108,7 +108,9 @@ def test_time_after_a_downgrade_is_restored_with_the_older_storage_version(
     assert describe_snapshot(restore(archiver.archive, "--at=latest")).storage_version == "3.6.0"
 
 
-def test_archive_with_future_times_is_continued_with_correct_times(source: EtcdProcess, tmp_path: Path) -> None:
+def test_backup_records_correct_times_again_after_a_clock_that_ran_ahead_is_corrected(
+    source: EtcdProcess, tmp_path: Path
+) -> None:
     clock, archiver = ShiftedClock(tmp_path / "clock"), BackupProcess(source.url, tmp_path / "archive")
     archiver.environment |= clock.environment
     clock.shift(86400)

@@ -27,7 +27,7 @@ def archive(tmp_path: Path) -> Path:
     return tmp_path / "archive"
 
 
-def test_serve_accepts_writes_without_changing_the_archive(archive: Path) -> None:
+def test_backup_serve_command_accepts_writes_without_changing_the_archive(archive: Path) -> None:
     before = {path.name: path.read_bytes() for path in archive.iterdir()}
     url = f"http://127.0.0.1:{free_port()}"
     argv = [*PYETCD, "backup", "serve", str(archive), "--revision=3", f"--listen-client-urls={url}"]
@@ -47,7 +47,7 @@ def test_serve_accepts_writes_without_changing_the_archive(archive: Path) -> Non
     assert before == {path.name: path.read_bytes() for path in archive.iterdir()}
 
 
-def test_serve_exits_when_its_api_server_exits(archive: Path) -> None:
+def test_backup_serve_command_exits_when_its_kubernetes_api_server_exits(archive: Path) -> None:
     url = f"http://127.0.0.1:{free_port()}"
     done = backup("serve", str(archive), "--revision=3", f"--listen-client-urls={url}", "--kube-apiserver=false")
     assert done.returncode == 1 and "Error: false exited unexpectedly" in done.stderr

@@ -44,7 +44,7 @@ def check(current: Source, revision: int, raft_index: int, position: SourcePosit
         pytest.param(b"other", 3, 20, KNOWN, id="only an earlier write differs"),
     ],
 )
-def test_restored_source_is_recognized(
+def test_backup_detects_that_the_source_cluster_was_restored_from_a_snapshot(
     first_value: bytes, revision: int, raft_index: int, position: SourcePosition
 ) -> None:
     check(cluster(b"1", b"2"), 50, 67, position)  # The same cluster passes the check after further writes.

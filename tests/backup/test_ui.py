@@ -171,7 +171,7 @@ def test_web_ui_is_usable_with_keyboard_only(browser: Browser) -> None:
 
 
 @pytest.mark.all
-def test_deletion_leads_to_the_moment_before_it_and_the_value_can_be_downloaded(
+def test_selecting_a_deletion_shows_the_preceding_revision_and_lets_the_user_download_the_value(
     browser: Browser, tmp_path: Path
 ) -> None:
     browser.command("Page.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
@@ -196,7 +196,7 @@ def test_web_ui_names_the_time_zone_of_the_browser_and_reads_typed_times_in_it(b
     browser.wait("document.getElementById('clock').innerText === '2027-01-15 03:00:15 UTC-05:00'")
 
 
-def test_secret_is_downloaded_only_on_request(url: str) -> None:
+def test_downloading_a_secret_requires_the_explicit_secrets_parameter(url: str) -> None:
     secret = {"key": urlsafe_b64encode(b"/registry/secrets/shop/token").decode(), "step": "5"}
     status, text = ask(url, "/download", **secret)
     assert status == 409 and "hush" not in text

@@ -67,7 +67,7 @@ def test_ui_follows_growing_archive_while_files_are_merged(tmp_path: Path) -> No
     assert sum(ui.api.timeline({})["counts"]) == 230
 
 
-def test_ui_shows_both_timelines_and_its_commands_restore_the_shown_revision(tmp_path: Path) -> None:
+def test_ui_shows_history_from_before_and_after_a_source_restore_with_correct_restore_commands(tmp_path: Path) -> None:
     source = Source()
     source.write([(b"kept", b"1"), (b"changed", b"old")])
     recording = Recording(source, tmp_path / "archive")

@@ -22,11 +22,11 @@ def test_tls_files_come_from_the_environment_unless_an_option_names_them() -> No
     assert access("--cacert=other.crt").ca == "other.crt"
 
 
-def test_environment_does_not_apply_to_the_target_of_an_export() -> None:
+def test_connection_settings_from_the_environment_do_not_apply_to_the_export_target() -> None:
     assert access("--to-tls-server-name=etcd", prefix="to-") == Access(server_name="etcd", option_prefix="to-")
 
 
-def test_restarted_process_keeps_the_password_file_while_it_exists(tmp_path: Path) -> None:
+def test_restarted_process_uses_the_password_file_or_the_saved_password_if_the_file_is_gone(tmp_path: Path) -> None:
     file = tmp_path / "password"
     file.write_text("secret\n")
     words = ["--user=root", f"--password-file={file}"]

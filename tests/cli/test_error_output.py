@@ -29,7 +29,7 @@ SENTENCES = [
 
 
 @pytest.mark.parametrize(("words", "status", "text"), SENTENCES, ids=[each[0] for each in SENTENCES])
-def test_failure_prints_one_line(words: str, status: int, text: str) -> None:
+def test_failing_command_prints_a_single_error_line(words: str, status: int, text: str) -> None:
     done = subprocess.run([*command_under_test(), *words.split()], capture_output=True, text=True)
     assert done.returncode == status
     assert text in done.stderr and len(done.stderr.splitlines()) == 1

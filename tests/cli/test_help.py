@@ -191,7 +191,7 @@ def test_bash_completes_commands_options_and_choices(typed: str, expected: str, 
 
 
 @pytest.mark.parametrize("shell", ["zsh", "fish"])
-def test_completion_script_names_nested_options_and_server_flags(
+def test_completion_script_includes_subcommand_options_and_server_flags(
     shell: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     status, script, _ = run(f"completion {shell}", capsys)

@@ -32,7 +32,7 @@ def test_version_prints_package_version_commit_and_etcd_version(capsys: pytest.C
     assert capsys.readouterr().out.splitlines()[:3] == expected
 
 
-def test_clone_reports_its_commit_and_uncommitted_changes(clone: tuple[Path, str]) -> None:
+def test_version_in_a_git_checkout_shows_the_commit_and_marks_uncommitted_changes(clone: tuple[Path, str]) -> None:
     root, commit = clone
     assert find_commit(root) == commit
     (root / "file").write_text("changed")

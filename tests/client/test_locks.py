@@ -263,7 +263,7 @@ async def just_done(body: Body) -> None:
         (just_done, type(None)),
     ],
 )
-def test_exception_from_an_async_with_block_is_correct_after_the_lock_is_lost(
+def test_async_with_block_raises_the_expected_exception_type_after_the_lock_is_lost(
     work: Callable[[Body], object], kind: type
 ) -> None:
     async def story() -> None:

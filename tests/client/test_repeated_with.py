@@ -19,7 +19,7 @@ def server() -> Iterator[Etcd]:
         yield running
 
 
-def test_mapping_and_registration_stay_open_until_the_outer_block_exits(server: Etcd) -> None:
+def test_live_mapping_and_service_registration_stay_open_until_the_outer_with_block_exits(server: Etcd) -> None:
     client = server.client()
     with client.mapping("app/") as config, client.register("web", "10.0.0.1:80") as registration:
         with config as inner, registration:
@@ -58,7 +58,9 @@ async def enter(lock: AsyncLock) -> int:
 
 
 @pytest.mark.parametrize("through_gather", [False, True])
-def test_only_the_task_that_awaited_a_lock_can_enter_it(server: Etcd, through_gather: bool) -> None:
+def test_async_with_on_an_awaited_lock_succeeds_only_in_the_task_that_holds_the_lock(
+    server: Etcd, through_gather: bool
+) -> None:
     async def scenario() -> None:
         async with server.async_client() as client:
             lock = client.lock("jobs", wait=0)

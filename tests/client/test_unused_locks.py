@@ -42,7 +42,7 @@ def issued() -> Iterator[Warnings]:
 
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
-def test_first_write_warns_once_and_points_to_the_caller(
+def test_first_write_after_creating_an_unacquired_lock_warns_once_and_points_to_the_user_code(
     server: Etcd, issued: Warnings, write: Callable[[Client], object]
 ) -> None:
     client = server.client()
@@ -58,12 +58,12 @@ def test_first_write_warns_once_and_points_to_the_caller(
     assert len(issued) == 1
 
 
-def test_discarded_campaign_warns_without_a_write(server: Etcd, issued: Warnings) -> None:
+def test_discarding_a_campaign_that_was_never_entered_issues_a_warning(server: Etcd, issued: Warnings) -> None:
     server.client().campaign("scheduler", "node-1")
     assert len(issued) == 1
 
 
-def test_warning_as_error_prevents_the_write(server: Etcd) -> None:
+def test_unacquired_lock_warning_prevents_the_write_when_warnings_are_errors(server: Etcd) -> None:
     client = server.client()
     lock = client.lock("jobs")
     with warnings.catch_warnings(), pytest.raises(LockNotAcquiredWarning):
@@ -72,7 +72,7 @@ def test_warning_as_error_prevents_the_write(server: Etcd) -> None:
     assert client.get("a") is None and not lock.locked()
 
 
-def test_locks_that_were_entered_or_tried_do_not_warn(server: Etcd, issued: Warnings) -> None:
+def test_no_warning_is_issued_after_an_attempt_to_acquire_the_lock(server: Etcd, issued: Warnings) -> None:
     client = server.client()
     first, second, refused = client.lock("a"), client.lock("b"), client.lock("a")
     with first, second:
@@ -82,7 +82,7 @@ def test_locks_that_were_entered_or_tried_do_not_warn(server: Etcd, issued: Warn
     assert not issued
 
 
-def test_write_by_another_thread_warns_only_after_the_grace_period(
+def test_write_by_another_thread_warns_about_an_unacquired_lock_only_after_the_grace_period(
     server: Etcd, issued: Warnings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = server.client()
@@ -95,7 +95,7 @@ def test_write_by_another_thread_warns_only_after_the_grace_period(
     assert not lock.locked()
 
 
-def test_async_lock_warns_at_a_write_or_at_garbage_collection(server: Etcd, issued: Warnings) -> None:
+def test_unacquired_async_lock_warns_on_a_write_or_when_it_is_garbage_collected(server: Etcd, issued: Warnings) -> None:
     async def scenario() -> None:
         async with server.async_client() as client:
             lock = client.lock("jobs")
@@ -109,7 +109,7 @@ def test_async_lock_warns_at_a_write_or_at_garbage_collection(server: Etcd, issu
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_lost_before_acquisition_warns_and_returns_an_unset_event(
+def test_reading_the_lost_property_of_a_never_acquired_lock_warns_and_returns_an_unset_event(
     kind: type[Client | AsyncClient], issued: Warnings
 ) -> None:
     lock = kind("127.0.0.1:1").lock("jobs")

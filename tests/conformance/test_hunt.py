@@ -116,7 +116,7 @@ def test_invalid_fault_injection_options_are_named_in_the_error(
     assert said in capsys.readouterr().err
 
 
-def test_namespace_check_does_not_trust_an_inherited_environment_variable(
+def test_environment_variable_alone_does_not_make_a_linux_namespace_count_as_private(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv(MARK, "mounts network")

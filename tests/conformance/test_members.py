@@ -37,7 +37,7 @@ def duel_against_etcd(*arguments: str) -> int:
         ('KV.Range key: "k"', False),
     ],
 )
-def test_requests_served_from_local_state_are_recognized(line: str, alone: bool) -> None:
+def test_requests_that_a_member_can_answer_without_the_leader_are_classified_as_local(line: str, alone: bool) -> None:
     assert is_served_locally(*parse_lines([line])) is alone
 
 

@@ -31,7 +31,7 @@ def test_totals_do_not_count_skipped_cases_as_run(report: Report) -> None:
     assert "Cases that ran (1)" in write_html(report)
 
 
-def test_json_report_identifies_skip_reasons_by_their_stable_texts(report: Report) -> None:
+def test_json_report_keeps_the_original_wording_of_skip_reasons(report: Report) -> None:
     first, second = json.loads(write_json(report))["cases"]
     assert (first["skipped"], first["left_out"]) == ("", {"it would have another member lead": 2})
     assert second["skipped"] == "it needs a freshly started server"
@@ -43,7 +43,7 @@ def test_every_skip_reason_has_an_identifier() -> None:
     assert reasons == set(skip_reasons.IDENTIFIERS)
 
 
-def test_notice_erases_the_progress_bar_before_it_is_printed(
+def test_progress_bar_is_erased_before_a_message_is_printed(
     report: Report, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], request: pytest.FixtureRequest
 ) -> None:
     for name, value in {"TTY_COMPATIBLE": "1", "TERM": "xterm"}.items():
@@ -59,7 +59,9 @@ def test_notice_erases_the_progress_bar_before_it_is_printed(
     ("header", "tls", "same"),
     [("Grpc-Metadata-Trailer", True, True), ("Grpc-Metadata-Trailer", False, False), ("Server", True, False)],
 )
-def test_relayed_gateway_headers_are_ignored_only_over_tls(header: str, tls: bool, same: bool) -> None:
+def test_headers_that_the_json_gateway_relays_from_grpc_are_ignored_only_over_tls(
+    header: str, tls: bool, same: bool
+) -> None:
     bodies = (b"200 OK\n\n{}", f"200 OK\n{header}: x\n\n{{}}".encode())
     recorded, actual = (Outcome((ResponseMessage(body, len(body)),), None) for body in bodies)
     assert compare(recorded, actual, None, NumberMapping(), False, tls=tls).same is same

@@ -49,7 +49,7 @@ def watch_response(revision: int, *keys: bytes, created: bool = False) -> bytes:
     return rpc_pb2.WatchResponse(header={"revision": revision}, created=created, events=events).SerializeToString()
 
 
-def test_progress_before_watch_creation_is_ignored() -> None:
+def test_progress_notification_that_arrives_before_the_watch_is_created_is_ignored() -> None:
     """Upstream etcd delays the events of a new watch, but not the progress notifications of its stream."""
     watched = WatchHistory("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False)
     responses = [

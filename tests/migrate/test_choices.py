@@ -46,7 +46,7 @@ def migration(name: str, state: str = "following", **values: Any) -> None:
 
 @pytest.mark.usefixtures("taken")
 class TestDataDirectory:
-    def test_first_unused_name_is_chosen_and_nothing_is_created(self) -> None:
+    def test_first_unused_data_directory_name_is_chosen_without_creating_the_directory(self) -> None:
         assert choose().data_dir == "migrated.etcd" and not os.listdir()
         Path("migrated.etcd").mkdir()
         Path("migrated.etcd/notes.txt").touch()
@@ -59,7 +59,7 @@ class TestDataDirectory:
         assert choose(source="192.0.2.9:2379,192.0.2.1:2379").data_dir == "migrated-2.etcd"
         assert choose(source="192.0.2.9:2379").data_dir == "migrated-3.etcd"
 
-    def test_one_time_copy_does_not_take_over_the_directory_of_a_standby(self) -> None:
+    def test_one_time_copy_does_not_reuse_the_data_directory_of_a_continuous_migration(self) -> None:
         migration("migrated.etcd")
         assert choose(once=True).data_dir == "migrated-2.etcd"
         migration("migrated-2.etcd", "copying", once=True)
@@ -69,7 +69,9 @@ class TestDataDirectory:
         migration("migrated.etcd", "copying", cluster=None)
         assert choose(source="192.0.2.9:2379").data_dir == "migrated.etcd"
 
-    def test_environment_and_configuration_file_name_the_directory(self, monkeypatch: pytest.MonkeyPatch) -> None:
+    def test_data_directory_can_be_set_by_environment_variable_or_configuration_file(
+        self, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
         monkeypatch.setenv("ETCD_DATA_DIR", "from-environment")
         assert choose().data_dir == "from-environment"
         Path("etcd.yaml").write_text("data-dir: from-file\n")
@@ -118,7 +120,7 @@ def test_port_is_not_free_while_it_is_reserved_or_in_use() -> None:
         assert not choices._is_free(port)
 
 
-def test_later_commands_prefer_a_running_migration_and_then_an_unfinished_migration() -> None:
+def test_commands_without_a_data_directory_select_a_running_migration_before_an_unfinished_migration() -> None:
     with pytest.raises(MigrateError, match="no migration found"):
         find_migration()
     migration("complete", "done")

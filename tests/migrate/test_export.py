@@ -57,7 +57,7 @@ def test_export_keeps_revisions_identical_on_a_cluster_restored_from_a_snapshot(
         ours.kill()
 
 
-def test_export_to_unrelated_cluster_requires_overwrite(tmp_path: Path) -> None:
+def test_export_to_an_unrelated_cluster_requires_the_overwrite_option(tmp_path: Path) -> None:
     ours, official = Server(command_under_test(), tmp_path / "ours"), Server(UPSTREAM_ETCD, tmp_path / "official")
     require_tool("etcd")
     ours.start()

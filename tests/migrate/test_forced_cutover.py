@@ -19,7 +19,7 @@ from tests.servers import Server, command_under_test
 from tests.upstream_tools import require_tool
 
 
-def test_report_counts_the_revisions_that_are_known_to_be_missing(tmp_path: Path) -> None:
+def test_forced_cutover_report_counts_the_revisions_that_the_mirror_is_known_to_lack(tmp_path: Path) -> None:
     journal = Journal(tmp_path)
     journal.note(state="following", cluster={"revision": 12}, synced_at=1000.0)
     report = loss_report(journal, revision=9, source_revision=11)
@@ -28,12 +28,12 @@ def test_report_counts_the_revisions_that_are_known_to_be_missing(tmp_path: Path
 
 
 @pytest.mark.parametrize("state", State)
-def test_only_a_complete_copy_that_is_not_the_primary_can_be_promoted(state: State) -> None:
+def test_forced_cutover_requires_a_complete_mirror_that_is_not_already_the_primary(state: State) -> None:
     assert state_condition(state, has_copy=True).met is (state not in (State.REVERSING, State.DONE))
     assert not state_condition(state, has_copy=False).met
 
 
-def test_lagging_mirror_is_in_sync_as_of_the_last_poll_whose_revision_it_has_reached() -> None:
+def test_last_sync_time_of_a_lagging_mirror_is_when_the_source_had_a_revision_it_has_since_applied() -> None:
     member: Any = SimpleNamespace(revision=5)
     health = Health(member, member, member)
     for now, (source_revision, member.revision, synced_at) in enumerate(
@@ -48,7 +48,7 @@ def force(mirror: Mirror, *flags: str, check: bool = True) -> dict[str, Any]:
 
 
 @pytest.mark.all
-def test_mirror_is_promoted_only_after_the_source_is_lost(source: Server, mirror: Mirror) -> None:
+def test_forced_cutover_succeeds_only_after_the_source_has_become_unreachable(source: Server, mirror: Mirror) -> None:
     old = Client(source.endpoint)
     lease = old.grant(600)
     revision = old.put(b"lock", b"held", lease)
@@ -70,7 +70,9 @@ def test_mirror_is_promoted_only_after_the_source_is_lost(source: Server, mirror
 
 
 @pytest.mark.all
-def test_mirror_that_restarted_without_its_source_is_promoted(source: Server, mirror: Mirror) -> None:
+def test_forced_cutover_succeeds_on_a_mirror_that_restarted_while_its_source_was_down(
+    source: Server, mirror: Mirror
+) -> None:
     source.kill()
     mirror.kill()
     mirror.start()
@@ -79,7 +81,9 @@ def test_mirror_that_restarted_without_its_source_is_promoted(source: Server, mi
 
 
 @pytest.mark.all
-def test_killed_mirror_is_promoted_to_an_ordinary_data_directory(source: Server, mirror: Mirror) -> None:
+def test_forced_cutover_of_a_killed_mirror_leaves_a_data_directory_that_a_normal_server_can_use(
+    source: Server, mirror: Mirror
+) -> None:
     revision = Client(source.endpoint).put(b"k", b"v")
     assert until(lambda: mirror.has(revision))
     mirror.kill()
@@ -92,7 +96,7 @@ def test_killed_mirror_is_promoted_to_an_ordinary_data_directory(source: Server,
 
 
 @pytest.mark.all
-def test_mirror_of_a_source_without_a_quorum_is_promoted(tmp_path: Path) -> None:
+def test_forced_cutover_succeeds_when_the_source_cluster_has_no_quorum(tmp_path: Path) -> None:
     members = three_member_cluster(require_tool("etcd"), tmp_path)
     mirror = Mirror([each.endpoint for each in members], tmp_path / "mirror")
     try:

@@ -61,7 +61,7 @@ def test_forwarded_writes_never_fail_during_cutover_and_rollback(source: Server,
 
 
 @pytest.mark.all
-def test_forwarded_writes_are_held_and_not_lost_during_a_cutover_with_the_auth_fence(mirror: Mirror) -> None:
+def test_forwarded_writes_are_delayed_and_not_lost_while_cutover_blocks_the_source_through_auth(mirror: Mirror) -> None:
     """The fence does not block the forwarded writes, because the migration logs in as root."""
     writers = [Writer(f"w{n}", mirror.endpoint, seed=n, ttl=600) for n in range(3)]
     for writer in writers:

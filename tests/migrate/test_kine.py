@@ -95,7 +95,7 @@ def test_api_server_keeps_its_resource_versions_after_a_cutover_from_kine(kine: 
 
 
 @pytest.mark.parametrize("method", ["auto", "range"])
-def test_single_copy_keeps_revisions_and_ttls_and_leaves_kine_unchanged(
+def test_one_time_copy_keeps_revisions_and_ttls_and_leaves_kine_unchanged(
     kine: Kine, tmp_path: Path, method: str
 ) -> None:
     revisions = {
@@ -116,7 +116,9 @@ def test_single_copy_keeps_revisions_and_ttls_and_leaves_kine_unchanged(
         copy.kill()
 
 
-def test_restarted_mirror_catches_up_and_cuts_over_with_a_fence_command(kine: Kine, tmp_path: Path) -> None:
+def test_restarted_mirror_catches_up_with_kine_and_cutover_runs_the_write_blocking_command(
+    kine: Kine, tmp_path: Path
+) -> None:
     mirror, marker = Mirror([kine.endpoint], tmp_path / "mirror"), tmp_path / "stopped"
     try:
         mirror.start()

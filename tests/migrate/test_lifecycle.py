@@ -89,7 +89,7 @@ def life(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MigrationLifecycl
 
 
 @pytest.mark.parametrize(("state", "event", "after"), cells())
-def test_event_leads_to_expected_state(
+def test_event_leads_to_expected_migration_state(
     life: MigrationLifecycle, bystanders: Bystanders, state: str, event: str, after: str
 ) -> None:
     try:

@@ -135,7 +135,7 @@ def plan_and_migrate(situation: Situation, fence: str) -> tuple[dict[str, Any], 
 
 @pytest.mark.all
 @pytest.mark.parametrize("seed", range(SEEDS))
-def test_migration_succeeds_whenever_the_plan_is_possible(
+def test_migration_succeeds_if_and_only_if_the_plan_command_reports_it_as_possible(
     situation: Callable[[str, list[str]], Situation], seed: int
 ) -> None:
     """Each seed draws a source. Set PLAN_SEEDS to try more seeds."""
@@ -152,7 +152,7 @@ def test_migration_succeeds_whenever_the_plan_is_possible(
     ("program", "circumstances"),
     [("etcd", ["behind_proxy", "login"]), ("etcd-3.4", ["login"]), ("etcd-3.5", ["range_copy", "login"])],
 )
-def test_default_fence_works_with_a_login(
+def test_blocking_source_writes_through_auth_works_when_the_migration_has_credentials(
     situation: Callable[[str, list[str]], Situation], program: str, circumstances: list[str]
 ) -> None:
     plan, error = plan_and_migrate(situation(program, circumstances), "auth")

@@ -38,12 +38,12 @@ RAW = re.compile(r"[{\[]|1700000000|6b6579")
     ("status", "text"),
     [(RUNNING, "other clients have made 2 writes"), (STOPPED, "following"), (STOPPED_EXPORT, "4")],
 )
-def test_status_has_no_raw_values(status: dict[str, Any], text: str, terminal: bool) -> None:
+def test_status_output_contains_no_unformatted_values(status: dict[str, Any], text: str, terminal: bool) -> None:
     printed = reports.format_status(status, terminal=terminal)
     assert text in printed and not RAW.search(printed)
 
 
-def test_piped_status_keeps_the_names_and_values_of_simple_fields() -> None:
+def test_status_output_to_a_pipe_keeps_the_names_and_values_of_simple_fields() -> None:
     assert {"state: reversing", "leases: 1200"} <= set(reports.format_status(RUNNING, terminal=False).splitlines())
 
 
@@ -62,6 +62,8 @@ def test_failed_verification_lists_the_differences(terminal: bool) -> None:
         (["full"], [], "is blocked: full."),
     ],
 )
-def test_dry_run_ends_with_its_verdict(obstacles: list[str], warnings: list[str], ending: str) -> None:
+def test_last_line_of_a_dry_run_says_whether_the_cutover_can_proceed(
+    obstacles: list[str], warnings: list[str], ending: str
+) -> None:
     plan = {"conditions": [{"met": not obstacles, "text": "space"}], "obstacles": obstacles, "warnings": warnings}
     assert reports.format_dry_run("cutover", plan).endswith(ending)

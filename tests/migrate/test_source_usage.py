@@ -32,7 +32,7 @@ grpc_server_handled_total{grpc_code="Canceled",grpc_method="Watch"} 2
 LOCK = Lease("1f", 15, ["leader/1f"])
 
 
-def test_counters_are_summed_by_method_and_client_version() -> None:
+def test_source_request_metrics_are_summed_by_rpc_method_and_client_version() -> None:
     assert parse_counters(PAGE) == Counters("8e9e", Counter(Watch=5), Counter(Watch=3), Counter({"3.5": 1_000_002}))
     assert parse_counters(b"<html>") is None and parse_counters(None) is None
 
@@ -41,12 +41,12 @@ def reading(own: int, others: int, **open_streams: int) -> dict[str, Counters]:
     return {"a": Counters("a", Counter(open_streams), Counter(), Counter({CLIENT_VERSION: own, "3.5": others}))}
 
 
-def test_own_requests_own_watch_and_short_streams_are_not_direct_clients() -> None:
+def test_traffic_of_the_migration_itself_and_short_lived_streams_do_not_count_as_source_clients() -> None:
     found = count_requests([reading(1, 7, Watch=1), reading(90, 7, Watch=1, LeaseKeepAlive=1)], own_watches=1)
     assert (found["direct_requests"], found["direct_streams"], found["client_versions"]) == ({}, {}, {"3.5": 7})
 
 
-def test_new_requests_and_lasting_streams_are_direct_clients() -> None:
+def test_new_requests_and_long_lived_streams_count_as_clients_that_still_use_the_source() -> None:
     found = count_requests([reading(1, 7, Watch=3), reading(2, 9, Watch=3)], own_watches=1)
     assert (found["direct_requests"], found["direct_streams"]) == ({"3.5": 2}, {"Watch": 2})
 
@@ -78,7 +78,7 @@ def test_lease_counts_as_renewed_only_if_its_expiry_time_moves(
     ("fence", "auth_enabled", "effect"),
     [("auth", False, "user name is empty"), ("auth", True, "revokes their write"), ("none", False, "does not block")],
 )
-def test_warnings_name_the_keys_of_leases_and_the_effect_of_the_fence(
+def test_cutover_warnings_list_the_leased_keys_and_explain_the_effect_of_blocking_writes(
     fence: str, auth_enabled: bool, effect: str
 ) -> None:
     usage = SourceUsage(observed_members=1, direct_streams={"LeaseKeepAlive": 1}, renewed_leases=[LOCK])
@@ -92,7 +92,7 @@ def test_lease_that_may_be_renewed_through_the_mirror_causes_no_warning() -> Non
     assert usage.cutover_warnings("auth", auth_enabled=False, forwards=False)
 
 
-def test_unobserved_members_cause_a_warning() -> None:
+def test_cutover_warns_if_the_client_traffic_of_some_source_members_could_not_be_observed() -> None:
     (warning,) = SourceUsage(members=3, observed_members=2).cutover_warnings("auth", auth_enabled=False, forwards=False)
     assert "only 2 of 3 members" in warning
 
@@ -110,7 +110,9 @@ def lock_holder(endpoint: str, name: str) -> Iterator[None]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("source", ["etcd", "etcd-3.5"], indirect=True)
-def test_dry_run_warns_until_the_lock_holder_has_moved_to_the_mirror(source: Server, tmp_path: Path) -> None:
+def test_cutover_dry_run_warns_until_the_client_that_holds_a_lock_has_switched_to_the_mirror(
+    source: Server, tmp_path: Path
+) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror", "--forward-writes")
     mirror.start()
     try:
@@ -124,7 +126,7 @@ def test_dry_run_warns_until_the_lock_holder_has_moved_to_the_mirror(source: Ser
 
 
 @pytest.mark.all
-def test_watch_on_a_member_that_is_not_among_the_endpoints_is_found(tmp_path: Path) -> None:
+def test_client_watch_is_detected_on_a_source_member_that_is_not_among_the_given_endpoints(tmp_path: Path) -> None:
     members = three_member_cluster(require_tool("etcd"), tmp_path)
     try:
         for member in members:

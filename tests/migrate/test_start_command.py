@@ -70,7 +70,9 @@ def running_on_a_terminal(folder: Path, words: list[str], until_text: bytes) -> 
 
 
 @pytest.mark.all
-def test_commands_print_no_json_on_a_terminal_and_need_no_data_directory(source: Server, tmp_path: Path) -> None:
+def test_migrate_commands_print_no_json_on_a_terminal_and_work_without_the_data_dir_option(
+    source: Server, tmp_path: Path
+) -> None:
     Client(source.endpoint).put(b"k", b"v")
     words = ["migrate", f"--from={source.url}", *urls()]
     with running_on_a_terminal(tmp_path, words, b"Make the mirror the primary") as output:
@@ -115,7 +117,9 @@ def test_one_time_copy_has_the_data_of_the_source_and_does_not_change_the_source
 
 
 @pytest.mark.all
-def test_one_time_copy_of_a_busy_source_catches_up_a_stopped_mirror(source: Server, mirror: Mirror) -> None:
+def test_one_time_copy_brings_the_directory_of_a_stopped_mirror_up_to_date_during_source_writes(
+    source: Server, mirror: Mirror
+) -> None:
     mirror.kill()
     writer = Writer("w", source.endpoint)
     writer.start()

@@ -35,7 +35,9 @@ def status(endpoint: str) -> rpc.StatusResponse:
         return source.status()
 
 
-def test_idle_source_gets_no_log_entry_from_plan_start_verify_or_top(source: Server, tmp_path: Path) -> None:
+def test_plan_start_verify_and_top_commands_add_no_raft_entries_to_an_idle_source(
+    source: Server, tmp_path: Path
+) -> None:
     Client(source.endpoint).put(b"a", b"1")
     assert until(lambda: status(source.endpoint).storageVersion)  # The server has written its own first entries.
     index, mirror = status(source.endpoint).raftIndex, Mirror([source.endpoint], tmp_path / "mirror")
@@ -92,7 +94,7 @@ def test_source_behind_grpc_proxy_is_cut_over_and_rolled_back(source: Server, tm
             mirror.kill()
 
 
-def test_surviving_member_without_quorum_is_copied_once_or_mirrored_and_promoted(tmp_path: Path) -> None:
+def test_source_member_without_a_quorum_supports_a_one_time_copy_and_a_forced_cutover(tmp_path: Path) -> None:
     members, copy = three_member_cluster(require_tool("etcd"), tmp_path), Server(command_under_test(), tmp_path / "new")
     standby = Mirror([members[2].endpoint], tmp_path / "standby")
     try:
@@ -118,7 +120,7 @@ def test_surviving_member_without_quorum_is_copied_once_or_mirrored_and_promoted
             server.kill()
 
 
-def test_learner_that_is_listed_first_is_skipped(source: Server, tmp_path: Path) -> None:
+def test_commands_skip_a_learner_that_is_the_first_source_endpoint(source: Server, tmp_path: Path) -> None:
     learner = Server((str(require_tool("etcd")),), tmp_path / "learner")
     peers = [f"http://127.0.0.1:{each.peer_port}" for each in (source, learner)]
     member = f"{status(source.endpoint).header.member_id:x}"
@@ -139,7 +141,9 @@ def test_learner_that_is_listed_first_is_skipped(source: Server, tmp_path: Path)
 
 
 @pytest.mark.parametrize("key", ["service/leader", "_hidden"])
-def test_v2_keys_block_both_methods_until_the_loss_is_accepted(tmp_path: Path, key: str) -> None:
+def test_v2_keys_block_both_migration_methods_unless_the_accept_v2_loss_option_is_given(
+    tmp_path: Path, key: str
+) -> None:
     source = upstream_server(tmp_path / "source", "--enable-v2", program=(str(require_tool("etcd-3.5")),))
     source.flags += (f"--advertise-client-urls=http://{source.endpoint}",)
     new = "--new=new=" + ",".join(f"http://127.0.0.1:{next(free_ports)}" for _ in range(2))

@@ -53,12 +53,12 @@ def run(implementation: str, script: str) -> str:
 
 
 @both_orders
-def test_etcd3_talks_to_a_test_server_in_its_own_process_with_pure_python_protobuf(order: int) -> None:
+def test_python_etcd3_can_use_an_embedded_test_server_with_pure_python_protobuf(order: int) -> None:
     run("python", "".join(["import etcd3\n", "import pyetcd.testing\n"][::order]) + USE_ETCD3)
 
 
 @both_orders
-def test_messages_of_etcd3_do_not_conflict_with_native_protobuf(order: int) -> None:
+def test_protobuf_descriptors_of_python_etcd3_and_pyetcd_do_not_conflict_under_native_protobuf(order: int) -> None:
     """Native protobuf rejects the generated code of etcd3 0.12, so this test loads only the descriptors of etcd3."""
     register = REGISTER_DESCRIPTORS.format(files=run("python", PRINT_DESCRIPTORS).strip())
     run("upb", "".join([register, "import pyetcd.testing\n"][::order]) + USE_DESCRIPTORS)

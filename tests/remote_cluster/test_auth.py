@@ -48,7 +48,7 @@ def settled_index(source: ClusterClient) -> int:
 
 
 @pytest.mark.parametrize("server", PROGRAMS, indirect=True)
-def test_polling_adds_no_log_entry_and_notices_changes(server: Server) -> None:
+def test_polling_the_auth_status_detects_changes_without_adding_raft_entries(server: Server) -> None:
     server.start()
     with closing(ClusterClient([server.endpoint], ROOT)) as source:
         poller, index = AuthPoller(source), settled_index(source)
@@ -64,7 +64,7 @@ def test_polling_adds_no_log_entry_and_notices_changes(server: Server) -> None:
 
 
 @pytest.mark.parametrize("server", PROGRAMS[:2], indirect=True)
-def test_member_without_metrics_is_asked_only_after_a_change(server: Server) -> None:
+def test_auth_status_of_a_member_without_metrics_is_requested_again_only_after_a_change(server: Server) -> None:
     server.flags += (f"--listen-client-http-urls=http://127.0.0.1:{next(free_ports)}",)
     server.start()
     with closing(ClusterClient([server.endpoint])) as source:
@@ -77,7 +77,7 @@ def test_member_without_metrics_is_asked_only_after_a_change(server: Server) -> 
 
 
 @pytest.mark.all
-def test_authentication_is_detected_when_the_certificate_serves_as_login(tmp_path: Path) -> None:
+def test_enabled_auth_is_detected_when_a_client_certificate_identifies_the_user(tmp_path: Path) -> None:
     secured = SecuredSource(tmp_path, "secret")
     own = secured.authority.issue("root", "root")
     access = Access(ca=str(secured.files["cacert"]), certificate=own.cert, key=own.key)
@@ -92,7 +92,7 @@ def test_authentication_is_detected_when_the_certificate_serves_as_login(tmp_pat
 
 
 @pytest.mark.all
-def test_members_of_3_4_survive_every_query_at_a_member_of_3_5(tmp_path: Path) -> None:
+def test_auth_queries_to_an_etcd_3_5_member_do_not_crash_its_etcd_3_4_peers(tmp_path: Path) -> None:
     members = three_member_cluster(source_program("etcd-3.4"), tmp_path)
     members[0].command = (str(source_program("etcd-3.5")),)
     members[0].flags += (f"--listen-client-http-urls=http://127.0.0.1:{next(free_ports)}",)

@@ -43,7 +43,7 @@ def test_members_that_are_down_learners_or_leaderless_are_skipped() -> None:
     assert choose(DOWN, status(learner=True), status(leader=0)) is None
 
 
-def test_most_advanced_voter_is_chosen_without_quorum() -> None:
+def test_voter_with_the_highest_applied_index_is_chosen_when_the_cluster_has_no_quorum() -> None:
     survivors = status(leader=0, applied=5), status(leader=0, applied=9, learner=True), status(leader=0, applied=7)
     assert choose(*survivors, without_quorum=True) == (2, False)
 
@@ -91,22 +91,22 @@ def failure(url: str, access: Access | None = None) -> str:
     return str(raised.value)
 
 
-def test_endpoint_that_is_down_is_skipped_and_server_name_is_used(ports: Ports) -> None:
+def test_client_skips_an_unreachable_endpoint_and_uses_the_configured_tls_server_name(ports: Ports) -> None:
     source = ClusterClient([f"127.0.0.1:{next(free_ports)}", ports.secure], ports.access)
     connect(source)
     assert source.endpoint == ports.secure and b"etcdserver" in (source.http_get("/version") or b"")
     source.close()
 
 
-def test_error_names_wrong_port() -> None:
+def test_connection_error_says_that_nothing_listens_on_the_port() -> None:
     assert "nothing listens at this address" in failure(f"127.0.0.1:{next(free_ports)}")
 
 
-def test_error_names_peer_port(ports: Ports) -> None:
+def test_connection_error_says_that_the_endpoint_is_a_peer_port(ports: Ports) -> None:
     assert "this is a peer port" in failure(ports.peer)
 
 
-def test_error_names_wrong_scheme(ports: Ports) -> None:
+def test_connection_error_says_that_the_url_scheme_is_wrong(ports: Ports) -> None:
     assert "requires TLS" in failure(f"http://{ports.secure}")
     assert "does not use TLS" in failure(f"https://{ports.plain}")
 
@@ -115,12 +115,12 @@ def test_error_names_wrong_scheme(ports: Ports) -> None:
     ("missing", "advice"),
     [(["ca"], "--to-cacert"), (["server_name"], "--to-tls-server-name"), (["certificate", "key"], "--to-cert and")],
 )
-def test_error_names_missing_tls_option(ports: Ports, missing: list[str], advice: str) -> None:
+def test_connection_error_says_which_tls_option_is_missing(ports: Ports, missing: list[str], advice: str) -> None:
     access = replace(ports.access, option_prefix="to-", **dict.fromkeys(missing, ""))
     assert advice in failure(f"https://{ports.secure}", access)
 
 
-def test_request_to_cluster_that_never_responded_names_the_cause(ports: Ports) -> None:
+def test_request_to_a_cluster_that_never_responded_fails_with_the_cause(ports: Ports) -> None:
     source = ClusterClient([ports.peer])
     source.patience = 0.2
     with pytest.raises(SourceLost, match="this is a peer port"):
@@ -129,7 +129,7 @@ def test_request_to_cluster_that_never_responded_names_the_cause(ports: Ports) -
 
 
 @pytest.mark.all
-def test_error_names_port_that_sends_nothing() -> None:
+def test_connection_error_says_that_a_silent_port_sends_no_valid_response() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         assert "sends no valid response" in failure(f"127.0.0.1:{silent.getsockname()[1]}")
 

@@ -15,7 +15,7 @@ def response(*mods: int, fragment: bool = False) -> rpc.WatchResponse:
     return rpc.WatchResponse(events=events, fragment=fragment)
 
 
-def test_each_transaction_is_delivered_complete_and_once() -> None:
+def test_watch_events_are_grouped_into_complete_transactions_without_duplicates() -> None:
     source = Transactions(4, gapless=True)
     assert [t.revision for t in source.take(response(3, 4, 4, 5, 5, 6))] == [5, 6]
     assert list(source.take(response(7, 7, fragment=True))) == []

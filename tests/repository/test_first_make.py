@@ -82,7 +82,9 @@ def test_make_uses_only_supported_go_and_rust_versions(go: str, cargo: str, buil
     assert ("Without Go" in output, "Without Rust" in output) == (not builds, not builds)
 
 
-def test_ctrl_c_ends_the_first_compilation_without_a_traceback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ctrl_c_during_the_first_mypyc_build_exits_without_a_traceback(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(compiled, "FOLDER", tmp_path / "compiled")
     monkeypatch.setattr(compiled, "CHECKSUM_FILE", tmp_path / "compiled" / "made-of")
     monkeypatch.setattr(compiled, "has_compiler", lambda: True)

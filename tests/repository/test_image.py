@@ -117,7 +117,7 @@ def test_docker_build_context_has_every_required_file(context, wheel):
         assert "twisted/plugins/pyetcd_plugin.py" in packed.namelist()
 
 
-def test_every_subcommand_of_the_wheel_runs_inside_a_clone(installed, tmp_path):
+def test_every_installed_subcommand_works_when_it_is_run_from_a_source_checkout(installed, tmp_path):
     """The commands run in the clone, whose own `pyetcd` directory must not be imported by any child process."""
     tested = set()
 

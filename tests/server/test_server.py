@@ -56,7 +56,7 @@ def test_stop_releases_the_address_at_every_lifecycle_stage(moment: Callable[[Se
     run(live)
 
 
-def test_stop_during_startup_makes_start_raise_stopped() -> None:
+def test_start_raises_the_stopped_error_if_the_server_is_stopped_during_startup() -> None:
     async def live(reactor: LoopReactor) -> None:
         server = new_server(reactor, "memory", "m")
         starting = server.start()

@@ -54,7 +54,7 @@ def test_every_stop_call_waits_until_the_directory_is_unlocked_and_the_service_c
     run(scene)
 
 
-def test_started_fails_if_the_service_is_stopped_before_it_has_a_quorum(tmp_path):
+def test_waiting_for_startup_fails_if_the_service_is_stopped_before_it_has_a_quorum(tmp_path):
     require_raft_extension()
 
     async def scene(reactor):
@@ -69,7 +69,7 @@ def test_started_fails_if_the_service_is_stopped_before_it_has_a_quorum(tmp_path
     assert_unlocked(tmp_path)
 
 
-def test_started_fails_with_the_reason_if_the_configuration_is_refused(tmp_path):
+def test_waiting_for_startup_fails_with_the_reason_if_the_configuration_is_invalid(tmp_path):
     async def scene(reactor):
         service = EtcdService(flags(tmp_path, "--heartbeat-interval=1000"), reactor)
         with pytest.raises(FatalExit):
@@ -81,7 +81,7 @@ def test_started_fails_with_the_reason_if_the_configuration_is_refused(tmp_path)
     run(scene)
 
 
-def test_failure_during_startup_releases_the_directory_before_started_fails(tmp_path, monkeypatch):
+def test_data_directory_is_unlocked_before_a_startup_failure_is_reported(tmp_path, monkeypatch):
     monkeypatch.setattr("pyetcd.server.server.Server.serve", lambda _: 1 / 0)
 
     async def scene(reactor):
@@ -97,7 +97,7 @@ def test_failure_during_startup_releases_the_directory_before_started_fails(tmp_
 
 @pytest.mark.all
 @pytest.mark.parametrize("mode", [[], ["--nodaemon"]], ids=["daemon", "foreground"])
-def test_twistd_reports_a_refused_start_and_exits(tmp_path, mode):
+def test_twistd_prints_the_configuration_error_and_exits_with_status_1(tmp_path, mode):
     twistd = [sys.executable, "-P", "-c", "from twisted.scripts.twistd import run; run()", *mode, "pyetcd"]
     done = subprocess.run(
         [*twistd, *flags(tmp_path, "--heartbeat-interval=1000")],
@@ -152,7 +152,7 @@ def test_timers_run_in_order_while_the_wall_clock_goes_back(on_select_reactor):
     on_select_reactor(scene, wall_clock=itertools.count(time.time(), -3600).__next__)
 
 
-def test_peer_is_reached_at_the_ipv6_address_of_its_name(on_select_reactor, monkeypatch):
+def test_peer_is_reachable_when_its_host_name_resolves_to_an_ipv6_address(on_select_reactor, monkeypatch):
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError:

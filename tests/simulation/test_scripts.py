@@ -68,7 +68,7 @@ def test_write_has_an_unknown_outcome_if_the_leader_wal_fails_after_replication_
     run_script(f"members 3; {breaks}", tmp_path / "world")
 
 
-def test_joining_member_without_membership_does_not_elect_itself(tmp_path: Path) -> None:
+def test_joining_member_does_not_elect_itself_before_it_has_received_the_member_list(tmp_path: Path) -> None:
     """A WAL with a term and no entries must not be mistaken for that of a single-node cluster."""
     require_raft_extension()
     run_script("members 1; add 2 learner on=1; break-disk 1 on=1", tmp_path / "one")
@@ -116,7 +116,7 @@ def test_member_does_not_campaign_while_installing_snapshot(tmp_path: Path) -> N
     run_script(script, tmp_path / "world")
 
 
-def test_member_compacts_again_after_snapshot_interrupted_its_compaction(tmp_path: Path) -> None:
+def test_member_can_compact_again_after_a_snapshot_install_interrupted_its_compaction(tmp_path: Path) -> None:
     require_raft_extension()
     writes = "; ".join(f"put a {value} on=1" for value in range(150))
     behind = "compact 140 on=1; wait 0.05; isolate 3; " + "; ".join(f"put b {value} on=1" for value in range(10))

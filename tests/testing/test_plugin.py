@@ -143,14 +143,16 @@ def test_option(etcd, request):
 
 @pytest.mark.all
 @pytest.mark.parametrize("given", [(), ("--etcd-endpoint", "a value")])
-def test_project_keeps_its_own_etcd_endpoint_option(tmp_path: Path, given: tuple[str, ...]) -> None:
+def test_plugin_does_not_override_an_etcd_endpoint_option_that_the_project_defines(
+    tmp_path: Path, given: tuple[str, ...]
+) -> None:
     (tmp_path / "conftest.py").write_text(OWN_OPTION)
     source = READ_OWN_OPTION.format(expected=given[1] if given else "the default of the project")
     assert "1 passed" in run(tmp_path, source, *given)
 
 
 @pytest.mark.all
-def test_conftest_that_loads_during_collection_keeps_its_own_option(tmp_path: Path) -> None:
+def test_plugin_does_not_override_an_option_of_a_late_loaded_conftest(tmp_path: Path) -> None:
     (tmp_path / "package").mkdir()
     (tmp_path / "package/conftest.py").write_text(OWN_OPTION)
     (tmp_path / "package/test_inner.py").write_text(READ_OWN_OPTION.format(expected="the default of the project"))
@@ -158,7 +160,7 @@ def test_conftest_that_loads_during_collection_keeps_its_own_option(tmp_path: Pa
 
 
 @pytest.mark.all
-def test_pyetcd_endpoint_option_works_when_the_project_owns_the_short_name(tmp_path: Path) -> None:
+def test_pyetcd_endpoint_option_works_when_the_project_defines_its_own_etcd_endpoint_option(tmp_path: Path) -> None:
     (tmp_path / "conftest.py").write_text(OWN_OPTION)
     with Etcd() as etcd:
         source = f"def test_url(etcd): assert etcd.url == {etcd.url!r}"
@@ -166,7 +168,7 @@ def test_pyetcd_endpoint_option_works_when_the_project_owns_the_short_name(tmp_p
 
 
 @pytest.mark.all
-def test_path_after_etcd_command_option_does_not_hide_the_conftest_of_the_project(tmp_path: Path) -> None:
+def test_project_conftest_is_still_loaded_when_the_etcd_command_option_is_followed_by_a_path(tmp_path: Path) -> None:
     (tmp_path / "conftest.py").write_text(OWN_OPTION)
     options = ("--rootdir=.", "--etcd-command", sys.executable, "--etcd-endpoint=a value")
     assert "1 passed" in run(tmp_path, READ_OWN_OPTION.format(expected="a value"), *options)

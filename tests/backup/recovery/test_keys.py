@@ -40,7 +40,7 @@ def stored(client):
         (["--overwrite"], ["overwrite", "create", "unchanged"], {b"/a/changed": b"1", b"/a/deleted": b"1"}),
     ],
 )
-def test_missing_keys_are_created_and_newer_values_are_replaced_only_on_request(
+def test_recovery_creates_missing_keys_and_replaces_newer_values_only_on_request(
     server, tmp_path, capsys, flags, actions, expected
 ):
     recording, client = Recording(Source(), tmp_path / "archive"), Client(server.endpoint)
@@ -55,7 +55,7 @@ def test_missing_keys_are_created_and_newer_values_are_replaced_only_on_request(
     assert stored(client) == expected | untouched
 
 
-def test_key_that_another_client_writes_during_the_recovery_keeps_that_value(server, target, monkeypatch):
+def test_recovery_does_not_overwrite_a_value_that_another_client_writes_concurrently(server, target, monkeypatch):
     client, read = Client(server.endpoint), target.range
     monkeypatch.setattr(target, "range", lambda request: (read(request), client.put(b"key", b"concurrent"))[0])
     (outcome,) = KeyRecovery(target, {}, overwrite=True).run([KeyValue(key=b"key", value=b"old")])
@@ -63,7 +63,9 @@ def test_key_that_another_client_writes_during_the_recovery_keeps_that_value(ser
 
 
 @pytest.mark.parametrize(("leased_keys", "ttls"), [("skip", []), ("permanent", [0, 0]), ("new-lease", [900, 900])])
-def test_key_keeps_an_existing_lease_and_follows_the_option_for_an_expired_lease(server, target, leased_keys, ttls):
+def test_recovered_key_keeps_a_live_lease_and_the_leased_keys_option_controls_expired_leases(
+    server, target, leased_keys, ttls
+):
     client = Client(server.endpoint)
     existing = client.grant(600)
     keys = [KeyValue(key=b"a", lease=existing), KeyValue(key=b"b", lease=5), KeyValue(key=b"c", lease=5)]

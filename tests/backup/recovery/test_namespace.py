@@ -137,7 +137,7 @@ def test_decoded_objects_equal_the_json_from_the_api_server(cluster):
     assert {"ClusterRole", "FlowSchema", "Job", "Service", "ServiceAccount"} <= kinds
 
 
-def test_deleted_namespace_and_definition_are_recovered_with_one_command(cluster):
+def test_deleted_namespace_and_custom_resource_definition_are_recovered_with_one_command(cluster):
     before = {each: cluster.api.get(each) for each in COMPARED}
     revision = cluster.archived_revision()
     cluster.kubectl("delete namespace shop")
@@ -165,7 +165,7 @@ def test_deleted_namespace_and_definition_are_recovered_with_one_command(cluster
     assert len(cluster.list("jobs")) == 1
 
 
-def test_changed_object_is_replaced_only_with_overwrite(cluster):
+def test_recovery_replaces_a_changed_object_only_with_the_overwrite_option(cluster):
     revision = cluster.archived_revision()
     cluster.api.patch(SETTINGS, {"data": {"color": "red"}})
     flags = ["--namespace=shop", "--kind=configmap", "--name=settings", cluster.encryption]
@@ -174,7 +174,7 @@ def test_changed_object_is_replaced_only_with_overwrite(cluster):
         assert cluster.api.get(SETTINGS)["data"]["color"] == color
 
 
-def test_interrupted_recovery_links_the_owner_when_it_runs_again(cluster):
+def test_rerunning_an_interrupted_recovery_restores_the_owner_references(cluster):
     owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "settings", "uid": "earlier"}
     metadata = {"name": "interrupted", "namespace": "shop", "uid": "old", "ownerReferences": [owner]}
     archived = ArchivedObject({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})
@@ -196,7 +196,7 @@ def test_service_whose_addresses_are_taken_gets_new_addresses(cluster):
 @pytest.mark.parametrize(
     ("volume", "action", "detail"), [("gone", "create", "new, empty"), ("data", "fail", "another")]
 )
-def test_claim_never_takes_a_volume_that_is_gone_or_in_use(cluster, volume, action, detail):
+def test_recovered_persistent_volume_claim_is_never_bound_to_a_missing_or_used_volume(cluster, volume, action, detail):
     claim = cluster.api.get(CLAIM)
     fields = {**claim, "metadata": {"name": f"for-{volume}", "namespace": "shop"}}
     fields["spec"] = {**claim["spec"], "volumeName": volume}

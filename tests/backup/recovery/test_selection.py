@@ -47,7 +47,7 @@ def select(query, **options):
     return {each.id.name: each for each in in_creation_order(selector_for(query, **options).select(query))}
 
 
-def test_namespace_selects_prerequisites_first_and_dependents_before_their_owners():
+def test_namespace_recovery_orders_prerequisites_first_and_dependents_before_their_owners():
     assert list(select(ObjectQuery("shop"))) == [
         *("widgets.example.com", "shop", "disk", "data"),
         *("web-1-a", "web-1", "web", "w", "limit"),
@@ -55,7 +55,7 @@ def test_namespace_selects_prerequisites_first_and_dependents_before_their_owner
 
 
 @pytest.mark.parametrize("kind", ["Deployment", "deployment", "deployments", "deployments.apps"])
-def test_kind_and_name_select_the_object_with_its_dependents_and_its_namespace(kind):
+def test_selecting_an_object_by_kind_and_name_includes_its_dependents_and_its_namespace(kind):
     assert list(select(ObjectQuery("shop", kind, "web"))) == ["shop", "web-1-a", "web-1", "web"]
 
 
@@ -86,7 +86,7 @@ def test_object_that_cannot_be_decoded_is_reported_with_the_reason(value, reason
     assert reason in selector.unreadable["/registry/secrets/shop/password"]
 
 
-def test_stored_definition_is_converted_to_the_version_that_is_served():
+def test_stored_custom_resource_definition_is_converted_to_the_served_api_version():
     manifest = to_manifest(select(ObjectQuery("shop"))["widgets.example.com"])
     assert manifest["apiVersion"] == "apiextensions.k8s.io/v1"
     assert manifest["spec"]["versions"] == [
@@ -101,12 +101,12 @@ def test_manifest_has_no_server_assigned_fields_and_keeps_only_the_status_of_cus
     assert to_manifest(objects["w"])["status"] == {"size": 1}
 
 
-def test_finished_job_and_pod_of_a_workload_are_skipped():
+def test_recovery_skips_finished_jobs_and_pods_that_belong_to_a_workload():
     status = {"conditions": [{"type": "Complete", "status": "True"}]}
     objects = select(ObjectQuery("shop"), more={"jobs/shop/j": as_json("batch/v1", "Job", "j", "shop", status=status)})
     assert [name for name, each in objects.items() if skip_reason(each, {})] == ["web-1-a", "j"]
 
 
-def test_observed_generation_is_current_only_if_it_was_current_in_the_archive():
+def test_recovered_observed_generation_is_up_to_date_only_if_it_was_up_to_date_in_the_archive():
     status = {"observedGeneration": 7, "conditions": [{"observedGeneration": 6}]}
     assert with_generation(status, 7, 1) == {"observedGeneration": 1, "conditions": [{"observedGeneration": 0}]}

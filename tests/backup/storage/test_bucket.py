@@ -126,7 +126,7 @@ def test_lock_is_acquired_even_if_the_first_write_to_the_bucket_fails(
     assert gateway.done[fault] == 1 and b'"first"' in objects.get("lock")[0]
 
 
-def test_store_without_conditional_writes_is_rejected(objects: Objects, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_object_store_without_conditional_writes_is_rejected(objects: Objects, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(objects, "swap", lambda name, data, _: not objects.put(name, data))
     with pytest.raises(BackupError, match="ignores conditional writes"):
         acquired(objects, "first")

@@ -90,7 +90,9 @@ def store(monkeypatch: pytest.MonkeyPatch) -> Iterator[Store]:
 
 
 @pytest.mark.parametrize("quirk", ["", "unquoted ETags", "Object Lock", "rate limit"])
-def test_lock_is_acquired_renewed_and_released(store: Store, quirk: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_bucket_lock_is_acquired_renewed_and_released(
+    store: Store, quirk: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     store.quirk = quirk
     monkeypatch.setattr(locks, "SECONDS", 1e-6)
     lock = BucketLock(Objects(URL), "first", pytest.fail)
@@ -101,13 +103,13 @@ def test_lock_is_acquired_renewed_and_released(store: Store, quirk: str, monkeyp
     assert b'"second"' in store.objects["/bucket/prefix/lock"]
 
 
-def test_store_that_rejects_every_renewal_is_rejected_at_startup(store: Store) -> None:
+def test_bucket_lock_cannot_be_acquired_if_the_object_store_rejects_conditional_writes(store: Store) -> None:
     store.quirk = "no If-Match"
     with pytest.raises(BackupError, match="rejects conditional writes"):
         BucketLock(Objects(URL), "first", print).acquire()
 
 
-def test_error_includes_the_message_of_the_store(store: Store) -> None:
+def test_upload_error_includes_the_message_from_the_object_store(store: Store) -> None:
     store.quirk = "read-only"
     with pytest.raises(OSError, match="AccessDenied: The bucket is over its quota & read-only"):
         Objects(URL).put("file", b"")
@@ -123,7 +125,7 @@ def test_error_includes_the_message_of_the_store(store: Store) -> None:
         ("AWS_REGION", "us-east-1\r"),
     ],
 )
-def test_invalid_setting_is_named_without_its_value(
+def test_error_for_an_invalid_storage_variable_shows_its_name_but_not_its_value(
     store: Store, name: str, value: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv(name, value)

@@ -76,7 +76,7 @@ def test_learner_can_join_when_it_fills_the_last_learner_slot(join: Join) -> Non
     assert join({"/members": [A, B | {"isLearner": True}]}).own_id == 2
 
 
-def test_member_one_release_below_the_cluster_joins_during_a_downgrade(join: Join) -> None:
+def test_member_one_minor_version_older_than_the_cluster_can_join_during_a_downgrade(join: Join) -> None:
     assert join({"/version": {"etcdcluster": "3.8.0"}, "/downgrade/enabled": True}).own_id == 2
 
 
