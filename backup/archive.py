@@ -26,11 +26,10 @@ CHUNK_BYTES = 1 << 20
 
 
 class Archive:
-    """The files of an archive, as listed when this object is created.
+    """A read-only view of the files that an archive had when this object was created.
 
-    ``problems`` describes damage to the idle marker or the manifest. A restore does not need these two files.
-
-    Raises ArchiveMismatch, CorruptArchive or OSError.
+    ``problems`` describes any damage to the manifest or to the idle marker, which records until when the source had no
+    changes. A restore does not need these two files. Raises ArchiveMismatch, CorruptArchive or OSError.
     """
 
     def __init__(self, storage: Storage) -> None:
@@ -41,7 +40,10 @@ class Archive:
             self._list()
 
     def _list(self) -> None:
-        """Read the two JSON files first, so that the listing includes every file that they refer to."""
+        """List the archive's files.
+
+        The manifest and the idle marker are read first, so that the listing includes every file that they refer to.
+        """
         self.problems: list[str] = []
         idle_marker, has_manifest = self._read_idle_marker()
         manifest = self._read_manifest(has_manifest)
@@ -51,7 +53,10 @@ class Archive:
         self.timeline = Timeline(self.sizes, idle_marker, manifest)
 
     def _read_idle_marker(self) -> tuple[IdleMarker | None, bool]:
-        """Return the idle marker, and whether it comes from a version that also writes a manifest."""
+        """Return the idle marker, and whether the pyetcd version that wrote the marker also writes a manifest.
+
+        The idle marker records until when the source had no changes.
+        """
         try:
             fields = decode_json(self.storage.read(LATEST), self.path_of(LATEST), set(IdleMarker._fields))
             return IdleMarker(*(int(fields[name]) for name in IdleMarker._fields)), CHECKSUM in fields
@@ -87,7 +92,7 @@ class Archive:
             yield path, block
 
     def read_verified(self, changes: ChangeFile) -> bytes:
-        """Return the contents of a change file after checking all its blocks. Raises like ``blocks``."""
+        """Return the contents of a change file after checking all its blocks. Raises the same errors as ``blocks``."""
         data = self.storage.read(changes.name)
         for _ in decode_file(data, changes, self.path_of(changes.name)):
             pass
@@ -95,7 +100,10 @@ class Archive:
 
     @contextmanager
     def snapshot(self, base: BaseSnapshot) -> Iterator[Path]:
-        """Yield a local path of a snapshot after checking its SHA-256 checksum. Raises like ``blocks``."""
+        """Yield a local path of a snapshot after checking its SHA-256 checksum.
+
+        Raises the same errors as ``blocks``.
+        """
         with self.storage.opened(base.name) as path:
             if not _has_valid_digest(path):
                 raise CorruptArchive(
@@ -104,7 +112,7 @@ class Archive:
             yield path
 
     def verify(self, file: BaseSnapshot | ChangeFile) -> None:
-        """Read a file and check its checksums. Raises like ``blocks``."""
+        """Read a file and check its checksums. Raises the same errors as ``blocks``."""
         if isinstance(file, ChangeFile):
             self.read_verified(file)
         else:

@@ -77,7 +77,10 @@ def decode_file(data: bytes, file: ChangeFile, name: str) -> Iterator[tuple[int,
         offset, reached, end_of_blocks = end, max(reached, block.last), (block.last, *block.marked_at[-1:])
         yield end, block
     if end_of_blocks != (file.last, file.until):
-        raise CorruptArchive(f"{name} is corrupt at offset {offset}: the file does not end where its name says")
+        raise CorruptArchive(
+            f"{name} is corrupt at offset {offset}: the file does not end at the revision and time that its name "
+            "specifies"
+        )
 
 
 def decode_block(data: bytes, name: str, offset: int) -> ArchiveBlock:

@@ -54,8 +54,9 @@ class BaseSnapshot(NamedTuple):
 class ChangeFile(NamedTuple):
     """An archive file with the changes of revisions ``first`` to ``last``, or with no changes if ``last < first``.
 
-    At time ``since``, the source had not reached ``first``. At time ``until``, it had not passed ``last``. If ``late``
-    is true, the changes arrived long after they were written, so their revisions are known but their times are not.
+    At the time ``since``, the source had not reached revision ``first``. At the time ``until``, the source had not
+    passed revision ``last``. If ``late`` is true, the backup received the changes long after they were written, so the
+    times of the changes are unknown.
     """
 
     history: int

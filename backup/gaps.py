@@ -37,7 +37,8 @@ CAUSES = {
 class Gap(NamedTuple):
     """A period for which the archive cannot restore a point in time.
 
-    Revisions ``first`` to ``last`` of ``history`` are lost. If ``last`` is less than ``first``, only times are unknown.
+    Revisions ``first`` to ``last`` of the timeline number ``history`` are lost. If ``last`` is less than ``first``, no
+    revision is lost, but the times of the changes in this period are unknown.
     """
 
     since: int
@@ -55,7 +56,7 @@ class Gap(NamedTuple):
 
     @property
     def is_damage(self) -> bool:
-        """Whether the archive once had the data of this gap."""
+        """Whether the gap was caused by the loss of a file, as opposed to data that the backup never received."""
         return self.kind in (GapKind.MISSING_CHANGES, GapKind.MISSING_SNAPSHOT)
 
 
@@ -78,7 +79,10 @@ def find_gaps(timeline: Timeline) -> list[Gap]:
 
 
 def _next_mark(run: list[ChangeFile], start: int) -> int:
-    """Return the first time at which a file ends, after the start time of the file at position ``start``."""
+    """Return the earliest end time of a file in ``run`` that is later than the start time of ``run[start]``.
+
+    If there is no such file, return that start time.
+    """
     since = run[start].since
     return next((run[at].until for at in range(start, len(run)) if run[at].until > since), since)
 
@@ -121,7 +125,7 @@ def _between(timeline: Timeline, breaks: list[Gap], before: RestorableRange, aft
 
 
 def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableRange]) -> Iterator[Gap]:
-    """Yield the gaps before the first and after the last restorable range of each history."""
+    """Yield the gaps before the first and after the last restorable range of each timeline."""
     spans = [*timeline.stored_revisions, *timeline.losses.revisions]
     for history in sorted({each.history for each in spans}):
         first = min(each.first for each in spans if each.history == history)
@@ -138,7 +142,7 @@ def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableR
 
 
 def _damage(timeline: Timeline, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
-    """Return the kind of file whose loss explains why these revisions cannot be restored, or None."""
+    """Return the kind of gap if a lost file explains why these revisions cannot be restored, and otherwise None."""
     missing = [(each.history, each.first, each.last) for each in breaks if each.is_damage]
     if any(own == history and low <= last and high >= first for own, low, high in missing + timeline.losses.revisions):
         return GapKind.MISSING_CHANGES

@@ -19,7 +19,10 @@ FOREVER = sys.maxsize
 
 
 class KeyChange(NamedTuple):
-    """A change to a key. ``moment`` is the time of the change, or 0 if only a snapshot has the change."""
+    """An archived change to a key.
+
+    ``moment`` is the time of the change. It is 0 if the change was found only in a snapshot, which records no times.
+    """
 
     history: int
     revision: int
@@ -29,7 +32,7 @@ class KeyChange(NamedTuple):
 
 
 class HistoryQuery(NamedTuple):
-    """Selects changes by key, by time and by type."""
+    """A query that selects archived changes by key, by time and by type."""
 
     keys: KeySelector = KeySelector()
     since: int = 0
@@ -69,10 +72,10 @@ class HistoryReader:
         return None
 
     def _in_time_range(self, query: HistoryQuery) -> list[Segment]:
-        """Return the segments that can have changes in the query's time range.
+        """Return the segments (revision ranges of archive files) that can have changes in the query's time range.
 
-        A change can arrive after the end time in its file's name. Therefore, the files just before the range are
-        read until a file ends with a change that is too old.
+        A change can arrive after the end time in its file's name. The files just before the range are therefore checked
+        too, back to the first file whose last change is older than the range.
         """
         chosen: list[Segment] = []
         history, is_too_old = 0, False

@@ -27,7 +27,7 @@ from .file_names import BaseSnapshot, ChangeFile
 INDEX_PREFIX = "keys_"
 INDEX_HEADER = b"pyetcd keys 1\n"
 DELETED = -1
-"""The size that marks a deletion."""
+"""The special value size with which an index marks a deletion."""
 SEPARATOR = b"\0"
 COLUMNS = 4
 
@@ -48,9 +48,11 @@ class KeySelector(NamedTuple):
 
 
 class KeyIndex:
-    """The changes of one file in order, as columns. A change is identified by its position in the columns.
+    """The index of one archive file, which lists the file's changes in order.
 
-    ``data`` is the contents of an index file, and ``path`` is its location. Raises CorruptArchive.
+    Each attribute of the changes, such as the key or the revision, is stored in its own sequence. A change has the same
+    position in every sequence. ``data`` is the contents of an index file, and ``path`` is its location. Raises
+    CorruptArchive.
     """
 
     def __init__(self, data: bytes, path: str) -> None:
@@ -113,7 +115,10 @@ class KeyIndex:
         return slice(bisect_left(self.revisions, first), bisect_right(self.revisions, last))
 
     def blocks(self, archive: Archive, revisions: Iterable[int]) -> Iterator[ArchiveBlock]:
-        """Read only the blocks of the change file that contain these revisions. Raises like ``Archive.blocks``."""
+        """Read only the blocks of the change file that contain these revisions.
+
+        Raises the same errors as ``Archive.blocks``.
+        """
         name, _, last_revisions, ends = self._fields
         for number in sorted({bisect_left(last_revisions, revision) for revision in revisions}):
             start = ends[number - 1] if number else len(FILE_HEADER)
@@ -139,7 +144,7 @@ def read_index(archive: Archive, file: BaseSnapshot | ChangeFile) -> KeyIndex | 
 
 
 def build_index(archive: Archive, file: BaseSnapshot | ChangeFile, rows: Rows) -> KeyIndex:
-    """Read an entire file and return its index. Raises like ``Archive.blocks``."""
+    """Read an entire file and return its index. Raises the same errors as ``Archive.blocks``."""
     path, entries, blocks = archive.path_of(file.name), list[Entry](), list[tuple[int, int]]()
     if isinstance(file, BaseSnapshot):
         with archive.snapshot(file) as snapshot:

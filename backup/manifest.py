@@ -12,7 +12,7 @@ MANIFEST = "manifest.json"
 
 
 class RevisionSpan(NamedTuple):
-    """The revisions from ``first`` to ``last`` of one history."""
+    """The revisions from ``first`` to ``last`` of the timeline number ``history``."""
 
     history: int
     first: int
@@ -32,7 +32,7 @@ class Manifest(NamedTuple):
 
     Attributes:
         revisions: The revisions that were stored in change files.
-        files: The names of the files whose loss leaves no hole in the revisions, such as snapshots.
+        files: The names of the files whose loss cannot be detected from missing revisions, such as snapshots.
         is_stopped: Whether the backup process shut down cleanly. Otherwise, the manifest in a copy of the archive can
             be newer than the other files of the copy.
         source: The last known position of the source cluster.

@@ -22,8 +22,9 @@ from .times import format_time
 class Leases:
     """The lease information that was recorded after the base snapshot.
 
-    ``seconds`` maps lease IDs to granted TTLs, including those of ended leases. ``living`` holds the IDs of live
-    leases. If ``are_all`` is true, no other leases were live.
+    ``seconds`` maps lease IDs to granted TTLs, and includes leases that have expired or were revoked. ``living`` holds
+    the IDs of the leases that still exist. If ``are_all`` is true, ``living`` is the complete list, so it replaces the
+    leases in the base snapshot.
     """
 
     seconds: dict[int, int] = field(default_factory=dict)
@@ -83,9 +84,10 @@ class RestorePoint:
 def open_with_fallback(
     archive: Archive, wanted: ResolvedRevision, warn: Callable[[str], object]
 ) -> Iterator[RestorePoint]:
-    """Open a restore point, and use another snapshot if a file of the best plan is corrupt.
+    """Open a restore point, and fall back to another snapshot if the preferred snapshot or its changes are corrupt.
 
-    ``warn`` receives a message if the best snapshot is not used. Raises NotRestorable, and like ``open_restore_point``.
+    ``warn`` is called with a message if the preferred snapshot is not used. Raises NotRestorable, and the same errors
+    as ``open_restore_point``.
     """
     timeline = archive.timeline
     best, damage = timeline.plan_restore(*wanted), list[CorruptArchive]()
@@ -139,7 +141,10 @@ def open_restore_point(archive: Archive, plan: RestorePlan, moment: int = 0) -> 
 
 
 def _blocks(archive: Archive, plan: RestorePlan) -> Iterator[tuple[str, ArchiveBlock]]:
-    """Yield the blocks from the base snapshot up to the revision, plus one more block."""
+    """Yield the blocks of changes from the base snapshot up to the plan's revision, plus one more block.
+
+    The extra block can contain the TTL of a lease that was granted just before that revision.
+    """
     has_reached_revision = False
     for changes in plan.changes:
         try:

@@ -1,9 +1,11 @@
 """Resolve a point in time to the revision that was current at that time.
 
-There are two sources of information. A mark records the source's revision, which is polled about once a second. An
-arrival records when a change was received, which is shortly after the write, or much later if the backup was not
-running. A change therefore happened between the last mark that lacks it and its arrival. If those two times are far
-apart, the state between them is unknown.
+The archive has two kinds of timing information. A mark records the source's revision at a point in time, and is polled
+about once a second. An arrival records when the backup received a change. The arrival is shortly after the write, or
+much later if the backup was not running.
+
+A change therefore happened after the last mark with a lower revision, and before the arrival of the change. If those
+two times are far apart, the revision at any time between them is unknown.
 """
 
 from __future__ import annotations
@@ -25,9 +27,9 @@ MAX_ARRIVAL_DELAY_MILLISECONDS = 10_000
 
 
 class RevisionTimestamp(NamedTuple):
-    """The source cluster's revision at a point in time.
+    """A revision of the source cluster, and a time at which the cluster had reached that revision.
 
-    If the time is that at which a change arrived, the source may already have been at a later revision.
+    If the time is the arrival time of a change, the source may already have been at a later revision.
     """
 
     moment: int
@@ -35,9 +37,9 @@ class RevisionTimestamp(NamedTuple):
 
 
 class ResolvedRevision(NamedTuple):
-    """A revision to restore, with the number of its history and a time at which the revision was current.
+    """A revision to restore, with its timeline number and a time at which the revision was current.
 
-    A history of 0 means the newest history that has the revision, and a time of 0 means any time.
+    A timeline number of 0 selects the newest timeline that has the revision. A time of 0 means any time.
     """
 
     revision: int
@@ -48,7 +50,7 @@ class ResolvedRevision(NamedTuple):
 class TimeIndex:
     """Maps times to revisions, using the polled revisions (marks) and the arrival times in a few change files.
 
-    Revisions below ``lost`` are missing before these files.
+    If ``lost`` is set, these files follow a gap, and the revisions just below ``lost`` are missing from the archive.
     """
 
     def __init__(self, marks: list[RevisionTimestamp], arrivals: list[RevisionTimestamp], lost: int) -> None:
@@ -79,7 +81,7 @@ class TimeIndex:
 
 
 class _History(NamedTuple):
-    """The change files of one history, and the period that they cover."""
+    """The change files of one timeline, and the period that they cover."""
 
     files: list[ChangeFile]
     since: int
@@ -106,10 +108,10 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
 
 
 def _history_at(archive: Archive, timestamp: int) -> _History:
-    """Return the history that was recorded at a time. Raises NotRestorable.
+    """Return the timeline that was being recorded at ``timestamp``. Raises NotRestorable.
 
-    After the clock was set back, several histories can cover the time. The newest history is used only if the earlier
-    histories did not observe the source at that time.
+    After the clock was set back, several timelines can cover the same time. The newest timeline is then used only if
+    the backup was not polling the source at that time in an earlier timeline.
     """
     timeline = archive.timeline
     groups = [list(files) for _, files in groupby(timeline.changes, key=lambda each: each.history)]
@@ -198,7 +200,7 @@ def read_arrivals(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
 
 
 def is_late(block: ArchiveBlock) -> bool:
-    """Return whether the time of any change is unknown, because it arrived long after the last poll before it."""
+    """Return whether a change in the block arrived so long after the preceding poll that its time is unknown."""
     marks, known, newest = read_marks([block]), block.first - 1, 0
     for timestamp, revision in read_arrivals([block]):
         while newest + 1 < len(marks) and marks[newest + 1].revision <= known:

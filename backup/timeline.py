@@ -13,7 +13,10 @@ from .manifest import Manifest, RevisionSpan, difference
 
 
 class IdleMarker(NamedTuple):
-    """Records that the source cluster was still at ``revision`` at time ``until``. No change file covers idle time."""
+    """A record that the source cluster was still at ``revision`` at the time ``until``.
+
+    The record is necessary because no change files are written while the source has no changes.
+    """
 
     history: int
     revision: int
@@ -28,7 +31,9 @@ class RestorePlan(NamedTuple):
     revision: int
 
     def needs(self, file: ChangeFile) -> bool:
-        """Return whether a change file has changes or leases from between the snapshot and the revision."""
+        """Return whether this restore needs a change file, because the file has changes or leases in the restored
+        range.
+        """
         base = self.base
         is_before = file.last < base.revision or (file.last == base.revision and file.until <= base.moment)
         is_after = min(file.first, file.last) > self.revision or self.revision < base.revision
@@ -73,7 +78,7 @@ class Timeline:
 
     @property
     def history(self) -> int:
-        """The number of the newest revision history, or 0 if the archive is empty.
+        """The number of the newest history (called a timeline in messages), or 0 if the archive is empty.
 
         A new history starts whenever the source cluster is restored from an older backup or the clock is changed.
         """
@@ -119,7 +124,11 @@ class Timeline:
 
     @cached_property
     def losses(self) -> Losses:
-        """The absent files, except those that a copy of a running backup can lack because they are new."""
+        """The revisions and files that are listed in the manifest and have been lost from the archive.
+
+        A copy that was made while the backup was running can lack the newest files, so those files do not count as
+        lost.
+        """
         absent, last = self.absent, self.last
         if self.manifest.is_stopped or last is None:
             return absent
@@ -160,9 +169,10 @@ class Timeline:
         return self.history
 
     def plan_restore(self, revision: int, history: int = 0, moment: int = 0) -> RestorePlan:
-        """Return the best plan for restoring a revision of the given history, or else of ``history_of(revision)``.
+        """Return the best plan for restoring a revision. Raises NotRestorable.
 
-        If ``moment`` is set, users and roles are restored as of that time. Raises NotRestorable.
+        ``history`` is the timeline number, which defaults to ``history_of(revision)``. If the time ``moment`` is set,
+        users and roles are restored as of that time.
         """
         history = history or self.history_of(revision)
         if plan := next(self.plans(revision, history, moment), None):
@@ -170,9 +180,10 @@ class Timeline:
         raise NotRestorable(f"revision {revision} is not in the archive: {self._describe_nearest(revision, history)}")
 
     def plans(self, revision: int, history: int, moment: int = 0) -> Iterator[RestorePlan]:
-        """Yield every way to restore a revision, best first.
+        """Yield every plan that can restore a revision, best first.
 
-        Earlier snapshots come first, and then the later snapshots that still contain the revision.
+        Plans that start from a snapshot before the revision come first. They are followed by plans that use a later
+        snapshot whose history still contains the revision.
         """
         bases = [base for base in self.bases if base.history == history]
         before = [base for base in bases if base.revision <= revision]
@@ -245,7 +256,7 @@ class Timeline:
 def _runs(changes: list[ChangeFile]) -> list[list[ChangeFile]]:
     """Split change files into sequences without missing revisions.
 
-    Files can overlap if an upload from a replaced writer arrived late.
+    Files can overlap if a backup process finished an upload after another process had taken over the archive.
     """
     runs: list[list[ChangeFile]] = []
     for each in changes:

@@ -53,7 +53,7 @@ def parse_duration(text: str) -> int | None:
 
 
 def next_second(timestamp: int) -> int:
-    """Round a time up to a whole second, because users do not type milliseconds."""
+    """Round a time up to a whole second, so that a user can enter the result without milliseconds."""
     return -(-timestamp // 1000) * 1000
 
 

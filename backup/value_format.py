@@ -16,7 +16,7 @@ from .kubernetes.protobuf_objects import MAGIC, decode_object
 
 _SECRETS = re.compile(rb"^/?[^/]+/secrets/|/secrets/[^/]+/[^/]+$")
 """Matches the key of a Kubernetes Secret, which is PREFIX/secrets/NAMESPACE/NAME for any ``--etcd-prefix``."""
-HIDDEN = "(a Secret: --show-secrets shows it)"
+HIDDEN = "(a Secret: pass --show-secrets to show the value)"
 CONTEXT_LINES = 3
 """The number of context lines before and after each difference."""
 COMPARED_LINES = 3000

@@ -13,7 +13,8 @@ WEBHOOKS = "MutatingAdmissionWebhook,ValidatingAdmissionWebhook"
 class IsolatedAPIServer(KubeAPIServer):
     """A Kubernetes API server whose network access is limited to its own etcd server.
 
-    The webhooks, aggregated APIs and nodes in its data may still be live.
+    The isolation is necessary because the restored data refers to webhooks, aggregated APIs and nodes that may still be
+    in production use.
     """
 
     def __init__(self, etcd_url: str, program: str, flags: Sequence[str]) -> None:

@@ -13,7 +13,7 @@ LINE_WIDTH = 1 << 30
 
 
 class _Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[misc]
-    """Writes strings with several lines as literal blocks."""
+    """A YAML dumper that writes multiline strings as literal blocks."""
 
 
 def _represent_string(dumper: yaml.SafeDumper, text: str) -> yaml.ScalarNode:

@@ -93,7 +93,10 @@ class _Decoder:
         return self.message(_schemas()["messages"][kind], raw, path)
 
     def _add_unknown(self, result: Object, name: str, raw: Any, path: tuple[str, ...]) -> None:
-        """Record a field that a newer version added. Kubernetes also stores unset fields, which are ignored."""
+        """Record a protobuf field that the schemas do not describe, because a newer Kubernetes version added it.
+
+        Kubernetes also encodes fields that are not set, and such fields are ignored.
+        """
         if not raw:
             return
         self.unknown.append(".".join((*path, name)))

@@ -25,9 +25,10 @@ IDLE_FACTOR = 100
 
 
 class Auditor:
-    """Lists the archive on one thread, and verifies the files of the newest revision on another thread.
+    """Checks in the background that the archive can still restore its newest revision.
 
-    ``storage`` is the archive itself, and ``spool`` holds the files that are not uploaded yet.
+    One thread looks for missing files, and another thread verifies the checksums of the files that the newest revision
+    needs. ``storage`` is the archive itself, and ``spool`` holds the files that are not uploaded yet.
     """
 
     def __init__(self, storage: Storage, spool: Spool | None, recorder: Recorder) -> None:
@@ -81,7 +82,7 @@ class Auditor:
         self._has_verified = True
 
     def _list(self) -> Timeline:
-        """Return the timeline of the archive and the spool, as if the corrupt files were missing."""
+        """Return the ``Timeline`` of the files in the archive and the upload queue, leaving out corrupt files."""
         recorder = self._recorder
         queued = self._spool.local.waiting() if self._spool else {}  # This order cannot miss a file in transit.
         try:
@@ -118,7 +119,7 @@ def _can_restore(timeline: Timeline, base: BaseSnapshot, written: ChangeFile | N
 
 
 class _Paced(Supervised):
-    """Repeats a step with a pause that grows with the duration of the step."""
+    """A repeated task that pauses between runs, and pauses longer after a slow run to limit its CPU usage."""
 
     def __init__(self, name: str, step: Callable[[], object], recorder: Recorder, least: float, most: float) -> None:
         super().__init__(name, step, recorder.errors)

@@ -81,13 +81,16 @@ class ChangeBuffer:
             self._earlier, self._has_all_recent = [], False
 
     def remember_earlier(self, events: Iterable[Event], last: int) -> None:
-        """Remember the newest changes of a snapshot up to revision ``last``, which this buffer has already reached."""
+        """Remember changes from a snapshot, so that they can later be used to recognize the source cluster.
+
+        Only the ``events`` up to revision ``last`` are kept. This buffer must already have reached that revision.
+        """
         with self.changed:
             if self._has_all_recent:
                 self._earlier = [each for each in events if each.kv.mod_revision <= last]
 
     def recent_changes(self) -> list[Event]:
-        """Return the last few changes that are known, oldest first."""
+        """Return the most recent changes that were received or read from a snapshot, oldest first."""
         with self.changed:
             earlier, bodies = self._earlier, b"".join(self._recent)
         events = list(rpc.WatchResponse.FromString(bodies).events[-RECENT_CHANGES:])
@@ -95,9 +98,10 @@ class ChangeBuffer:
         return [*(each for each in earlier if each.kv.mod_revision < first), *events][-RECENT_CHANGES:]
 
     def ends_with(self, events: Iterable[Any]) -> bool:
-        """Return whether ``events`` match the buffered events of the last revision, as far as both are known.
+        """Return whether ``events`` is consistent with the buffered events of the last revision.
 
-        ``events`` may be a subsequence, because a compaction at that revision can drop events at the source.
+        ``events`` may lack some of the buffered events, because a compaction at that revision can drop events at the
+        source.
         """
         known = rpc.WatchResponse.FromString(self._recent[-1] if self._recent else b"").events
         buffered = [event for event in known if event.kv.mod_revision == self.last]
@@ -136,7 +140,7 @@ class ChangeBuffer:
 
     @property
     def safe_until(self) -> RevisionTimestamp:
-        """The newest mark (a time and the source's revision at that time) up to which all changes have arrived."""
+        """The latest polled time up to which all changes have arrived, and the source's revision at that time."""
         with self.changed:
             return max((each for each in self._marks if each.revision <= self.last), default=self.opening)
 

@@ -20,7 +20,10 @@ EVERYTHING = b"\0"
 
 
 class WatchCompacted(Exception):
-    """The source has compacted revisions that were not received yet. ``compacted`` is its oldest remaining revision."""
+    """The source has compacted revisions that the backup has not received.
+
+    ``compacted`` is the oldest revision that the source still has.
+    """
 
     def __init__(self, compacted: int) -> None:
         super().__init__(f"the source cluster has compacted its history up to revision {compacted}")
@@ -85,10 +88,11 @@ class ChangeStream:
                 self._call.cancel()
 
     def _watch(self, endpoint: str) -> None:
-        """Process the responses of one watch.
+        """Open one watch at ``endpoint``, and process its responses.
 
-        The watch starts at the last received revision and not after it. If that revision is compacted, the next
-        revision may be incomplete.
+        The watch starts at the last received revision instead of the next revision. A compaction at the next revision
+        could remove events from that revision without an error. Starting one revision earlier makes the source report
+        such a compaction.
         """
         self._is_known_complete, self._partial_events = True, []
         create = rpc.WatchCreateRequest(

@@ -1,4 +1,4 @@
-"""The clock that dates changes. It does not follow a jump of the system clock until the jump has proved lasting."""
+"""The clock that timestamps archived changes. It ignores a jump of the system clock unless the jump persists."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from .. import times
 TOLERANCE_MILLISECONDS = 2000
 """Corrections of the system clock up to this size are followed immediately."""
 FORWARD_HOLD_MILLISECONDS, BACKWARD_HOLD_MILLISECONDS = 60_000, 5000
-"""How long a jump must last. The second value is small, because changes are dated in the future in the meantime."""
+"""How long a forward and a backward jump must persist. A backward jump is accepted sooner, to avoid future times."""
 
 
 class RecordingClock:
@@ -33,7 +33,10 @@ class RecordingClock:
             self._jump_is_lasting_at: int | None = None
 
     def continue_from(self, timestamp: int) -> bool:
-        """Return no times before ``timestamp``. Return False instead if the system clock is far behind that time."""
+        """Make sure that this clock never returns a time before ``timestamp``, and return True.
+
+        If ``timestamp`` is far ahead of this clock, change nothing and return False.
+        """
         if timestamp > self() + TOLERANCE_MILLISECONDS:
             return False
         with self._lock:
@@ -58,6 +61,6 @@ class RecordingClock:
 
     @property
     def was_changed(self) -> bool:
-        """Whether a jump of the system clock has lasted long enough to be believed."""
+        """Whether a jump of the system clock has persisted long enough to be treated as a permanent change."""
         current_time, lasting_at = self(), self._jump_is_lasting_at
         return lasting_at is not None and current_time >= lasting_at

@@ -16,7 +16,7 @@ MIN_SNAPSHOT_BYTES = 4 << 20
 MIN_REVISIONS = 1000
 """A small change file is indexed only if it has this many revisions."""
 ROUND_SECONDS = 20.0
-"""The time after which a call starts no further index, so that a large backlog does not delay retention."""
+"""The time limit for starting new indexes in one call, so that a large backlog does not delay retention."""
 
 
 def add_indexes(storage: Storage, rows: Rows) -> None:
@@ -35,7 +35,7 @@ def add_indexes(storage: Storage, rows: Rows) -> None:
 
 
 def needs_index(file: BaseSnapshot | ChangeFile, size: int) -> bool:
-    """Return whether a file is too large to be read for every query, and will not be merged soon."""
+    """Return whether a file needs an index, because it is too large to read for every query and is not merged soon."""
     if isinstance(file, BaseSnapshot):
         return size >= MIN_SNAPSHOT_BYTES
     count = file.last - file.first + 1

@@ -20,10 +20,10 @@ SAVE_SECONDS = 30.0
 
 
 class Inventory:
-    """Remembers every file that has been seen in the archive, until retention deletes the file.
+    """Maintains the manifest, which lists every file that the archive has had until retention deletes the file.
 
-    The manifest is derived from listings, so it never names a file that has not reached the archive. The constructor
-    and the methods raise BackupError or OSError.
+    The manifest is built from listings of the archive, so it never names a file that has not been uploaded. The
+    constructor and the methods raise BackupError or OSError.
     """
 
     def __init__(self, storage: Storage) -> None:
@@ -67,12 +67,15 @@ class Inventory:
                 self._write()
 
     def forget_file(self, name: str) -> None:
-        """Stop expecting a file that is about to be deleted."""
+        """Remove a file from the manifest before the file is deleted, so that the file is not reported as lost."""
         with self._lock:
             self.manifest = self.manifest._replace(files=self.manifest.files - {name})
 
     def delete_expired(self, start: BaseSnapshot, names: Iterable[str]) -> None:
-        """Delete these files with their indexes, and forget everything before the archive's new ``start``."""
+        """Delete the files in ``names`` with their indexes, and remove everything before ``start`` from the manifest.
+
+        ``start`` is the snapshot with which the archive now begins.
+        """
         with self._lock:
             kept = [
                 RevisionSpan(history, max(first, start.revision + 1) if history == start.history else first, last)
@@ -95,7 +98,7 @@ class Inventory:
 
 
 def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> bool:
-    """Return whether an archive that starts at the revision and the time of ``start`` no longer needs a file."""
+    """Return whether ``file`` is no longer needed once the archive begins with the snapshot ``start``."""
     if file is None or file.history != start.history:
         return file is not None and file.history < start.history
     if isinstance(file, ChangeFile):
@@ -104,7 +107,10 @@ def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> b
 
 
 def _names(timeline: Timeline, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
-    """Return the names of the files whose loss leaves no hole in the revisions."""
+    """Return the names of the files that the manifest must list individually, such as snapshots.
+
+    The loss of such a file cannot be detected from missing revision numbers.
+    """
     files = [*timeline.bases, *(each for each in timeline.changes if each.last < each.first), *lost]
     return frozenset(each.name for each in files)
 

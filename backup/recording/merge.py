@@ -49,9 +49,10 @@ def merge_small_files(storage: Storage) -> None:
 
 
 def _delete_originals(archive: Archive, merged: ChangeFile | None, parts: list[ChangeFile]) -> None:
-    """Delete the files that a merged file replaces.
+    """Delete the original files ``parts``, which the file ``merged`` replaces.
 
-    Raises CorruptArchive if the merged file is corrupt. If the original files are complete, the merged file is deleted.
+    Raises CorruptArchive if the merged file is corrupt. In that case, the original files are kept, and the merged file
+    is deleted if the original files have all of its changes.
     """
     if merged:
         try:
@@ -82,7 +83,7 @@ def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[Chang
 
 
 def is_unmerged(changes: ChangeFile, size: int) -> bool:
-    """Return whether a file is as the backup process wrote it, and will be merged."""
+    """Return whether a change file is an original, short file from the backup process that will be merged later."""
     return changes.until - changes.since <= SECOND_MILLISECONDS and size <= SECOND_BYTES and not changes.late
 
 

@@ -93,9 +93,9 @@ class SourcePoller:
             call.cancel()
 
     def poll_hash(self) -> None:
-        """Record the source's HashKV at the newest revision. The source reads all its data to compute the hash.
+        """Record the source's HashKV at the newest revision. Raises the same errors as ``poll``.
 
-        Raises like ``poll``.
+        This request is expensive, because the source reads all its data to compute the hash.
         """
         revision = self.buffer.last
         response = self.source.call(

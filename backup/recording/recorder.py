@@ -103,9 +103,10 @@ class Recorder:
         return Session(self._context, buffer, base, timeline.manifest.source)
 
     def _new_history(self, history: int, previous_end: int = 0) -> Session:
-        """Return a session that starts at the source's current revision.
+        """Return a session for the new timeline number ``history``, starting at the source's current revision.
 
-        After a restore of the source, the first file starts at ``previous_end``, which tells readers the cause.
+        If the source was restored from an older backup, ``previous_end`` is the end time of the previous timeline. The
+        first file then starts at exactly that time, which lets readers distinguish a restore from a clock change.
         """
         mark = RevisionTimestamp(self.clock(), self._context.source.revision())
         opening = RevisionTimestamp(previous_end, 0) if previous_end else mark
@@ -149,7 +150,7 @@ class Recorder:
         self.errors.record(
             f"the system clock jumped {'forward' if milliseconds > 0 else 'back'} by "
             f"{times.format_duration(abs(milliseconds))}",
-            "changes are dated with the previous time for now. If the new time lasts, a new timeline starts",
+            "timestamps ignore the jump for now. If the jump persists, a new timeline starts",
         )
 
     def _report_corrupt_end(self, file: ChangeFile, damage: CorruptArchive) -> None:

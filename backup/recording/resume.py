@@ -46,9 +46,9 @@ def _save_intact_blocks(archive: Archive, file: ChangeFile) -> ChangeFile | None
 
 
 def resume_point(archive: Archive) -> tuple[ChangeBuffer, BaseSnapshot | None] | None:
-    """Return a buffer that continues the newest history, and the snapshot that can restore the end of that history.
+    """Return a buffer that continues the newest timeline, and the snapshot from which its end can be restored.
 
-    Returns None if that history has no files. Raises BackupError or OSError.
+    Returns None if that timeline has no files. Raises BackupError or OSError.
     """
     timeline = archive.timeline
     history, newest = timeline.history, timeline.last

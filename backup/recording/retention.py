@@ -32,10 +32,11 @@ SPARE_BYTES = 64 << 10
 
 
 def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBase) -> None:
-    """Add a base snapshot as of just before the time ``before``, if the archive's newest snapshot is much older.
+    """Add a base snapshot with the data from just before the time ``before``, if the newest snapshot is much older.
 
-    ``auth`` is the source's current auth state. No snapshot is built with a different auth state, because it would hide
-    a snapshot that is being downloaded. Raises BackupError or OSError.
+    ``auth`` identifies the source's current users and roles. No snapshot is built if it would have different users or
+    roles, because restores would prefer it to the up-to-date snapshot that is being downloaded. Raises BackupError or
+    OSError.
     """
     timeline = Archive(storage).timeline
     files = [
@@ -80,7 +81,10 @@ def apply_retention(
 
 
 def _last_expired(timeline: Timeline, oldest: int, current_time: int) -> ChangeFile | None:
-    """Return the last change file that can be deleted, with all earlier files, while ``oldest`` stays restorable."""
+    """Return the newest change file that retention can delete, together with all earlier files.
+
+    The time ``oldest`` must remain restorable after the deletion.
+    """
     found = None
     for file, following in pairwise(timeline.changes):
         if oldest < file.until <= current_time or oldest < following.since <= current_time:
@@ -95,7 +99,7 @@ def _plan_for(timeline: Timeline, file: ChangeFile) -> RestorePlan | None:
 
 
 def _start_after(file: ChangeFile, plan: RestorePlan | None) -> BaseSnapshot:
-    """Describe the snapshot of the state at the end of a change file."""
+    """Describe a snapshot, not yet built, that has the data at the end of the change file ``file``."""
     return BaseSnapshot(file.history, file.last, 0, plan.base.auth if plan else 0, file.until)
 
 
@@ -110,7 +114,7 @@ def _build_base(storage: Storage, base: BaseSnapshot, make_base: MakeBase) -> No
 
 
 class _Cleanup:
-    """Moves the start of an archive forward."""
+    """One retention pass, which deletes the oldest files so that the archive begins with a later snapshot."""
 
     def __init__(self, archive: Archive, inventory: Inventory, make_base: MakeBase) -> None:
         self.inventory = inventory
@@ -118,7 +122,7 @@ class _Cleanup:
         self._make_base = make_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
-        """Delete the files before ``start``, unless the archive would be left without an intact snapshot."""
+        """Delete the files before the snapshot ``start``, unless no intact snapshot would remain."""
         bases = self._archive.timeline.bases
         if remaining := [each for each in bases if not is_expired(each, start)]:
             self._archive.verify(remaining[0])
@@ -162,7 +166,10 @@ class _Cleanup:
                 _build_base(storage, start, lambda _, target: _copy(built, target, compacted))
 
     def _expired(self, start: BaseSnapshot) -> list[str]:
-        """Return the names of the files before ``start``. Snapshots come first, so that readers never see a gap."""
+        """Return the names of the files before the snapshot ``start``, in the order in which to delete them.
+
+        Snapshots are deleted before change files, so that readers never see a snapshot that is followed by a gap.
+        """
         timeline = self._archive.timeline
         files: list[BaseSnapshot | ChangeFile] = [*timeline.bases, *timeline.redundant, *timeline.changes]
         return [each.name for each in files if is_expired(each, start)]

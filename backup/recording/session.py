@@ -51,7 +51,7 @@ class SnapshotInfo(Protocol):
 
 
 class SessionContext(NamedTuple):
-    """What all sessions of one backup process share. ``describe`` reads a snapshot file."""
+    """The objects that all sessions of one backup process share. ``describe`` is a function that reads a snapshot."""
 
     source: PinnedClient
     cluster: int
@@ -130,7 +130,7 @@ class Session:
         self.base = self.settled_auth = None
 
     def _step(self, action: Callable[[], object]) -> None:
-        """Run ``action`` if the source is known to have the recorded history."""
+        """Run ``action``, but only if the source is confirmed not to have been restored from an older backup."""
         if self.guard.is_confirmed.wait(POLL_SECONDS) and not self.ending:
             try:
                 action()
@@ -146,7 +146,7 @@ class Session:
                 self._poller.poll_hash()
 
     def _inspect_base(self) -> None:
-        """Verify and read the snapshot that an earlier backup process stored, unless this has been done."""
+        """Verify and read the base snapshot that an earlier backup process stored. This is done only once."""
         if self.base is None or self._storage_version is not None:
             return
         try:
@@ -160,9 +160,9 @@ class Session:
             self.buffer.remember_earlier(found.newest_changes, self._begin)
 
     def _ensure_base(self) -> None:
-        """Download a snapshot if there is none, or if the users or the storage version have changed.
+        """Download a snapshot if there is no base snapshot, or if the source's users or storage version have changed.
 
-        Only snapshots contain this data.
+        A watch does not report users or the storage version, so only a new snapshot can record them.
         """
         self._inspect_base()
         status, version, base = self._auth.status(), self._poller.storage_version, self.base

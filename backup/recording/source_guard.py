@@ -20,10 +20,10 @@ class TimelineChanged(Exception):
 
 
 class SourceGuard:
-    """Checks that the source cluster still has the history that ``buffer`` continues.
+    """Detects that the source cluster was restored from an older backup, so that ``buffer`` cannot be continued.
 
-    A restore ends every watch. Therefore, ``is_confirmed`` is set from a successful check until the next watch ends,
-    and responses from the source are recorded only during that time.
+    A restore of the source ends every watch. A successful check therefore sets ``is_confirmed`` only until the current
+    watch ends. Responses from the source are recorded only while ``is_confirmed`` is set.
     """
 
     def __init__(self, source: ClusterClient, buffer: ChangeBuffer, position: SourcePosition) -> None:

@@ -39,9 +39,8 @@ class Writer:
     def write(self, buffer: ChangeBuffer, *, ends: bool = False) -> None:
         """Write all buffered data to the archive.
 
-        If ``ends`` is true, also record until when the source stayed at the last revision.
-
-        Raises OSError, in which case the next call writes this data first.
+        If ``ends`` is true, the buffer is being written for the last time, so the method also records until when the
+        source stayed at the last revision. Raises OSError, in which case the next call writes this data first.
         """
         with self.lock:
             self._write_pending()

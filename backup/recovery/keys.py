@@ -17,7 +17,7 @@ from .outcome import RecoveryOutcome
 
 TXN = "/etcdserverpb.KV/Txn"
 KEY_ERRORS = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.NOT_FOUND)
-"""These errors concern one key, such as a value that is too large, so the recovery continues with the next key."""
+"""Errors that affect only one key, such as a value that is too large. The recovery continues with the next key."""
 
 
 @dataclass
@@ -59,7 +59,8 @@ class KeyRecovery:
         if current is not None and not self.overwrite:
             return (
                 Action.SKIP,
-                f"the key has another value since revision {current.mod_revision}; pass --overwrite to replace it",
+                f"the key has a different value, which was written at revision {current.mod_revision}; pass "
+                "--overwrite to replace it",
             )
         lease, detail = self._choose_lease(kv.lease)
         if lease is None:

@@ -28,7 +28,7 @@ FIRST = (
 )
 """These kinds are created first and in this order, because other objects refer to them."""
 LAST = ("", "ResourceQuota")
-"""A new quota rejects all objects until its controller has counted the usage."""
+"""These kinds are created last, because a new quota rejects all objects until its usage has been counted."""
 SERVER_METADATA = (
     *("uid", "resourceVersion", "generation", "creationTimestamp", "selfLink"),
     *("managedFields", "ownerReferences", "generateName"),
@@ -69,14 +69,14 @@ def skip_reason(archived: ArchivedObject, selected: Mapping[tuple[str, str, str]
     if metadata.get("deletionTimestamp"):
         return "the object was already being deleted at that time"
     if kind == ("", "Pod") and status.get("phase") in ("Succeeded", "Failed"):
-        return "the Pod had finished, and would run again"
+        return "the Pod had finished, and would run again if it were recovered"
     if kind == ("batch", "Job") and any(
         each.get("type") in ("Complete", "Failed") and each.get("status") == "True"
         for each in status.get("conditions", ())
     ):
-        return "the Job had finished, and would run again"
+        return "the Job had finished, and would run again if it were recovered"
     if kind == ("coordination.k8s.io", "Lease"):
-        return "the holder of the Lease creates it again"
+        return "the holder of the Lease creates it again automatically"
     service = selected.get(("Service", archived.id.namespace, archived.id.name))
     if (
         (kind == ("", "Pod") and has_controller and _has_workload_owner(archived))
@@ -84,7 +84,7 @@ def skip_reason(archived: ArchivedObject, selected: Mapping[tuple[str, str, str]
         or (kind == ("", "Endpoints") and service is not None and service.fields["spec"].get("selector"))
         or (kind == ("", "ConfigMap") and archived.id.name == ROOT_CERTIFICATE)
     ):
-        return "Kubernetes creates the object again"
+        return "Kubernetes creates the object again automatically"
     return ""
 
 
@@ -135,7 +135,7 @@ def _remove(fields: Object | None, *names: str) -> None:
 
 
 def _prepare_volume(manifest: Object) -> None:
-    """Reserve the volume for the name of its claim, because the new claim has a new UID."""
+    """Remove the old UID from a PersistentVolume's ``claimRef``, so that the re-created claim can bind to it."""
     _remove(manifest["spec"].get("claimRef"), "uid", "resourceVersion")
 
 
@@ -144,7 +144,10 @@ def _prepare_claim(manifest: Object) -> None:
 
 
 def _prepare_secret(manifest: Object) -> None:
-    """Let Kubernetes issue a new service account token, because the old token is bound to the account's old UID."""
+    """Remove the token from a service account Secret, so that Kubernetes issues a new token.
+
+    The old token is bound to the service account's old UID.
+    """
     if manifest.get("type") == "kubernetes.io/service-account-token":
         manifest.pop("data", None)
         _remove(manifest["metadata"].get("annotations"), "kubernetes.io/service-account.uid")

@@ -155,7 +155,10 @@ class ObjectRecovery:
         # Kubernetes creates an empty default account in a new namespace, often before this command does.
         is_generated = archived.id.kind == "ServiceAccount" and archived.id.namespace in self._new_namespaces
         if not (self._overwrite or is_generated):
-            return Action.SKIP, "the object exists with other contents; pass --overwrite to replace it"
+            return (
+                Action.SKIP,
+                "the object exists with contents that differ from the backup; pass --overwrite to replace it",
+            )
         for name in ("uid", "resourceVersion", "ownerReferences", "finalizers"):
             manifest["metadata"][name] = metadata.get(name)
         if group_kind(archived) == CLAIM:
@@ -179,7 +182,7 @@ class ObjectRecovery:
     # -- Volumes -----------------------------------------------------------------------------------------------------
 
     def _recover_volume(self, archived: ArchivedObject, current: Object | None) -> Result:
-        """Make a volume available to the claim that is about to be created."""
+        """Make a PersistentVolume available to the PersistentVolumeClaim that is about to be created."""
         claim = archived.fields["spec"].get("claimRef") or {}
         claim_id = ObjectID("v1", CLAIM[1], claim.get("namespace", ""), claim.get("name", ""))
         if not self._is_recovered(claim_id) or self._api.get(claim_id) is not None:
@@ -202,7 +205,10 @@ class ObjectRecovery:
         return Action.REBIND, f"the volume is reserved for {claim_id}"
 
     def _choose_volume(self, claim: ArchivedObject, manifest: Object) -> str:
-        """Remove the volume from a claim's manifest if its storage is gone, and return a note for the user."""
+        """Remove the volume name from a PersistentVolumeClaim's manifest if the volume's storage no longer exists.
+
+        Returns a note for the user about the volume that the claim gets.
+        """
         name = manifest["spec"].get("volumeName")
         if not name:
             return ""
@@ -237,7 +243,10 @@ class ObjectRecovery:
         return self._api.patch(archived.id, {"status": with_generation(archived.fields["status"], old, new)}, "status")
 
     def _link_owners(self, archived: ArchivedObject, current: Object) -> None:
-        """Refer to the owners by their new UIDs. A reference that a controller has added in the meantime is kept."""
+        """Set an object's owner references to the new UIDs of its owners.
+
+        A reference that a controller has added in the meantime is kept.
+        """
         references = {each["uid"]: each for each in current["metadata"].get("ownerReferences") or ()}
         for reference in archived.owners:
             if (owner := self._api.get(_owner_id(archived, reference))) is not None:
@@ -265,14 +274,17 @@ def _was_deleted_with_claim(volume: ArchivedObject) -> bool:
 
 
 def _is_usable(volume: Object, claim: ObjectID) -> bool:
-    """Return whether a volume is free, or was last bound to a claim with this name."""
+    """Return whether a PersistentVolume is not being deleted, and is unbound or reserved for a claim with this name."""
     holder = volume["spec"].get("claimRef")
     is_for_claim = not holder or (holder.get("namespace"), holder.get("name")) == (claim.namespace, claim.name)
     return is_for_claim and not volume["metadata"].get("deletionTimestamp")
 
 
 def _content(fields: Object) -> Object:
-    """Return the fields that a user sets, without null values and without annotations, which controllers change."""
+    """Return the fields of an object that a user sets, for comparing two objects.
+
+    Null values are omitted. Annotations are also omitted, because controllers change them.
+    """
     content = {name: _without_nulls(value) for name, value in fields.items() if name not in ("metadata", "status")}
     return {**content, "labels": fields["metadata"].get("labels") or {}}
 

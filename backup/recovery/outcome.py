@@ -1,4 +1,4 @@
-"""What a partial recovery does with one key or one Kubernetes object."""
+"""The types that describe the result of recovering one key or one Kubernetes object."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class RecoveryAction(StrEnum):
-    """The values appear in the text output and in the JSON output."""
+    """The action that a recovery takes for one key or object. The values appear in the text and JSON output."""
 
     CREATE = "create"
     OVERWRITE = "overwrite"

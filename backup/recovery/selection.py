@@ -26,14 +26,16 @@ IGNORED = (b"/events/", b"/masterleases/", b"/peerserverleases/", b"/ranges/")
 
 
 class ObjectQuery(NamedTuple):
-    """The objects that the user asked for. An empty field matches every object."""
+    """A query that selects the Kubernetes objects to recover. An empty field matches every object."""
 
     namespace: str = ""
     kind: str = ""
     name: str = ""
 
     def normalized(self) -> ObjectQuery:
-        """Treat a request for a Namespace object as a request for everything in that namespace."""
+        """Return this query, with a request for a Namespace object changed to a request for everything in the
+        namespace.
+        """
         return ObjectQuery(self.name) if self.name and self.kind.lower() in ("namespace", "namespaces") else self
 
     def may_need(self, key: bytes) -> bool:
@@ -81,7 +83,7 @@ class ObjectSelector:
     """
 
     def __init__(self, values: Mapping[bytes, bytes], etcd_prefix: str, encryption_keys: EncryptionKeys) -> None:
-        """Raises BackupError if ``etcd_prefix`` is empty and cannot be detected."""
+        """Create the selector. Raises BackupError if ``etcd_prefix`` is empty and the prefix cannot be detected."""
         self._prefix = f"/{etcd_prefix.strip('/')}".rstrip("/").encode() if etcd_prefix else _detect_prefix(values)
         paths = ((key[len(self._prefix) :], value) for key, value in values.items() if key.startswith(self._prefix))
         self._values = {path: value for path, value in paths if path[:1] == b"/" and not path.startswith(IGNORED)}

@@ -31,10 +31,11 @@ _TIME_OF_DAY = re.compile(r"[\w.-]*(?<![.\d])\d\d:\d\d(?!\d)")
 
 
 class Writable(NamedTuple):
-    """An ``archive`` that is locked for writing.
+    """The storage objects of an ``archive`` that is locked for writing.
 
-    New files go to ``inbox``, which passes through a ``spool`` for a bucket. ``finish_uploads`` waits
-    for the spool at shutdown, and returns whether all files have reached the archive.
+    New files are written to ``inbox``. If the archive is in a bucket, ``inbox`` puts the files in the local upload
+    queue, ``spool``. At shutdown, ``finish_uploads`` waits for the queue and returns whether all files have reached the
+    archive.
     """
 
     archive: Storage
@@ -70,9 +71,10 @@ class ArchiveLocation:
     def writable(
         self, cluster: int, limit: int, errors: ErrorTracker, on_lock_lost: Callable[[], object]
     ) -> Iterator[Writable]:
-        """Lock the archive for writing.
+        """Lock the archive for writing. Raises the same errors as ``lock_archive``.
 
-        ``limit`` is passed to the spool and ``on_lock_lost`` to the uploader. Raises like ``lock_archive``.
+        ``limit`` is the size limit of the local upload queue in bytes. ``on_lock_lost`` is called if this process loses
+        the lock on a bucket.
         """
         with self._lock_archive(cluster):
             archive = self.readable()

@@ -58,7 +58,10 @@ def find_unrelated_file(names: Collection[str], record: str) -> str:
 
 
 def read_cluster_id(storage: Storage) -> int | None:
-    """Return the ID of the archive's cluster, or None for an empty location. Raises like ``read_metadata``."""
+    """Return the ID of the archive's cluster, or None for an empty location.
+
+    Raises the same errors as ``read_metadata``.
+    """
     record = read_metadata(storage)
     return record.cluster if record else None
 

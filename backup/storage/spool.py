@@ -16,9 +16,8 @@ from .storage import Storage, StorageWrapper
 class Spool(StorageWrapper):
     """A queue of archive files that wait in the ``local`` directory until they are uploaded.
 
-    Change files and snapshots are each limited to ``limit`` bytes.
-
-    ``safe_until`` is the latest time passed to ``reached`` for which all files have been uploaded.
+    The queued change files are limited to a total of ``limit`` bytes, and so are the queued snapshots. ``safe_until``
+    is the latest time that can be restored from the files that have already been uploaded.
     """
 
     def __init__(self, inner: Storage, local: SpoolDirectory, limit: int) -> None:

@@ -27,7 +27,8 @@ def default_spool(archive: str) -> Path:
 class SpoolDirectory(DirectoryStorage):
     """The local directory in which a backup process keeps files until they are uploaded or encrypted.
 
-    Once the directory is locked, ``writer`` is an ID that is shared by all processes that use the directory in turn.
+    After the directory is locked, ``writer`` holds an ID that stays the same when the backup process restarts with this
+    directory.
     """
 
     writer = ""

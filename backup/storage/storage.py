@@ -11,9 +11,10 @@ LOCK, INCOMING = "lock", "incoming"
 
 
 class Storage(Protocol):
-    """A flat set of named files, each written atomically. ``str(storage)`` is the location for use in messages.
+    """The interface of an archive's storage, which is a flat set of named files that are each written atomically.
 
-    Every method can raise OSError with the name of the file, or of the location if it is unreachable.
+    ``str(storage)`` is the location for use in messages. Every method can raise OSError. The error names the file, or
+    names the location if the location is unreachable.
     """
 
     def sizes(self) -> dict[str, int]:

@@ -1,4 +1,7 @@
-"""The JSON API of the web UI. Keys are base64-encoded in both directions, because they can be binary."""
+"""The JSON API of the web UI. Keys are base64-encoded in both directions, because they can be binary.
+
+A step is a revision together with its timeline. Requests and responses identify each step by a single number.
+"""
 
 from __future__ import annotations
 
@@ -44,7 +47,10 @@ class ArchiveAPI:
         self._lock = Lock()
 
     def handle(self, handler: Callable[[Params], T], params: Params) -> T:
-        """Run one handler at a time on a recent listing of the archive."""
+        """Call ``handler`` with the request parameters, after refreshing an old listing of the archive.
+
+        Only one handler runs at a time.
+        """
         with self._lock:
             self._view.refresh()
             try:
@@ -80,7 +86,8 @@ class ArchiveAPI:
     def _select_position(self, params: Params) -> tuple[Step, dict[str, Any]]:
         """Return the revision that the request selects, and its JSON description.
 
-        The request has a ``step`` number, a timestamp ``at``, or a ``time`` as the user typed it in a time ``zone``.
+        The request has one of three parameters: a ``step`` number, a timestamp ``at``, or a ``time`` as the user typed
+        it. The ``zone`` parameter is the time zone for ``time``.
         """
         if params.get("step"):
             step = self._step(params["step"])
@@ -127,9 +134,9 @@ class ArchiveAPI:
         }
 
     def nearest(self, params: Params) -> dict[str, Any]:
-        """Find the next change to a ``key``, or to any key with a ``prefix``, and return its step.
+        """Return the step of the next change to the ``key`` parameter, or to any key with the ``prefix`` parameter.
 
-        With ``earlier``, find the previous change.
+        If the ``earlier`` parameter is set, return the step of the previous change instead.
         """
         prefix, key = _bytes(params.get("prefix", "")), _bytes(params.get("key", ""))
         keys, step = KeySelector(key or prefix, not key), self._step(params["step"])
@@ -137,9 +144,10 @@ class ArchiveAPI:
         return {"step": found.number if found else 0}
 
     def deleted(self, params: Params) -> dict[str, Any]:
-        """Return a page of the deletions up to a ``step``, newest first, without the first ``skip`` deletions.
+        """Return a page of the deletions up to the ``step`` parameter, newest first.
 
-        ``prefix`` and ``text`` filter the keys. Each deletion has the step just ``before`` it.
+        ``skip`` is the number of deletions to omit from the start. ``prefix`` and ``text`` filter the keys. The
+        ``before`` field of each result is the step just before the deletion.
         """
         step, skip = self._step(params["step"]), max(0, int(params.get("skip") or 0))
         text, prefix = params.get("text", "").encode(), _bytes(params.get("prefix", ""))
@@ -181,7 +189,7 @@ class ArchiveAPI:
         return {"is_hidden": False, "lines": cut(lines[0], LINES) if lines else [], "changed": cut(changed, LINES)}
 
     def download(self, params: Params) -> bytes:
-        """Return the exact bytes of the value that ``value`` describes."""
+        """Return the exact bytes of a value, which the request selects with the same parameters as for ``value``."""
         key = _bytes(params["key"])
         if is_secret(key) and not params.get("secrets"):
             raise BackupError("this value is a Kubernetes Secret. Reveal the Secret before you download it")

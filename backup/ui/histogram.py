@@ -13,7 +13,7 @@ from .view import ArchiveView
 
 BARS = 240
 READ_BYTES = 32 << 20
-"""The total size of the files without an index that are read. Changes in other such files are spread evenly."""
+"""The most bytes to read from unindexed files. The changes of any further file are spread evenly over its period."""
 
 
 def count_revisions(view: ArchiveView, since: int, until: int) -> list[int]:

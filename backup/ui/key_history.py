@@ -1,4 +1,7 @@
-"""Find changes and deletions in the key indexes, and read the value that a change wrote."""
+"""Find changes and deletions in the key indexes, and read the value that a change wrote.
+
+Positions in the archive are given as steps. A step is a revision together with its timeline.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ KeyAt = Callable[[Path, int, bytes], KeyValue | None]
 
 
 class QueryTimeout(BackupError):
-    """A search has used up its time. ``resume_at`` is the first step that was not searched."""
+    """A search has reached its time limit. ``resume_at`` is the first step that was not searched."""
 
     def __init__(self, resume_at: Step) -> None:
         super().__init__("the search of the archive has not finished yet. Try again to continue the search")
@@ -33,9 +36,10 @@ class QueryTimeout(BackupError):
 
 
 class Version(NamedTuple):
-    """One version of a key, which ``file`` contains.
+    """One version of a key, which is stored in the archive file ``file``.
 
-    ``step`` is the first restorable revision that shows the version. ``revision`` wrote the value, and can be older.
+    ``step`` is the first restorable revision at which the key has this version. ``revision`` is the revision that wrote
+    the value, which can be older than ``step``.
     """
 
     key: bytes
@@ -87,7 +91,7 @@ class ChangeFinder:
         return (each for each in self._search(segments, self._deletions, _deleted_keys) if each.step > start)
 
     def vanished_keys(self, step: Step) -> Iterator[tuple[bytes, Step]]:
-        """Yield the keys that existed before a gap and not after it, each with the first step after the gap."""
+        """Yield the keys that disappeared during a gap in the archive, each with the first step after the gap."""
         for before, after in pairwise(self._view.ranges):
             ends = Step(before.history, before.last), Step(after.history, after.first)
             if ends[1] <= step:
@@ -142,7 +146,10 @@ class ChangeFinder:
         return found.value
 
     def _read_from_snapshot(self, base: BaseSnapshot, version: Version) -> KeyValue | None:
-        """Read from a snapshot, whose checksum is verified again only if the file has been modified."""
+        """Read the value of ``version`` from the snapshot ``base``.
+
+        The snapshot's checksum is verified again only if the file has been modified since the last read.
+        """
         archive = self._view.archive
         with archive.storage.opened(base.name) as path:
             if self._verified.get(path) != (modified := path.stat().st_mtime_ns):

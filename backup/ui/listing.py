@@ -1,4 +1,7 @@
-"""List the keys that existed at an archived revision, in pages and grouped into folders at each slash."""
+"""List the keys that existed at an archived revision, in pages and grouped into folders at each slash.
+
+A step is a revision together with its timeline.
+"""
 
 from __future__ import annotations
 
@@ -28,15 +31,16 @@ class Entry(NamedTuple):
 
 
 class Listing(NamedTuple):
-    """Sorted keys, and a function that describes each of these keys."""
+    """A sorted list of keys that can be read in pages, with a function that describes each key."""
 
     keys: list[bytes]
     describe: Callable[[bytes], Entry]
 
     def page(self, prefix: bytes, text: bytes = b"", begin: bytes = b"") -> tuple[list[Entry], bytes | None]:
-        """Return one page of the entries under a prefix from ``begin``, and the start of the next page or None.
+        """Return one page of the entries under ``prefix``, and the key at which the next page starts, or None.
 
-        If ``text`` is set, only the keys that contain it are listed, and they are not grouped into folders.
+        The page starts at the key ``begin``. If ``text`` is set, only the keys that contain ``text`` are listed, and
+        they are not grouped into folders.
         """
         found = list(islice(self._entries(prefix, text, max(begin, prefix)), PAGE + 1))
         return found[:PAGE], found[PAGE].name if len(found) > PAGE else None

@@ -1,4 +1,7 @@
-"""A view of an archive that reads key indexes on demand, so that the cost of a request follows the selected time."""
+"""A view of an archive for the web UI.
+
+Key indexes are read on demand, so a request reads only the indexes that its selected time needs.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,7 @@ REVISION_BITS = 44
 
 
 class Step(NamedTuple):
-    """A revision of one history."""
+    """A position in the archive, which consists of a timeline number (``history``) and a revision."""
 
     history: int
     revision: int
@@ -53,9 +56,10 @@ class State:
 
 
 class ArchiveView:
-    """The restorable states of an archive. ``rows`` reads a snapshot file.
+    """Provides the keys that existed at each restorable revision of an archive.
 
-    This class is not thread-safe. Its methods raise BackupError or OSError.
+    ``rows`` is a function that reads the changes in a snapshot file. This class is not thread-safe. Its methods raise
+    BackupError or OSError.
     """
 
     def __init__(self, storage: Storage, rows: Rows) -> None:
@@ -107,14 +111,17 @@ class ArchiveView:
         return Step(*self.ranges[0][:2])
 
     def segments_until(self, step: Step) -> list[Segment]:
-        """Return the segments that start at or before a step. The last segment is cut off at the step."""
+        """Return the segments (revision ranges of archive files) up to ``step``.
+
+        The last segment is cut off at ``step``.
+        """
         found = self.segments[: bisect_right(self.segments, step, key=lambda each: Step(each.file.history, each.first))]
         if found and found[-1].file.history == step.history and found[-1].last > step.revision:
             found[-1] = found[-1]._replace(last=step.revision)
         return found
 
     def step_at(self, timestamp: int) -> Step:
-        """Return the last restorable revision that had arrived at ``timestamp``, or else the first one."""
+        """Return the last restorable step that had arrived at ``timestamp``, or the first step if none had arrived."""
         covering = [each for each in self.ranges if each.since <= timestamp <= each.until]
         earlier = [each for each in self.ranges if each.until < timestamp]
         span = (covering or earlier or self.ranges[:1])[-1]
@@ -122,7 +129,7 @@ class ArchiveView:
         return Step(span.history, max(revision, span.first))
 
     def _last_arrived(self, span: RestorableRange, timestamp: int) -> int:
-        """Return the last revision that had arrived at a time within a range."""
+        """Return the last revision in the restorable range ``span`` that had arrived at ``timestamp``."""
         for file, first, last in reversed(self.segments_until(Step(span.history, span.last))):
             if file.history != span.history or last < span.first:
                 break
@@ -134,7 +141,11 @@ class ArchiveView:
         return span.first
 
     def moment_of(self, step: Step) -> tuple[int, bool]:
-        """Return the arrival time of a step and True, or else the value of ``undated_moment`` and False."""
+        """Return the time of a step, and whether that time is exact.
+
+        The time is the arrival time of the change. If only a snapshot has the step, the time is the estimate from
+        ``undated_moment``.
+        """
         file = self.segments_until(step)[-1].file
         if isinstance(file, BaseSnapshot):
             return self.undated_moment(file), False
@@ -142,7 +153,10 @@ class ArchiveView:
         return index.moments[min(bisect_left(index.revisions, step.revision), len(index.moments) - 1)], True
 
     def undated_moment(self, base: BaseSnapshot) -> int:
-        """Return a time before which a snapshot's changes happened, or 0 for the first snapshot of the archive."""
+        """Return the time to show for the changes in the snapshot ``base``, whose real times are unknown.
+
+        The result is the time of the snapshot, or 0 for the first snapshot of the archive.
+        """
         return 0 if base == self.segments[0].file else base.moment
 
     # -- states ------------------------------------------------------------------------------------------------------
@@ -166,7 +180,11 @@ class ArchiveView:
         return self._states[step]
 
     def _replay(self, plan: RestorePlan) -> State:
-        """Apply the indexes of a plan. A cached state between the snapshot and the revision replaces the snapshot."""
+        """Compute the keys at the plan's revision by applying the key indexes of the plan's files in order.
+
+        If the keys at a revision between the snapshot and the target are cached, the computation starts from that
+        cached state.
+        """
         base, entries = plan.base, dict[bytes, tuple[int, int, int]]()
         usable = [
             each for each in self._states if (base.history, base.revision) <= each <= (base.history, plan.revision)

@@ -35,7 +35,8 @@ class RenewalRejected(OSError):
 class Holder(NamedTuple):
     """The contents of the lock object, which identify the process that holds the lock.
 
-    ``writer`` survives a restart and ``run`` does not. If ``seconds`` is 0, the lock is free.
+    ``writer`` is an ID that stays the same when the backup process restarts, and ``run`` is an ID that changes at each
+    start. ``seconds`` is the duration of the lock, or 0 if the lock is free.
     """
 
     writer: str
@@ -48,7 +49,8 @@ class Holder(NamedTuple):
 class BucketLock:
     """The lock that makes one backup process the only writer of an archive in a bucket.
 
-    The lock belongs to one run of ``writer``. ``notify`` receives a message when ``acquire`` has to wait.
+    ``writer`` identifies the backup process across restarts, but each new process must acquire the lock again.
+    ``notify`` is called with a message when ``acquire`` has to wait.
     """
 
     def __init__(self, objects: Objects, writer: str, notify: Callable[[str], object]) -> None:

@@ -89,9 +89,8 @@ class Objects:
     def swap(self, name: str, data: bytes, version: UpdateVersion | None) -> bool:
         """Write an object only if its current version is ``version``, and return whether the write was confirmed.
 
-        If ``version`` is None, the object must not exist.
-
-        If a response is lost, the retry is rejected, so the write can have succeeded even if the result is False.
+        If ``version`` is None, the object must not exist. The write can have succeeded even if the result is False: if
+        the first response is lost, the store rejects the automatic retry because the version has changed.
         """
         with self._translate_errors(name), suppress(AlreadyExistsError, PreconditionError):
             self._put(name, data, mode=version or "create")
