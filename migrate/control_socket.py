@@ -58,7 +58,7 @@ class ControlSocket:
         Supervised("the control socket", self._server.handle_request, troubles).start()
 
     def close(self) -> None:
-        """Finish the requests in flight and reject later ones, whose effects would be lost when the process exits."""
+        """Finish the requests in flight. Reject new requests, whose effects would be lost when the process exits."""
         with suppress(FileNotFoundError):
             if os.path.samestat(self._path.lstat(), self._file):  # otherwise the directory has been replaced
                 self._path.unlink()
@@ -66,7 +66,10 @@ class ControlSocket:
 
 
 class _InFlightCounter:
-    """Counts the requests in flight. As a context manager, it returns whether the socket still accepts requests."""
+    """A counter of the requests in flight on the control socket.
+
+    Entering the counter as a context manager returns whether the socket still accepts requests.
+    """
 
     def __init__(self) -> None:
         self._count = 0
@@ -201,7 +204,7 @@ def _peer_pidfd(connection: socket.socket) -> Iterator[int]:
 
 
 class NotRunning(MigrateError):
-    """No process is listening. Either there is no migration, or its process was stopped."""
+    """No process listens on the control socket, because the directory has no migration or the migration is stopped."""
 
 
 class RequestInterrupted(NotRunning):

@@ -34,10 +34,11 @@ VERIFIED = "verify.json"
 
 
 class Journal:
-    """A migration's state file, which stores named values. Each write with ``note`` is durable when it returns.
+    """A migration's state file, which stores named values.
 
-    This object is never ahead of its file. If a write fails with OSError, ``state`` is what the next start would read.
-    Raises MigrateError if the file does not contain a valid state.
+    Values that are saved with ``note`` are on disk when the call returns. The values in memory are never newer than the
+    file, so after a failed write, ``state`` is the state that a restarted process would read. Raises MigrateError if
+    the file does not contain a valid state.
     """
 
     def __init__(self, data_dir: Path) -> None:
@@ -62,10 +63,11 @@ class Journal:
             self.note(state=state.value, **values)
 
     def decide(self, state: State, **values: Any) -> None:
-        """Save the state that commits a cutover or rollback. The commit takes effect once the state file is replaced.
+        """Save the state that commits a cutover or rollback.
 
-        The next start reads that file, so a disk error just after the replacement is ignored. The next ``note``
-        finishes the remaining steps.
+        The commit takes effect as soon as the state file is replaced, because a restarted process would read the new
+        file. A disk error after the replacement is therefore ignored. The next call to ``note`` repeats the steps of
+        the write that failed.
         """
         try:
             self.enter(state, **values)
@@ -76,7 +78,7 @@ class Journal:
     def note(self, **values: Any) -> None:
         """Save named values in the state file, and delete the names whose value is None.
 
-        Raises OSError, and a repeated call finishes the remaining steps.
+        Raises OSError if the write fails. Calling the method again completes the write.
         """
         with self._lock:
             self._check_same_directory()
@@ -92,9 +94,10 @@ class Journal:
                 fenced.unlink(missing_ok=True)
 
     def _check_same_directory(self) -> None:
-        """Raise OSError if the directory has been moved or replaced.
+        """Raise OSError if the data directory has been moved or replaced.
 
-        Writing the fence marker to a different directory would prevent that directory's member from starting.
+        Otherwise, the marker file that identifies a mirror could be written to an unrelated data directory, and the
+        member in that directory could no longer start.
         """
         if self._directory_fd is None:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -62,5 +62,5 @@ def _try_listen(url: str, bound: ExitStack) -> str:
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             return "the port is already in use; choose another port, or stop the process that uses it"
-        return f"{os.strerror(error.errno or errno.EINVAL)}; choose an address of this machine that you may use"
+        return f"{os.strerror(error.errno or errno.EINVAL)}; choose a local address that you may listen on"
     return ""

@@ -134,7 +134,7 @@ class Migration:
         threading.Thread(target=until_done, args=work, name="migration", daemon=True).start()
 
     def end(self) -> None:
-        """Prepare for shutdown. A cutover or rollback in progress is aborted first, which can take END_SECONDS."""
+        """Prepare for shutdown. Any running cutover or rollback is aborted first, which can take up to END_SECONDS."""
         self._lock.end(self.source, END_SECONDS)
         self.troubles.log = _DiscardedLog()  # work that is still in progress fails only because the member stops
         for task in self._tasks:
@@ -265,7 +265,10 @@ class Migration:
         return self.switches.cutover(options)
 
     def _force_cutover(self) -> dict[str, Any]:
-        """Promote the mirror. The tasks that needed the source then end, which must not be logged as a recovery."""
+        """Make the mirror the primary without the source.
+
+        The background tasks that needed the source end at this point, and they must not be logged as having recovered.
+        """
         log, self.troubles.log = self.troubles.log, _DiscardedLog()
         try:
             return self.switches.forced_cutover()
@@ -282,7 +285,10 @@ class Migration:
         return self.switches.rollback(**limits)
 
     def stop(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Stop the process, which can be resumed later. With ``complete``, finalize the migration and keep serving."""
+        """Handle ``pyetcd migrate stop``: stop the process so that the migration can be resumed later.
+
+        If the request has ``complete`` set, finalize the migration instead, and keep the member running.
+        """
         if request.get("complete"):
             self.wait_until_serving()
             return {**self.switches.complete(bool(request.get("unfence"))), "start_command": self.options.afterwards}

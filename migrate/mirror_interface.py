@@ -1,8 +1,8 @@
 """The interfaces through which a migration controls the pyetcd member that mirrors the source cluster.
 
-The server's implementation (pyetcd/server/mirror/control.py) does not import this module. mypy checks it against these
-protocols where the command connects the two. An export runs without a member and implements only the two smaller
-protocols.
+The server's implementation (pyetcd/server/mirror/control.py) does not import this module. mypy checks the
+implementation against these protocols in the command that passes the member to the migration. An export runs without a
+member, and implements only ``Replica`` and ``ReplicationSource``.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from .follow.write_forwarding import Forward
 
 
 class Replica(Protocol):
-    """The destination of replication, which is a pyetcd member or the target cluster of an export."""
+    """The interface of a replication destination, which is a pyetcd member or the target cluster of an export."""
 
     @property
     def revision(self) -> int:
@@ -39,7 +39,7 @@ class Replica(Protocol):
 
 
 class ReplicationSource(Protocol):
-    """The member or cluster whose data is replicated to another cluster."""
+    """The interface of a member or cluster whose data is replicated to another cluster."""
 
     @property
     def revision(self) -> int:
@@ -53,9 +53,10 @@ class ReplicationSource(Protocol):
 
 
 class FencedMember(Replica, ReplicationSource, Protocol):
-    """A running pyetcd member whose client writes the migration can block. All methods are synchronous and thread-safe.
+    """The interface of a running pyetcd member whose client writes the migration can block.
 
-    The methods raise the member's EtcdError, or TimeoutError if the member does not respond.
+    All methods are synchronous and thread-safe. The methods raise the member's EtcdError, or TimeoutError if the member
+    does not respond.
     """
 
     @property
@@ -104,14 +105,14 @@ class FencedMember(Replica, ReplicationSource, Protocol):
         """Delete a key with a normal write. The member must be accepting writes."""
 
     def admit_others(self) -> None:
-        """Stop mirroring permanently, so that other members can be added."""
+        """End the member's role as a mirror permanently, so that other members can be added to its cluster."""
 
     def stop(self) -> None:
         """Stop the server without exiting the process."""
 
 
 class Builder(Protocol):
-    """Builds data directories before the member starts."""
+    """The interface for building a member's data directory before the member starts."""
 
     def has_member(self, data_dir: Path) -> bool:
         """Return whether ``data_dir`` contains a member's data, and not just empty directories."""

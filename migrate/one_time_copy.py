@@ -1,4 +1,4 @@
-"""Finish ``migrate start --once``: catch up with the source, verify the copy, and detach the copy from the source."""
+"""The last steps of ``migrate start --once``: catch up, verify the copy, and make it an ordinary data directory."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ NO_PROGRESS_SECONDS = 20.0
 
 
 def verify_and_detach(migration: Migration) -> dict[str, Any]:
-    """Return a summary of the copy, whose ``verify`` field has the result of the verification.
+    """Catch up with the source, verify the copy, and return a summary with the result in its ``verify`` field.
 
-    The migration is complete only if the verification has passed. Raises MigrateError or grpc.RpcError.
+    The migration is marked as complete only if the verification passes. Raises MigrateError or grpc.RpcError.
     """
     migration.wait_until_serving()
     replication = migration.replication
@@ -51,13 +51,16 @@ def _catch_up(replication: Replication) -> None:
         if member.revision > reached or replication.journal.state is State.COPYING:
             reached, deadline = member.revision, time.monotonic() + NO_PROGRESS_SECONDS
         elif time.monotonic() > deadline:
-            why = replication.troubles.last or "the source sends no changes"
+            why = replication.troubles.last or "the source is not sending any changes"
             raise MigrateError(f"the copy is stalled at revision {reached} of {wanted}: {why}")
         time.sleep(POLL_SECONDS)
 
 
 def check_can_copy_once(journal: Journal) -> None:
-    """Raise MigrateError if the migration has changed the source, which ``--once`` must neither do nor undo."""
+    """Raise MigrateError if the migration has already begun a cutover.
+
+    A cutover modifies the source. ``--once`` never modifies the source, so it can neither continue nor undo a cutover.
+    """
     if journal.state in (State.CUTTING_OVER, State.REVERSING) or journal.get("fence") or journal.get("claim"):
         raise MigrateError(
             f"cannot use --once, because the migration in {journal.data_dir} has begun a cutover. Resume that "
@@ -66,6 +69,9 @@ def check_can_copy_once(journal: Journal) -> None:
 
 
 def remove_migration_state(journal: Journal) -> None:
-    """Leave an ordinary data directory. The state of an earlier cutover is kept, because it can contain saved keys."""
+    """Delete the migration's state files, so that only an ordinary data directory remains.
+
+    The files are kept if there was a cutover, because they can contain copies of keys that replication overwrote.
+    """
     if journal.get("cutover") is None:
         shutil.rmtree(journal.folder, ignore_errors=True)

@@ -161,7 +161,10 @@ def make_plan(
 
 
 def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:
-    """Choose an endpoint. Return the findings about the members, and the responding endpoints if one can be used."""
+    """Choose the source endpoint to use, and return the results of checking the source's members.
+
+    If there is a usable endpoint, the result also has the endpoints that responded.
+    """
     try:
         probes = probe_endpoints(source)
         findings = list(checks.check_members(source, probes))
@@ -199,7 +202,7 @@ def _check_size(source: ClusterClient, data_dir: Path, quota_bytes: int) -> list
 
 
 def _observe(source: ClusterClient, fence: str) -> tuple[SourceUsage | None, list[Finding]]:
-    """Find out who uses the source, and what the cutover does to the clients that remain there."""
+    """Find out which clients use the source, and how a cutover would affect clients that stay connected to it."""
     if not source.has_quorum:
         return None, []
     try:

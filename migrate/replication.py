@@ -62,7 +62,7 @@ class Replication:
         self.reverse.start()
 
     def keep(self, **values: Any) -> None:
-        """Save noncritical values in the state file. If the write fails, retry it in the background."""
+        """Save values whose loss is harmless in the state file. If the write fails, retry it in the background."""
         until_done(JOURNAL, partial(self.journal.note, **values), self.troubles)
 
     def shares_history(self, cluster: ClusterClient) -> bool | None:

@@ -60,7 +60,7 @@ def _member(status: rpc.StatusResponse) -> tuple[str, str]:
 
 
 class _NoStateFile:
-    """Stands in for the state file, because a plan saves nothing."""
+    """A substitute for the state file that saves nothing, because ``migrate plan`` must not write to disk."""
 
     def get(self, name: str, default: Any = None) -> Any:
         return default

@@ -83,7 +83,7 @@ class SourceUsage:
         return asdict(self)
 
     def describe(self) -> list[tuple[str, str]]:
-        """Return a subject and a sentence for each part of the observation."""
+        """Return the lines of the usage report, each as a label and a sentence."""
         found = []
         if self.observed_members:
             found.append(("calls", f"since the members started: {_by_frequency(self.calls) or 'none'}"))
@@ -94,7 +94,11 @@ class SourceUsage:
         return [*found, ("direct clients", "; ".join(filter(None, (self._activity() or quiet, self._blind_spot()))))]
 
     def cutover_warnings(self, fence: str, *, auth_enabled: bool, forwards: bool) -> list[str]:
-        """Return the warnings of a cutover. If the mirror ``forwards`` writes, it also renews leases for clients."""
+        """Return the warnings to show before a cutover about the clients that still use the source.
+
+        ``forwards`` says whether the mirror forwards writes. In that case, a renewed lease may belong to a client of
+        the mirror.
+        """
         activity, blind_spot = self._activity(), self._blind_spot()
         if not activity and (forwards or not self.renewed_leases):
             return [f"Check that no client still uses the source: {blind_spot}"] if blind_spot else []
@@ -152,7 +156,10 @@ class RenewalDetector:
 
     @property
     def expects_renewal(self) -> bool:
-        """Whether an undecided lease would be renewed within the longest observation."""
+        """Whether observing the source for longer could reveal the renewal of a lease that has not been classified yet.
+
+        This is the case if the lease's usual renewal interval is shorter than MAX_SECONDS.
+        """
         return any(_interval(ttl) < MAX_SECONDS for ttl in self.undecided.values())
 
 

@@ -23,9 +23,8 @@ MAX_SAMPLES = 10  # number of samples kept for each kind of difference
 class Diff:
     """The progress and results of a key-by-key comparison between the source cluster and its mirror.
 
-    ``next_key`` is the hex-encoded key at which the comparison resumes.
-
-    ``revisions`` lists the pinned revisions. A new revision is pinned whenever the previous one is compacted.
+    ``next_key`` is the hex-encoded key at which the comparison resumes. ``revisions`` lists the revisions at which keys
+    were compared. The comparison moves to a newer revision whenever its current revision is compacted.
     """
 
     next_key: str = "00"
@@ -47,9 +46,10 @@ class Diff:
 
 
 def run_diff(diff: Diff, source: ClusterClient, member: FencedMember, keep: Callable[[Diff], object]) -> None:
-    """Compare the remaining keys. Raises grpc.RpcError, SourceLost or EtcdError.
+    """Compare the keys that ``diff`` has not covered yet, and record the results in ``diff``.
 
-    ``keep`` is called after every page, and can raise an exception to stop the comparison.
+    ``keep`` is called with ``diff`` after every page of keys, so that the caller can save the progress. ``keep`` can
+    raise an exception to stop the comparison. Raises grpc.RpcError, SourceLost or EtcdError.
     """
     page = PAGE
     revision = _pin(diff, member)
@@ -75,12 +75,15 @@ def _pin(diff: Diff, member: FencedMember) -> int:
 
 
 def next_size(page: int, size: int) -> int:
-    """Return the number of keys that makes the next page about PAGE_BYTES in size."""
+    """Return how many keys to request next, so that the next page of results has about PAGE_BYTES bytes."""
     return min(PAGE, max(1, page * PAGE_BYTES // max(size, 1)))
 
 
 def compare_pages(diff: Diff, theirs: bytes, ours: bytes) -> None:
-    """Count the differences between two pages that start at the same key, and advance past them."""
+    """Compare a page of the source's keys (``theirs``) with a page of the mirror's keys (``ours``).
+
+    Both pages start at the same key. The differences and the key at which to resume are recorded in ``diff``.
+    """
     remote = rpc.RangeResponse.FromString(theirs)
     diff.total = diff.compared + remote.count
     if theirs == ours:

@@ -69,7 +69,7 @@ class Verification:
         return self._last
 
     def status(self) -> dict[str, Any]:
-        """Return the progress of the running verification, or the counts of the last one."""
+        """Return the progress of the running verification, or else the summary of the last verification."""
         running, last = self.running, self.last()
         if running is not None:
             return {"running": True, "compared": running.compared, "total": running.total}
@@ -160,7 +160,10 @@ class Verification:
         )
 
     def _leases(self) -> dict[str, Any]:
-        """Compare the leases several times. Leases change constantly, so only a persistent difference counts."""
+        """Compare the leases of the source and the mirror several times, and report only differences that persist.
+
+        Clients grant and revoke leases constantly, so a single comparison can show a temporary difference.
+        """
         missing: set[int] | None = None
         extra: set[int] | None = None
         for _ in range(LEASE_ATTEMPTS):
@@ -176,10 +179,10 @@ class Verification:
         return {"equal": not (missing or extra), "compared": len(self.member.leases()), **mismatches}
 
     def _users(self) -> dict[str, Any]:
-        """Compare users and roles.
+        """Compare the users and roles of the source and the mirror.
 
-        They are read from a new snapshot, because only a snapshot has the password hashes, and because every request
-        to etcd's Auth API is an entry in the Raft log.
+        The source's users and roles are read from a new snapshot. Only a snapshot has the password hashes, and every
+        request to etcd's Auth API would add an entry to the source's Raft log.
         """
         remote = self.users.source_status() if self.source.has_quorum else None
         if remote is None and not self._has_snapshots:

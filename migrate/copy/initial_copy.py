@@ -29,10 +29,10 @@ PAGES = "pages.sqlite"
 
 
 def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Progress, method: str) -> None:
-    """Build a complete data directory next to the current one, ready for ``install_copy``.
+    """Copy the source into a new data directory, which ``install_copy`` later moves into place.
 
-    ``method`` is ``snapshot``, ``range`` or ``auto``, which uses Range requests if the source has no Snapshot RPC.
-    Raises the same errors as ``download``.
+    ``method`` is ``snapshot``, ``range`` or ``auto``. The ``auto`` method uses a snapshot, or Range requests if the
+    source has no Snapshot RPC. Raises the same errors as ``download``.
     """
     journal.note(next_ready=None)
     shutil.rmtree(journal.folder / "next", ignore_errors=True)
@@ -86,7 +86,7 @@ def _copy_pages(journal: Journal, source: ClusterClient, builder: Builder, progr
 
 
 def install_copy(journal: Journal) -> None:
-    """Replace the old data directory with the new one. If this is interrupted, calling it again finishes it."""
+    """Replace the member's data with the new copy. If a call is interrupted, the next call finishes the replacement."""
     if not journal.get("next_ready") or journal.state in PRIMARY_STATES:  # no copy has this member's own writes
         return
     fresh, old = journal.folder / "next" / "member", journal.folder / "old"

@@ -90,7 +90,10 @@ class Preparation:
         )
 
     def _connect(self, seconds: float) -> None:
-        """Choose the member to copy. A member without a quorum may lag, so it never replaces an existing mirror."""
+        """Choose the member of the source cluster from which to copy the data.
+
+        A member without a quorum may lack recent writes, so its data is never used to replace an existing mirror.
+        """
         self.progress.begin("waiting for the source")
         connect(self.source, seconds, without_quorum=self.options.copy != "range" and not self._has_member())
 

@@ -25,7 +25,7 @@ class Recopy:
         self._work: Supervised | None = None
 
     def begin(self, reason: MigrateError) -> None:
-        """Start a new copy, unless one is already in progress."""
+        """Start copying the source again, unless a copy is already in progress."""
         self._errors.record("copying the source again", reason)
         if self._work is None or self._work.has_ended():
             work = "the new copy of the source", self._renew, self._errors

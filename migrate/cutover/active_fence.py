@@ -75,9 +75,9 @@ class ActiveFence:
             self.journal.note(fence=None)
 
     def lower(self) -> None:
-        """Unblock writes to the source and release the migration lock (the claim), regardless of the migration's state.
+        """Unblock writes to the source and release the migration lock, regardless of the migration's state.
 
-        The claim is released last, so that no other migration can start a cutover before the fence is down.
+        The lock is released last, so that no other migration can start a cutover while writes are still blocked.
         """
         if any(self.journal.get(name) is not None for name in ("fence", "claim", "closed")):
             self._lower_fence()

@@ -1,4 +1,4 @@
-"""Check the preconditions of a cutover, a rollback or a completion, and then execute it."""
+"""Check the preconditions of a cutover, a rollback or a completion, and then execute the operation."""
 
 from __future__ import annotations
 
@@ -83,7 +83,10 @@ class CutoverCoordinator:
         return {"warnings": warnings, "usage": usage.as_dict()}
 
     def plan_forced_cutover(self) -> dict[str, Any]:
-        """Return the steps and blockers of a forced cutover. If there is no blocker, also say what may be missing."""
+        """Return the steps and blockers of a forced cutover.
+
+        If nothing blocks the cutover, the result also says which writes the mirror may lack.
+        """
         plan = {"steps": list(STEPS), **conditions_as_json(self._before_forced_cutover()), "warnings": []}
         return plan if plan["obstacles"] or self.replication is None else {**plan, **current_loss(self.replication)}
 
@@ -104,7 +107,10 @@ class CutoverCoordinator:
         return rollback_preconditions(self._journal.state, self.replication, max_lag)
 
     def _wait_for_conditions(self, conditions: Callable[[], list[Condition]]) -> None:
-        """Poll both clusters and test a write to the state file. Wait up to SETTLE_SECONDS for transient blockers."""
+        """Check the preconditions, and wait up to SETTLE_SECONDS for temporary blockers to clear.
+
+        The check polls both clusters and tests that the state file can be written.
+        """
         if self.replication is None:
             return
         until_done(JOURNAL, self._journal.note, self._errors)

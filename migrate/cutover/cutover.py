@@ -1,7 +1,8 @@
-"""The cutover: block writes to the source, let the mirror catch up, compare the two, and let the mirror accept writes.
+"""The cutover, which moves client writes from the source cluster to the mirror.
 
-Until the state file says ``reversing``, the cutover is undone by an error, by a timeout, or by the next start after a
-crash. That state is written before this member accepts its first write.
+The cutover blocks writes to the source, lets the mirror catch up, compares the two, and lets the mirror accept writes.
+The cutover is committed when the state ``reversing`` is written to the state file, which happens before the mirror
+accepts its first write. Before that point, an error, a timeout or a restart after a crash undoes the cutover.
 """
 
 from __future__ import annotations
@@ -89,7 +90,10 @@ class Cutover:
         self.replication.lock.shorten_timeout(self.source)
 
     def _lower_previous_fence(self) -> None:
-        """Remove the previous attempt's write block (fence), because the state file can record how to undo only one."""
+        """Remove any fence (write block) that a previous cutover attempt left on the source.
+
+        The state file can hold the undo information of only one fence.
+        """
         self.replication.fence.try_lower()
         if self.journal.get("fence") is not None or self.journal.get("claim") is not None:
             why = self.replication.troubles.why(FENCE)
@@ -142,9 +146,10 @@ class Cutover:
             self._check_deadline()
 
     def _wait_for_expiring_leases(self) -> None:
-        """Wait for the leases that are in their last second to expire.
+        """Wait until the source's leases that have less than a second left have expired.
 
-        They cannot be renewed, and an expiry during the cutover would be a write by the source itself.
+        These leases can no longer be renewed. If such a lease expired during the cutover, the source would delete its
+        keys although writes are blocked.
         """
         deadline = time.monotonic() + EXPIRY_WAIT_SECONDS
         while (
@@ -164,10 +169,11 @@ class Cutover:
         return remaining
 
     def _hash(self, last: int) -> dict[str, Any]:
-        """Compare the hashes while writes are paused if that is fast, and otherwise rely on the earlier comparison.
+        """Compare the hashes at revision ``last`` during the write pause, unless hashing is too slow.
 
-        The early comparison is sufficient because every later transaction had the next revision and produced the same
-        result as at the source (follow/session.py).
+        If hashing is too slow, the comparison from before the pause is used. That comparison is sufficient because the
+        mirror has checked that each later transaction got the same revision and result as at the source
+        (follow/session.py).
         """
         if self.early["seconds"] > HASH_SECONDS:
             return {**self.early, "taken": "before the fence"}
@@ -180,9 +186,9 @@ class Cutover:
         return {**hashes, "taken": "inside the pause"}
 
     def _confirm(self, report: dict[str, Any]) -> dict[str, Any]:
-        """Compare the hashes at the cutover revision, if that was skipped during the write pause.
+        """Compare the hashes at the cutover revision after the cutover, if the comparison was skipped during the pause.
 
-        Both clusters still have the revision.
+        The comparison is still possible because both clusters have that revision in their history.
         """
         if report["hash"]["taken"] == "before the fence":
             try:
@@ -194,7 +200,10 @@ class Cutover:
         return report
 
     def _check_users(self) -> None:
-        """Check that users and roles are in sync. They cannot be compared after the fence has changed them."""
+        """Check that the mirror has the same users and roles as the source.
+
+        This check must run before writes are blocked, because the auth fence changes the source's users and roles.
+        """
         if not self.users.are_current():
             raise MigrateError("the users or roles of the source have just changed; retry the cutover")
 

@@ -39,10 +39,10 @@ PASSWORD = "old-cluster-root-password"
 
 
 class Fence(Protocol):
-    """Blocks and unblocks writes to the source.
+    """A reversible method of blocking writes to the source cluster.
 
-    If ``lasts`` is true, the fence stays up during reverse replication. Otherwise it is lowered for reverse
-    replication.
+    If ``lasts`` is true, writes stay blocked after the cutover, while the new member replicates to the old cluster.
+    Otherwise, the block is removed after the cutover, because it would also block that replication.
     """
 
     lasts: bool
@@ -51,10 +51,13 @@ class Fence(Protocol):
         """Do the work that can be done before the write pause without affecting clients. Raises MigrateError."""
 
     def raise_(self) -> None:
-        """Block writes to the source before returning. Raises MigrateError."""
+        """Block writes to the source. The block is in effect when this method returns. Raises MigrateError."""
 
     def lower(self) -> None:
-        """Unblock writes. This is idempotent. The caller removes the fence from the state file."""
+        """Unblock writes to the source.
+
+        Repeated calls are harmless. The caller removes the fence from the state file.
+        """
 
 
 def make_fence(
@@ -236,7 +239,7 @@ class AuthFence:
                 self._request("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=ROOT))
 
     def _disable_auth(self) -> None:
-        """Undo the completed steps of enabling authentication, regardless of where they were interrupted."""
+        """Undo the steps with which this fence enabled authentication, even if only some steps were completed."""
         status = auth_status(self.source)
         if status is not None and status[0]:
             self._request("AuthDisable", rpc.AuthDisableRequest())

@@ -62,7 +62,11 @@ class Health:
             self.there = [f"does not respond: {error}"]
 
     def _track_sync(self, now: float, revision: int) -> None:
-        """Advance ``synced_at``. A mirror of a busy source reaches the reported revision only by a later poll."""
+        """Update ``synced_at``, the latest time at which the mirror is known to have had all writes of the source.
+
+        ``revision`` is the source's revision at the time ``now``. If the source is busy, the mirror reaches that
+        revision only after this poll, so a later poll updates ``synced_at``.
+        """
         self.source_revision, unreached = revision, self._unreached
         if self.member.revision >= revision:
             self.synced_at, self._unreached = now, None
@@ -73,7 +77,7 @@ class Health:
 
 
 def is_unavailable(problems: list[str]) -> bool:
-    """Return whether the problems of a cluster include that it does not respond or has no leader."""
+    """Return whether ``problems`` shows that a cluster does not respond or has no leader."""
     return any(each.startswith(TRANSIENT_PREFIXES) for each in problems)
 
 

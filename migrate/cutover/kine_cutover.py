@@ -1,6 +1,8 @@
-"""The cutover from kine, which has no users or alarms to fence it with, and accepts only Kubernetes' transactions.
+"""The cutover for a source that runs kine, an etcd API layer on top of an SQL database.
 
-The cutover therefore checks that clients have stopped writing, and it completes the migration without a way back.
+kine has no users or alarms with which writes could be blocked, and it accepts only the transactions that Kubernetes
+sends. The cutover therefore checks that clients have stopped writing. It then completes the migration, and a rollback
+is not possible.
 """
 
 from __future__ import annotations
@@ -25,7 +27,10 @@ OLD_CLUSTER = "kine is no longer updated, and writes to kine never reach this me
 
 
 def can_fence_kine(options: CutoverOptions, *, forwards: bool) -> bool:
-    """Return whether the chosen fence works without the help of the source."""
+    """Return whether the selected ``--fence`` can block writes to kine, which has no users or alarms.
+
+    Only ``command`` works, or ``none`` if the mirror ``forwards`` client writes and can therefore pause them.
+    """
     return options.fence == "command" or (options.fence == "none" and forwards)
 
 

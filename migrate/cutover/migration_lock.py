@@ -1,9 +1,11 @@
-"""The migration lock (the claim), which is a key in the source cluster that lets only one migration cut over.
+"""The migration lock, which is a key in the source cluster that lets only one migration cut over.
 
-The claim is an ordinary key that is written before the fence, so it is replicated like any other key. The hashes and
-revisions stay equal, and reverse replication finds the two clusters identical. The key's name contains the cluster ID,
-so a copy of the key in another cluster has no effect. The claim stays while this member accepts writes. After the
-migration is complete, it stays in the old cluster permanently.
+The code also calls this lock the claim. The lock is an ordinary key that is written before writes are blocked, so the
+mirror replicates it like any other key. The hashes and revisions of the two clusters therefore stay equal. The key's
+name contains the cluster ID, so a copy of the key in another cluster has no effect.
+
+The lock is held for as long as the new member accepts writes. After the migration is complete, the lock stays in the
+old cluster permanently.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ IN_DOUBT_SECONDS = 8.0  # after this time, etcd has abandoned a request that got
 class Claim:
     """This migration's lock key in the source cluster, which keeps other migrations from cutting over.
 
-    The state file records the claim for as long as it may exist in ``source``.
+    The state file has a record of the lock for as long as the key may exist in ``source``.
     """
 
     def __init__(self, source: ClusterClient, journal: Journal, name: str, serves: Sequence[str]) -> None:
@@ -48,9 +50,10 @@ class Claim:
         return PREFIX + str(known.get("id", "")).encode()
 
     def generate(self) -> dict[str, Any]:
-        """Generate a new, unique value for the migration lock. Each cutover attempt uses its own value.
+        """Generate a new, unique value for the migration lock.
 
-        A copied data directory has the same state file, and it must not use the same claim.
+        Each cutover attempt uses its own value. Otherwise, a copy of the data directory would find the same value in
+        its state file and appear to hold the lock too.
         """
         self._own_ids.append(secrets.token_hex(8))
         return {"id": self._own_ids[-1], **self._holder, "since": round(time.time(), 3)}
@@ -99,7 +102,7 @@ class Claim:
     def is_held_at(self, cluster: ClusterClient) -> bool | None:
         """Return True if ``cluster`` has this migration's lock key, which proves that the cluster is the source.
 
-        Otherwise return None, because a missing claim proves nothing.
+        Otherwise, return None. A missing key does not prove that the cluster is a different cluster.
         """
         found = self._read_from(cluster)
         return True if found is not None and found.value == self._value() else None
@@ -107,7 +110,7 @@ class Claim:
     def release(self) -> None:
         """Delete the migration lock if this migration holds it.
 
-        Raises Unanswered while the claim may still be applied.
+        Raises Unanswered if an earlier request to acquire the lock got no response and may still be applied.
         """
         if self.journal.get("claim") is None:
             return

@@ -17,9 +17,10 @@ SHUTDOWN_TIMEOUT_SECONDS = 2.0
 
 
 class OperationLock:
-    """Allows one cutover or rollback at a time, and only after the previous one has finished completely.
+    """A lock that allows only one cutover or rollback at a time, including the final steps that run in the background.
 
-    Work that must not overlap with them holds ``mutex``. ``ending`` is set when the process is shutting down.
+    Other work that must not overlap with a cutover or rollback holds ``mutex``. ``ending`` is set when the process is
+    shutting down.
     """
 
     def __init__(self, troubles: ErrorTracker) -> None:
@@ -30,7 +31,10 @@ class OperationLock:
 
     @contextmanager
     def switching(self) -> Iterator[None]:
-        """Hold the lock for a cutover or rollback. Raises MigrateError if none may start."""
+        """Hold the lock during a cutover or rollback.
+
+        Raises MigrateError if the previous operation has not finished, or if the process is shutting down.
+        """
         with self._in_progress, self.mutex:
             self.go_on()
             if why := self._errors.why(SWITCH):
@@ -48,7 +52,10 @@ class OperationLock:
             cluster.patience = min(cluster.patience, SHUTDOWN_TIMEOUT_SECONDS)
 
     def end(self, cluster: ClusterClient, seconds: float) -> bool:
-        """Block new operations and abort the current one. Return whether it finished within ``seconds``."""
+        """Reject new cutovers and rollbacks, and abort any running operation.
+
+        Return whether it ended within ``seconds``.
+        """
         self.ending.set()
         self.shorten_timeout(cluster)
         if not self._in_progress.acquire(timeout=seconds):

@@ -27,8 +27,8 @@ IF_LOST = "if the source is permanently lost, run 'pyetcd migrate cutover --forc
 class Condition:
     """One precondition of a cutover or rollback, and whether it is met.
 
-    ``text`` has the relevant values, and a remedy if the condition is not met. ``passing`` means that a failure may be
-    transient.
+    ``text`` describes the condition with the relevant values, and gives a remedy if the condition is not met.
+    ``passing`` does not mean that the check passed. It means that a failure may be temporary, so waiting can help.
     """
 
     met: bool
@@ -65,7 +65,7 @@ def cutover_preconditions(
 def rollback_preconditions(state: State, replication: Replication | None, max_lag: int) -> list[Condition]:
     """Return the preconditions of a rollback.
 
-    A full member does not block it, because that is a reason to roll back.
+    The new member having exceeded its storage quota does not block a rollback, because that is a reason to roll back.
     """
     if state is not State.REVERSING or replication is None or replication.reverse is None:
         return [Condition(False, f"a rollback requires the state 'reversing', but the state is '{state.value}'")]
@@ -130,7 +130,10 @@ def _health_conditions(who: str, problems: list[str], if_unavailable: str = "") 
 
 
 def _stall_conditions(troubles: ErrorTracker) -> list[Condition]:
-    """Return a failed condition for each stalled component, which would also stall during the write pause."""
+    """Return an unmet precondition for each stalled component of the migration.
+
+    A component that is stalled now would also stall the cutover or rollback while writes are paused.
+    """
     stalled = [
         Condition(False, f"stalled: {each['what']}: {each['why']}", passing=True) for each in troubles.standing()
     ]

@@ -1,8 +1,9 @@
 """Detect a second primary for this migration, such as a process that runs on a copy of the data directory.
 
-A copied data directory has the same state file, so both members would accept writes. The process that accepts writes
-therefore keeps a lease alive in the old cluster, which does not use any revisions. A start on the same directory as the
-previous process skips the check, because the directory lock proves that the previous process has exited.
+A copied data directory has the same state file, so both members would accept writes. To prevent this, the process that
+accepts writes keeps a lease alive in the old cluster. A lease is used because it does not change the cluster's
+revision. A process that restarts on the same directory skips the check, because the directory lock proves that the
+previous process has exited.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Promote the mirror without the help of the source, which makes the mirror a disaster-recovery standby.
+"""The forced cutover, which makes the mirror the primary after the source cluster has been lost.
 
-A promotion fences nothing and cannot be rolled back, so it completes the migration immediately.
+This operation lets a mirror serve as a disaster recovery standby. It does not block writes to the source and cannot be
+rolled back, so it completes the migration immediately.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ def promote(member: FencedMember, journal: Journal, report: dict[str, Any]) -> N
 
 
 def state_condition(state: State, *, has_copy: bool) -> Condition:
-    """Return whether the migration has a complete copy that is not the primary yet."""
+    """Return the precondition that the mirror has a complete copy of the source and is not the primary yet."""
     if state is State.DONE:
         return Condition(False, "the migration is already complete, and this member is the primary")
     if state in PRIMARY_STATES:
@@ -58,7 +59,10 @@ def state_condition(state: State, *, has_copy: bool) -> Condition:
 
 
 def source_condition(source: ClusterClient, journal: Journal) -> Condition:
-    """Return whether the source is lost. Promoting the mirror of a working source would create two primaries."""
+    """Return the precondition that the source is unavailable.
+
+    Promoting the mirror while the source still works would create two primaries.
+    """
     with ThreadPoolExecutor() as pool:
         problems = list(pool.map(partial(_endpoint_problem, source, journal), source.endpoints))
     if "" in problems:
@@ -113,7 +117,7 @@ def loss_report(journal: Journal, revision: int, source_revision: int = 0, synce
 
 
 def current_loss(replication: Replication) -> dict[str, Any]:
-    """Return the ``loss_report`` of a running mirror."""
+    """Return the ``loss_report`` of a running mirror, which says which writes a forced cutover could lose."""
     lag = replication.follower.lag
     source_revision = max(lag.source if lag is not None else 0, replication.health.source_revision)
     return loss_report(replication.journal, replication.member.revision, source_revision, replication.health.synced_at)

@@ -1,4 +1,8 @@
-"""The rollback: let the old cluster catch up, block writes to this member, replicate the rest, compare, and switch."""
+"""The rollback, which makes the old cluster the primary again after a cutover.
+
+The rollback lets the old cluster catch up, blocks writes to the new member, and replicates the remaining writes. It
+then compares the two clusters and lets the old cluster accept writes.
+"""
 
 from __future__ import annotations
 
@@ -136,7 +140,10 @@ class Rollback:
         return report
 
     def _follow_again(self) -> None:
-        """Resume replication from the old cluster. If the revisions differ, the data must be copied again first."""
+        """Make this member a mirror of the old cluster again.
+
+        If the revision numbers of the two clusters have diverged, the old cluster's data must be copied again first.
+        """
         replication = self.replication
         replication.reverse = None
         replication.fence_member()

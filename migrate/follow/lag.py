@@ -10,9 +10,10 @@ RESEND_SECONDS = 2.0  # the source ignores a progress request while a watcher la
 
 
 class Lag:
-    """The lag of the mirror behind the source.
+    """Tracks how far the mirror is behind the source, in revisions and in seconds.
 
-    The lag in seconds is the age of the last progress request whose reported revision the mirror has reached.
+    The mirror sends watch progress requests, which the source answers with its current revision. The lag in seconds is
+    the time since the mirror sent the newest request whose revision it has reached.
     """
 
     def __init__(self, mirrored: int) -> None:

@@ -22,9 +22,10 @@ class Leases:
         self._lock = Lock()
 
     def unknown(self, ids: Iterable[int]) -> list[mirror.MirroredLease]:
-        """Fetch the leases in ``ids`` that the mirror lacks from the source, and mark them as known.
+        """Fetch from the source those leases in ``ids`` that the mirror lacks, and add them to ``known``.
 
-        A lease that has ended at the source is omitted, because the deletion of its keys will follow.
+        A lease that has already expired or been revoked at the source is omitted, because the watch will soon report
+        the deletion of its keys.
         """
         with self._lock:
             new = sorted({each for each in ids if each and each not in self.known})
@@ -35,12 +36,17 @@ class Leases:
             return [mirror.MirroredLease(ID=each.ID, TTL=each.grantedTTL) for each in described]
 
     def reread(self) -> None:
-        """Reload the mirror's leases, because leases that were marked as known may not have reached its disk."""
+        """Reload ``known`` from the mirror, because a lease in ``known`` may not have been written to the mirror's
+        disk.
+        """
         with self._lock:
             self.known = self.member.leases()
 
     def source_ids(self) -> list[int]:
-        """Return the IDs of the source's leases. kine cannot list them, but the mirror has learned them from keys."""
+        """Return the IDs of the source's leases.
+
+        kine cannot list leases, so for kine the result has the lease IDs that the mirror has seen on replicated keys.
+        """
         return list(self.member.leases()) if self.source.is_kine else lease_ids(self.source)
 
     def refresh(self) -> dict[int, float]:

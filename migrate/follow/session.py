@@ -1,8 +1,8 @@
 """Watch all keys of the source cluster, and apply its transactions to the mirror in order.
 
-The watch starts at the mirror's revision and not after it. If the source has compacted that revision, the next
-transaction could be incomplete, and this way the source reports the compaction. Events that the mirror already has are
-skipped.
+The watch starts at the mirror's current revision instead of the next revision, and events that the mirror already has
+are skipped. A compaction at the next revision could remove events from that revision without an error. Starting one
+revision earlier makes the source report such a compaction.
 """
 
 from __future__ import annotations

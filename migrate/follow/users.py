@@ -31,7 +31,7 @@ class Users:
         return True
 
     def replace(self, fresh: mirror.MirroredAuth) -> None:
-        """Give the mirror the users and roles that have just been read from the source."""
+        """Replace the mirror's users and roles with ``fresh``, which was just read from the source."""
         self.source.identity.check_still_same()  # check that the responses came from the source
         self.member.mirror([mirror.MirrorRequest(auth=fresh).SerializeToString()])
 
@@ -40,7 +40,7 @@ class Users:
         return self._poller.status(fresh=True)
 
     def are_current(self) -> bool:
-        """Return whether the mirror has the source's auth revision. The result is True if the source reports none."""
+        """Return whether the mirror has the source's auth revision, or True if the source reports no auth revision."""
         remote, local = self.source_status(), self.member.auth()
         return remote is None or remote == (local.enabled, local.revision)
 

@@ -32,7 +32,7 @@ class MemberView:
 
     @property
     def display_name(self) -> str:
-        """The member's display name, which is its ID if it has no name yet."""
+        """The member's name, or its ID if it has no name yet."""
         return self.name or f"{self.id:x}"
 
     @property
@@ -96,9 +96,9 @@ class MemberPair:
     Attributes:
         leaver: The ID of the member that leaves, or 0 if it has already left.
         old: That member's name and URLs, for a rollback.
-        stays: Whether the joining member was there all along, because the replacement was undone or never started.
+        stays: Whether the joining member never left the cluster, because its replacement was undone or never started.
         compared: Whether the new member's hash was verified to match.
-        completes: Whether the new member is to report its real version at the end.
+        completes: Whether the new member must be restarted so that it stops emulating an older etcd version.
     """
 
     leaver: int
@@ -114,7 +114,7 @@ class MemberPair:
 
     @property
     def is_idle(self) -> bool:
-        """Whether no member joins or leaves. The pair is kept only so that the direction can be reversed."""
+        """Whether this pair requires no membership change. Such a pair is kept so that it can be reversed later."""
         return self.stays and not self.leaver
 
     def has_left(self, view: ClusterView) -> bool:

@@ -33,6 +33,6 @@ def mark_for_completion(view: ClusterView, exchanges: Sequence[MemberPair]) -> l
 
 
 def restart_prefix(program: Sequence[str]) -> list[str]:
-    """Return the command prefix that stops a running member and starts the command line that follows it."""
+    """Return the words to put before a member's command line, so that the running member is stopped first."""
     flags = next((at for at, arg in enumerate(program) if arg.startswith("--")), len(program))
     return [*program[:flags], "migrate", "replace", "restart"]

@@ -37,9 +37,10 @@ class Launcher:
         self._printed: set[str] = set()
 
     def start(self, place: MemberAddress, words: Sequence[str], before: Sequence[str] = ()) -> None:
-        """Start a member. If it was already started, raise MigrateError with its status.
+        """Start the member at ``place`` with the command line ``words``.
 
-        ``before`` is a command prefix that runs the member's command line.
+        ``before`` is an optional wrapper command that is put in front of ``words``. If the member was already started,
+        the method raises MigrateError with the member's status.
         """
         process, since = self._started.get(place.name, (None, 0.0))
         self._save_command(place, words)
@@ -53,12 +54,12 @@ class Launcher:
             raise MigrateError(f"{place.name} was started but does not respond yet (see {self._log(place)})")
 
     def has_started(self, place: MemberAddress, words: Sequence[str]) -> bool:
-        """Return whether this command or an earlier one has started a member with this data directory."""
+        """Return whether this process or an earlier run has started a member with the data directory in ``words``."""
         known = shlex.split(self._saved_command(place))
         return any(arg in known for arg in words if arg.startswith("--data-dir="))
 
     def start_command_finished(self, place: MemberAddress) -> bool:
-        """Return whether the user's command succeeded so long ago that the member should be running."""
+        """Return whether the ``--run`` command succeeded long enough ago that the member should be running by now."""
         process, since = self._started.get(place.name, (None, 0.0))
         succeeded = bool(self._run) and process is not None and process.poll() == 0
         return succeeded and time.monotonic() - since > START_GRACE_SECONDS
@@ -119,7 +120,10 @@ def _has_failed(process: subprocess.Popen[bytes], seconds: float) -> bool:
 
 
 def fill_template(run: str, place: MemberAddress, words: Sequence[str]) -> str:
-    """Fill in the user's command template. The member's command is quoted again for the shell that passes it on."""
+    """Replace ``{name}``, ``{host}`` and ``{command}`` in the ``--run`` template ``run``.
+
+    The member's command line is quoted twice, so that a program such as ssh receives it as a single argument.
+    """
     text = run.replace("{name}", shlex.quote(place.name)).replace("{host}", shlex.quote(peer_host(place)))
     return text.replace("{command}", shlex.quote(quote_command(words)))
 

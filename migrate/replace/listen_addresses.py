@@ -17,7 +17,7 @@ def with_addresses(
 ) -> list[MemberPair]:
     """Return the member pairs with each old member's listen URLs filled in, where they are known.
 
-    If the old member has left, its successor has inherited the URLs and reports them.
+    If an old member has already left, the URLs are read from the new member, which has inherited them.
     """
     return [replace(each, old=_old(each, view, command_of)) for each in exchanges]
 

@@ -116,10 +116,11 @@ def _is_learner(view: ClusterView, place: MemberAddress) -> bool:
 
 
 def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the member pairs for a rollback from any stage. Members that left rejoin, and members that joined leave.
+    """Return the member pairs for a rollback, which can begin at any stage of the replacement.
 
-    An old member that has not left stays. Every replacement is kept, even one that had not started, so that the
-    direction can be reversed again. Raises MigrateError.
+    Old members that have left rejoin, old members that have not left stay, and new members that have joined leave. The
+    result keeps every pair, even if its replacement had not started, so that the rollback can itself be reversed.
+    Raises MigrateError.
     """
     return [_reverse_pair(view, each) for each in exchanges]
 

@@ -102,7 +102,11 @@ class Membership:
         return None
 
     def serves(self, view: ClusterView, url: str) -> bool:
-        """Return whether a current member serves ``url``. A member that has inherited the URL releases it in time."""
+        """Return whether the server that responds at ``url`` is a current member of the cluster.
+
+        The server can be a new member that has inherited the URL from an old member, and that will release the URL when
+        necessary.
+        """
         client = ClusterClient([url], self.access)
         try:
             status = _status_at(client, url)

@@ -198,7 +198,10 @@ def _new_member(membership: Membership, view: ClusterView, place: MemberAddress)
         return
     if not is_local_host(peer_host(place)):
         yield Finding(
-            what, OK, f"runs on {peer_host(place)}; pass --run, or start it yourself with the command that is printed"
+            what,
+            OK,
+            f"runs on another machine ({peer_host(place)}); pass --run to start the member automatically, or run the "
+            "printed command on that machine when you are asked to",
         )
         return
     busy = [url for url in place.client_urls if _is_busy(url) and not membership.serves(view, url)]

@@ -59,7 +59,7 @@ class Replacement:
         self._stopped = threading.Event()
 
     def stop(self) -> None:
-        """Stop after the current step. The ``start`` command resumes from there."""
+        """Stop the replacement after the current step. Running ``start`` again resumes with the next step."""
         self._stopped.set()
 
     def end(self, _: dict[str, Any]) -> dict[str, Any]:
@@ -140,7 +140,8 @@ class Replacement:
     def _start(self, view: ClusterView, exchange: MemberPair) -> None:
         """Start the new member.
 
-        Raises MigrateError if the member's data is elsewhere, because it would forget its votes on an empty directory.
+        Raises MigrateError if the member has run before from a data directory that this command does not manage. If the
+        member were started on an empty directory, it would lose its Raft votes.
         """
         new, address, argv = exchange.new_member(view), exchange.joins, self._command_line(view, exchange)
         if new and new.name and not self._launcher.has_started(address, argv):
@@ -151,9 +152,10 @@ class Replacement:
         self._launcher.start(address, argv)
 
     def _restart(self, view: ClusterView, exchange: MemberPair) -> None:
-        """Restart the new member.
+        """Restart the new member so that it reports its real version.
 
-        Raises MigrateError if a restart did not change its version. A unit file may be overriding the command line.
+        Raises MigrateError if the member was already restarted and still reports the old version. A systemd unit may be
+        overriding the command line in that case.
         """
         new, address = exchange.new_member(view), exchange.joins
         if new and new.answers and self._launcher.start_command_finished(address):

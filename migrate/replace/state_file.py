@@ -72,10 +72,10 @@ class ReplaceRecord:
         return before != (self.endpoints, self.addresses)
 
     def resolve_endpoints(self, named: Sequence[str]) -> list[str]:
-        """Return the endpoints to connect to. Raises MigrateError for an address that the cluster has never had.
+        """Return the endpoints to connect to. ``named`` has the endpoints that the user specified.
 
-        A copy of a cluster has the same ID and member list, so it could otherwise be changed instead of the real
-        cluster.
+        Raises MigrateError if the cluster has never been seen at one of these addresses. A copy of a cluster has the
+        same ID and member list, so without this check the command could modify the copy by mistake.
         """
         if not self.endpoints:
             return list(named)
@@ -94,7 +94,7 @@ class ReplaceRecord:
 
 
 def _serves(member: MemberView) -> bool:
-    """Return whether a member can serve any request. A learner cannot list the members."""
+    """Return whether a member can serve all client requests. A learner cannot, because it rejects MemberList."""
     return member.answers and not member.is_learner
 
 

@@ -14,7 +14,7 @@ STATES = {
     (True, False): "completing",
     (True, True): "complete",
 }
-"""The state name, by whether the replacement is being finalized and whether all steps are done."""
+"""Maps (the replacement is being finalized, all steps are done) to the name of the state."""
 
 
 def summary(record: ReplaceRecord, view: ClusterView | None) -> dict[str, Any]:

@@ -122,7 +122,7 @@ def _remove_blocker(view: ClusterView, exchange: MemberPair) -> str:
 
 
 def _restart_blocker(view: ClusterView, exchange: MemberPair) -> str:
-    """Allow only one member to restart at a time, so that the other members keep serving."""
+    """Return why the member cannot restart now, or "" if it can. All other members must be up to keep serving."""
     new = exchange.new_member(view)
     unresponsive = [each.display_name for each in view.members if not each.answers and each is not new]
     return (

@@ -66,7 +66,7 @@ def _members(replacement: Replacement) -> list[dict[str, Any]]:
 
 
 def _next_commands(replacement: Replacement) -> list[tuple[str, str]]:
-    """Return the commands that can follow this one, each with its purpose."""
+    """Return the commands that the user can run next, each with its purpose."""
     record = replacement.record
     command, dir_flag = "start" if record.towards == TO_PYETCD else "rollback", f"--data-dir {record.path.parent}"
     back = ("Roll back", f"pyetcd migrate replace rollback {dir_flag} --program /path/to/etcd")

@@ -24,8 +24,9 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
     """Write operations as client transactions, and return the cluster's resulting revision.
 
     Raises UnexpectedWrite if the cluster has changed unexpectedly, in which case the failing transaction wrote nothing.
-    Raises Unanswered if the outcome is unknown. An immediate retry could then apply the write twice, the second time
-    after a later write. etcd has abandoned the request after UNANSWERED_SECONDS.
+
+    Raises Unanswered if the outcome is unknown. The caller must then wait UNANSWERED_SECONDS, after which etcd has
+    abandoned the request. Otherwise, the unanswered request could be applied after a retry and overwrite a later write.
     """
     revision = 0
     for part in split_operations(operations):

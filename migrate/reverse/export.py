@@ -1,8 +1,9 @@
-"""Replicate a source continuously to a target that is written through the client API, such as upstream etcd.
+"""Replicate a source cluster continuously to a target cluster, through the target's client API.
 
-A target that was restored from the source's snapshot starts in lockstep. Its hash matches the source's, and every
-transaction gets the same revision on both sides. Any other target is reconciled first. Its keys, values and leases then
-match the source, but it has its own revision numbers.
+If the target was restored from a snapshot of the source, the two clusters start in lockstep: their hashes match, and
+every transaction gets the same revision in both. For any other target, the export first compares all keys and writes
+the differences. The target's keys, values and leases then match the source, but the target has its own revision
+numbers.
 """
 
 from __future__ import annotations
@@ -163,9 +164,9 @@ class Export:
     # -- cluster identity --------------------------------------------------------------------------------------------
 
     def _verify_clusters(self) -> None:
-        """Verify both clusters before anything is written. Raises WrongCluster.
+        """Verify the identity of both clusters before anything is written. Raises WrongCluster.
 
-        A target that has never been written to is only read until ``_find_position`` adopts it.
+        If the export has never written to the target, the target is only read until ``_find_position`` has accepted it.
         """
         source = ClusterIdentity(self.source, self.journal, "source", lambda cluster: None, lambda: REMEDY)
         if not (self.position or self.journal.get("target")):
@@ -235,7 +236,10 @@ class Export:
         self._save_position()
 
     def _should_keep(self, kv: Any, only_there: bool) -> bool:
-        """Return whether to keep a key. Another client's key is kept unless --overwrite is set."""
+        """Return whether to keep a key of the target that differs from the source.
+
+        A key that another client wrote is kept unless --overwrite is set.
+        """
         foreign = only_there and not self.overwrite and self.target.identity.is_foreign(kv)
         self.foreign_keys += foreign
         return foreign
@@ -249,8 +253,8 @@ class Export:
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
         """Write the source's transactions to the target.
 
-        They are written one for one while both clusters have the same revision numbers, and otherwise in merged
-        batches.
+        While both clusters have the same revision numbers, each source transaction becomes one target transaction.
+        Otherwise, the transactions are merged into batches.
         """
         decoded = [mirror.MirrorRequest.FromString(body) for body in requests]
         changes = [(each.revision, selected) for each in decoded if (selected := self._select(each.events))]
@@ -277,7 +281,10 @@ class Export:
     # -- internals ---------------------------------------------------------------------------------------------------
 
     def _write_in_lockstep(self, changes: list[tuple[int, Changes]]) -> list[tuple[int, Changes]]:
-        """Write transactions one for one until the revision numbers diverge, and return the changes that remain."""
+        """Write each source transaction as one target transaction, until the revision numbers diverge.
+
+        Returns the changes that were not written.
+        """
         for done, (revision, got) in enumerate(self._writer.write_all(changes), start=1):
             self.position = revision
             if got != revision:
@@ -295,9 +302,9 @@ class Export:
             follow_compaction(self.source, self)
 
     def _save_position(self) -> None:
-        """Save the last replicated revision.
+        """Save the last replicated revision in the state file.
 
-        A failed write is harmless, because the target also shows that revision.
+        A failed write is harmless, because the export can determine its position from the target.
         """
         self._saved_at = time.monotonic()
         values = {"position": self.position, "lockstep": self.lockstep, "prefix_hex": self.prefix.hex() or None}

@@ -41,5 +41,6 @@ def check_same_prefix(journal: Journal, prefix: bytes) -> None:
     if "position" in journal.all() and saved != prefix:
         was = f"with --prefix {format_key(saved)}" if saved else "without --prefix"
         raise MigrateError(
-            f"the export in {journal.data_dir} was started {was}; resume it {was}, or choose another --data-dir"
+            f"the export in {journal.data_dir} was started {was}, and its key prefix cannot be changed. Run the "
+            f"command {was} to resume that export, or choose another --data-dir to start a new export"
         )

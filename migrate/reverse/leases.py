@@ -23,11 +23,12 @@ LOST_TTL = 60  # the TTL for a lease that ended here before its put was replicat
 
 
 class ReverseLeases:
-    """Replicates leases to the other cluster on its own thread. Another thread may call ``ensure_granted``.
+    """Replicates this member's leases to the old cluster or an export target, on a background thread.
 
-    ``has`` returns whether the old cluster has all changes up to one of this member's revisions. ``spared`` is a lease
-    in the old cluster that is not a replica and must be left alone. With ``only_used``, the other cluster is shared
-    with other applications, so only the leases that were passed to ``ensure_granted`` are renewed and revoked.
+    Other threads may call ``ensure_granted``. The function ``has`` returns whether the other cluster has all changes up
+    to a given revision of this member. ``spared`` is the ID of a lease in the other cluster that is not a replica and
+    must not be modified. If ``only_used`` is true, other applications also use that cluster, so only the leases that
+    were passed to ``ensure_granted`` are renewed and revoked.
     """
 
     def __init__(

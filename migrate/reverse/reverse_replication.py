@@ -1,9 +1,11 @@
 """Reverse replication keeps the old cluster in sync after the cutover, so that a rollback is possible.
 
-It writes through the client API, with one transaction there for each transaction here. As long as no other client
-writes to the old cluster and no transaction is split or merged, both clusters have the same revisions and versions
-(``lockstep``), and a rollback needs no new copy. Values, deletions and leases are correct in either case, because
-repeating a change after a lost response has no further effect on them.
+Each transaction of the new member is written to the old cluster as one client transaction. Both clusters keep the same
+revisions and versions as long as no other client writes to the old cluster and no transaction is split or merged. This
+condition is called ``lockstep``, and it lets a rollback proceed without a new copy of the data.
+
+Values, deletions and leases are correct even without lockstep, because repeating a change after a lost response has no
+further effect on them.
 """
 
 from __future__ import annotations
@@ -138,8 +140,8 @@ class ReverseReplicator:
     def shares_history(self, cluster: ClusterClient) -> bool | None:
         """Return whether a cluster has the replicated history, even if other clients have written to it since.
 
-        Returns None when not in lockstep. Only the known changes can identify the cluster then
-        (remote_cluster/identity.py).
+        Returns None if the revision numbers of the two clusters have diverged. In that case, the cluster can be
+        identified only by the keys and mod revisions that remote_cluster/identity.py has recorded.
         """
         if not self.lockstep:
             return None
@@ -152,7 +154,8 @@ class ReverseReplicator:
     def follow_compaction(self) -> None:
         """Replicate compactions, so that the hashes stay comparable and the old cluster does not grow without limit.
 
-        This does nothing when not in lockstep, because the revisions differ. Raises grpc.RpcError or SourceLost.
+        This method does nothing if the revision numbers of the two clusters have diverged. Raises grpc.RpcError or
+        SourceLost.
         """
         wanted = self.member.compact_revision
         if self.lockstep and self._compacted < wanted <= self.position:
@@ -181,10 +184,10 @@ class ReverseReplicator:
             self._write_merged(changes)
 
     def _falls_behind(self) -> bool:
-        """Return whether the old cluster's lag is large and will not clear soon.
+        """Return whether the old cluster is far behind and is not catching up quickly enough.
 
-        The lag is compared after every TREND_SECONDS of replication, so that an earlier outage does not affect the
-        trend.
+        The trend is measured over each TREND_SECONDS of active replication, so that an earlier outage does not affect
+        the result.
         """
         now, lag, (since, before) = time.monotonic(), self.lag, self._trend
         if now - since < TREND_SECONDS:
@@ -218,7 +221,7 @@ class ReverseReplicator:
             self._save_position()
 
     def _reconcile_after(self, foreign: int) -> None:
-        """Reconcile all keys, because another client has made an unknown change in the old cluster."""
+        """Compare and repair all keys of the old cluster, because another client has made an unknown change to it."""
         self._leave_lockstep(foreign)
         self._reconcile(FOREIGN)
 
@@ -244,9 +247,9 @@ class ReverseReplicator:
         return False
 
     def _save_position(self) -> None:
-        """Save the last replicated revision if it changed.
+        """Save the last replicated revision in the state file if the revision has changed.
 
-        A failed write is harmless, because the old cluster also shows that revision.
+        A failed write is harmless, because replication can determine its position from the old cluster.
         """
         self._saved_at = time.monotonic()
         values = {"reverse_at": self.position, "lockstep": self.lockstep, "foreign_writes": self.foreign_writes}

@@ -1,13 +1,15 @@
-"""Pipeline transactions to the other cluster one for one, so that both clusters have the same revision numbers.
+"""Pipeline transactions to the other cluster without merging them, so that both clusters keep equal revisions.
 
 Sequential writes would be limited by the other cluster's disk, which syncs once per transaction. Pipelined transactions
-share a sync. etcd can apply them out of order, so each transaction is guarded by a key that its predecessor changed,
-and it does nothing if the guard fails. The transactions that succeed are therefore always a prefix, and the rest are
-sent again. The window size adapts to how many succeeded. A leader preserves the order of most transactions, and a
-follower preserves the order of two or three.
+share a sync, but etcd can apply them out of order. Each transaction therefore has a guard: a comparison on a key that
+the preceding transaction changed. If the guard fails, the transaction does nothing. All transactions before the first
+failure are applied in order, and the remaining transactions are sent again.
+
+The number of transactions in flight (the window) adapts to how many succeeded. A leader preserves the order of most
+transactions, but a follower preserves the order of only two or three at a time.
 
 The connection can switch to a different cluster between two transactions. A guard that a key is absent would hold in
-most clusters, so it is combined with a guard on a change that only this cluster has.
+most clusters, so such a guard is combined with a guard on a change that only the intended cluster has.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ class Step(NamedTuple):
 
 
 class LockstepWriter:
-    """Writes transactions to the other cluster one for one, so that both clusters keep the same revision numbers.
+    """Writes each transaction as one transaction of the other cluster, so that both keep the same revision numbers.
 
     ``together`` is the current limit on transactions in flight.
     """
@@ -89,9 +91,10 @@ def make_step(revision: int, changes: Changes) -> Step:
 
 
 def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[Step, Guards]]:
-    """Return the transactions that can be in flight together, each with the comparisons that guard its order.
+    """Return up to ``most`` transactions from ``waiting`` that can be in flight together.
 
-    ``left`` guards the first transaction.
+    Each transaction is returned with the comparisons that prevent it from being applied out of order. ``left`` has the
+    comparisons for the first transaction.
     """
     window: list[tuple[Step, Guards]] = []
     trail = PendingChanges(left)
@@ -118,10 +121,12 @@ class PendingChanges:
         self._touched: set[bytes] = set()
 
     def after(self, step: Step) -> Guards | None:
-        """Return comparisons that hold only after this transaction and only in this cluster, or None if there are none.
+        """Return comparisons that hold only in the intended cluster, and only after the transaction ``step`` is
+        applied.
 
-        A deleted key is usable only if no earlier step in the window touched it. Otherwise the key could be absent
-        because it has not been created yet.
+        Returns None if there are no such comparisons. The absence of a deleted key proves that ``step`` was applied
+        only if no earlier transaction in flight touched the key. Otherwise, the key could be absent because it has not
+        been created yet.
         """
         keys = list(map(operation_key, step.operations))
         gone = next((key for key in keys if key not in self._touched), None)

@@ -59,7 +59,7 @@ class Actions:
         threading.Thread(target=self._run, args=(name, request), name=f"ui {name}", daemon=True).start()
 
     def last(self) -> dict[str, Any]:
-        """Return the last action's name, running flag, start and end (as Unix times), and report or error, if any."""
+        """Return the name and state of the last action, its start and end as Unix times, and its report or error."""
         with self._lock:
             return dict(self._last)
 

@@ -19,8 +19,8 @@ MAX_POINTS = 600  # five minutes of points
 class Feed:
     """Publishes status updates to every browser tab that has the web UI open.
 
-    ``poll`` returns the complete view data, whose ``point`` is a Unix time followed by the values to plot. A slow page
-    skips updates instead of queueing them.
+    The function ``poll`` returns the complete view data. The ``point`` field of that data is a Unix time followed by
+    the values to plot. Updates are not queued, so a slow tab skips some of them.
     """
 
     def __init__(self, poll: Callable[[], dict[str, Any]], troubles: ErrorTracker) -> None:
@@ -35,7 +35,7 @@ class Feed:
         self._work.start()
 
     def next(self, seen: int) -> tuple[int, dict[str, Any]] | None:
-        """Wait for an update after number ``seen`` and return the newest. Return None after the final update."""
+        """Wait for an update with a number above ``seen``. Return the newest update, or None if the feed has ended."""
         with self._updated:
             self._updated.wait_for(lambda: self._stopped or self._number > seen)
             return (self._number, self._view) if self._number > seen else None
