@@ -43,9 +43,9 @@ def exit_on_next_signal() -> None:
 
 
 def terminate_after_close(close: Callable[[], object]) -> None:
-    """Terminate this process after calling ``close``, even if its member is not serving yet.
+    """Call ``close`` on a background thread, and then terminate this process, even if its member is not serving yet.
 
-    A background thread first calls ``close``, which waits until all pending responses have been sent.
+    ``close`` must wait until all pending responses have been sent.
     """
 
     def end() -> None:

@@ -105,8 +105,18 @@ def _add_restore(group: CommandParser) -> None:
     )
     add = parser.add_argument
     add("filename", metavar="FILE", help="The snapshot file.")
-    add("--data-dir", default="", metavar="DIR", help="Data directory to create (default: NAME.etcd).")
-    add("--wal-dir", default="", metavar="DIR", help="Directory for the write-ahead log (default: in --data-dir).")
+    add(
+        "--data-dir",
+        default="",
+        metavar="DIR",
+        help="Data directory to create (default: NAME.etcd, where NAME is the value of --name).",
+    )
+    add(
+        "--wal-dir",
+        default="",
+        metavar="DIR",
+        help="Directory for the write-ahead log (default: in the data directory).",
+    )
     add("--name", default=DEFAULT_NAME, help="Name of the restored member (default: %(default)s).")
     add(
         "--initial-cluster",

@@ -40,9 +40,10 @@ def describe_usage_error(problem: UsageError) -> str:
 
 
 def is_mistyped_command(argument: str) -> bool:
-    """Return whether to report a leading argument as an unknown command, instead of with etcd's JSON log lines.
+    """Return whether an unexpected first argument should be reported as an unknown command.
 
-    Programs still get etcd's output, unless the argument resembles one of pyetcd's own commands.
+    Otherwise, the error is reported with etcd's JSON log lines. If a program and not a person reads the output, the
+    result is True only for an argument that resembles a pyetcd command.
     """
     from pyetcd.command_line.parser import did_you_mean
 

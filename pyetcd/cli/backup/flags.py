@@ -66,7 +66,7 @@ def _add_run(group: CommandParser) -> None:
         default="",
         metavar="DIR",
         help="Directory for files that are queued for upload or encryption "
-        "(default: under $XDG_STATE_HOME/pyetcd/backup or ~/.local/state/pyetcd/backup).",
+        "(default: a subdirectory of $XDG_STATE_HOME/pyetcd/backup or ~/.local/state/pyetcd/backup).",
     )
     add(
         "--spool-bytes",
@@ -208,7 +208,9 @@ def _add_history(group: CommandParser) -> None:
     add = parser.add_argument
     # With nargs="?", Python 3.11 would not accept KEY after an option, as in "--prefix KEY".
     add(
-        "key", metavar="KEY", help="The etcd key, or a key prefix with --prefix. Optional with --deleted."
+        "key",
+        metavar="KEY",
+        help="The etcd key. If you pass --prefix, KEY is a key prefix. If you pass --deleted, KEY is optional.",
     ).required = False
     add("--deleted", action="store_true", help="List only deletions. Without KEY, list the deletions of all keys.")
     add("--prefix", action="store_true", help="Include all keys that begin with KEY.")
@@ -283,7 +285,8 @@ def _restore_point_flags(parser: argparse.ArgumentParser) -> None:
         type=_positive,
         default=0,
         metavar="N",
-        help="Timeline of --revision, as shown by 'pyetcd backup list' (default: the newest timeline that has the "
+        help="Timeline in which to look for the revision. A new timeline starts when the cluster is restored or the "
+        "clock is changed, and 'pyetcd backup list' shows the timelines (default: the newest timeline that has the "
         "revision).",
     )
 

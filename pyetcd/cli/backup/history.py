@@ -25,7 +25,7 @@ NOT_FOUND = 1
 LINES = 200
 """The maximum number of lines that are shown for one change. The JSON output is not truncated."""
 REMEMBERED_BYTES = 16 << 20
-"""The memory for previous values. If a key's previous value has been dropped, its next change is shown in full."""
+"""The memory limit for cached previous values. A change whose previous value was evicted is shown without a diff."""
 ENTRY_BYTES = 200
 
 
@@ -45,7 +45,8 @@ def show_history(args: argparse.Namespace) -> int:
         return NOT_FOUND
     if args.deleted and not args.json:
         print(
-            f"To get keys back, run 'pyetcd backup serve {shlex.quote(args.archive)}' with the options on their line.",
+            f"To get keys back, run 'pyetcd backup serve {shlex.quote(args.archive)}' with the options that are shown "
+            "next to the deletion.",
             file=sys.stderr,
         )
     return 0
@@ -64,7 +65,10 @@ def _describe_no_match(args: argparse.Namespace, query: HistoryQuery) -> str:
 
 
 class _Printer:
-    """Prints changes as they are read. ``last`` is the history and the revision of the last printed change."""
+    """Prints archived changes as they are read.
+
+    ``last`` holds the timeline number and the revision of the last printed change.
+    """
 
     def __init__(self, args: argparse.Namespace, query: HistoryQuery) -> None:
         self.last: tuple[int, int] | None = None

@@ -13,7 +13,10 @@ from pyetcd.launch.program import NotReady
 
 
 class APIServerMonitor:
-    """Starts an API server and monitors it on a thread, because the event loop must serve its requests."""
+    """Starts a Kubernetes API server and monitors it on a background thread.
+
+    The monitor cannot run on the event loop, because the event loop must answer the API server's etcd requests.
+    """
 
     def __init__(self, server: IsolatedAPIServer, on_failure: Callable[[str], object]) -> None:
         """Start the API server. Raises NotReady.

@@ -19,8 +19,9 @@ def add_recover(group: CommandParser) -> CommandParser:
     parser = group.add_command(
         "recover",
         "Copy selected keys or Kubernetes objects back to a running cluster",
-        """Copy part of the data from a given time or revision to a running cluster. The command never deletes anything,
-        and it replaces existing data only with --overwrite. Use --dry-run to list the changes first.
+        """Read selected keys or Kubernetes objects from the archive, as they were at a given time or revision, and
+        write them to a running cluster. The command never deletes anything, and it replaces existing data only if you
+        pass --overwrite. Use --dry-run to list the changes first.
 
         With --prefix and --to, the command writes keys to etcd. With --kubeconfig, it creates Kubernetes objects
         through the API server, restores their owner references, and binds their volume claims again.""",
@@ -35,7 +36,11 @@ def add_recover(group: CommandParser) -> CommandParser:
     )
     add = parser.add_argument
     add("--dry-run", action="store_true", help="List what would change, without changing anything.")
-    add("--overwrite", action="store_true", help="Also replace keys or objects that now have other contents.")
+    add(
+        "--overwrite",
+        action="store_true",
+        help="Replace existing keys or objects whose contents differ from the backup.",
+    )
     add("--json", action="store_true", help="Print the result as JSON.")
 
     add = parser.add_argument_group("options for keys").add_argument
@@ -50,15 +55,27 @@ def add_recover(group: CommandParser) -> CommandParser:
 
     add = parser.add_argument_group("options for Kubernetes objects").add_argument
     add("--kubeconfig", metavar="FILE", help="Kubeconfig file of the cluster in which to create the objects.")
-    add("--context", metavar="NAME", help="Context in the kubeconfig file (default: its current context).")
-    add("--namespace", "-n", metavar="NAME", help="Recover this namespace and its objects, or only those of --kind.")
+    add("--context", metavar="NAME", help="Kubeconfig context to use (default: the file's current context).")
+    add(
+        "--namespace",
+        "-n",
+        metavar="NAME",
+        help="Recover this namespace and all objects in it. If you also pass --kind, recover only the objects of that "
+        "kind in this namespace.",
+    )
     add(
         "--kind",
         metavar="KIND",
-        help="Recover the objects of this kind, such as Deployment or widgets.example.com, and the objects they own.",
+        help="Recover the objects of this kind, such as Deployment or widgets.example.com. The objects that they own "
+        "are also recovered.",
     )
-    add("--name", metavar="NAME", help="Recover only the object of --kind that has this name.")
-    add("--etcd-prefix", metavar="PREFIX", help="The API server's --etcd-prefix (default: detected from the archive).")
+    add("--name", metavar="NAME", help="Recover only the object that has this name. Requires --kind.")
+    add(
+        "--etcd-prefix",
+        metavar="PREFIX",
+        help="Key prefix under which the Kubernetes API server stores its objects in etcd (default: detected from the "
+        "archive).",
+    )
     add(
         "--encryption-provider-config",
         metavar="FILE",
@@ -68,9 +85,9 @@ def add_recover(group: CommandParser) -> CommandParser:
         "--skip-unreadable",
         action="store_true",
         default=None,
-        help="Recover the other objects even if some objects in the archive cannot be decrypted or decoded.",
+        help="Skip the objects that cannot be decrypted or decoded, and recover the remaining objects.",
     )
-    access_flags(parser, "", "the --to cluster")
+    access_flags(parser, "", "the target cluster")
     return parser
 
 

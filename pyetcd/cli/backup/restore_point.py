@@ -78,7 +78,7 @@ def _latest(archive: Archive) -> ResolvedRevision:
 
 
 def describe_early_end(archive: Archive) -> str:
-    """Explain why the manifest lists revisions after the last change file."""
+    """Return a message for the case in which the manifest lists revisions that come after the last change file."""
     return (
         f"the backup had reached revision {archive.timeline.manifest.revisions[-1].last}, but the files end earlier. "
         "This is normal in a copy that was made while the backup was running"
@@ -112,7 +112,8 @@ def to_server_state(
 ) -> PastState:
     """Convert a restore point to the form that the server uses to write a snapshot file or to serve the data.
 
-    ``is_dense`` omits the history that the source had compacted. Raises CorruptArchive, BrokenFile or OSError.
+    If ``is_dense`` is true, the result omits the revisions that the source cluster had compacted. Raises
+    CorruptArchive, BrokenFile or OSError.
     """
     leases = restore_point.leases
     check_snapshot_revision(restore_point.archive, restore_point.way.base, restore_point.base)
@@ -132,6 +133,6 @@ def to_server_state(
 
 
 def check_snapshot_revision(archive: Archive, base: BaseSnapshot, path: Path) -> None:
-    """Raise CorruptArchive if an intact snapshot file is not the snapshot that its name describes."""
+    """Raise CorruptArchive if the revision inside a snapshot file differs from the revision in the file's name."""
     if (found := read_revision_range(path).revision) != base.revision:
         raise CorruptArchive(f"{archive.path_of(base.name)} is corrupt: the file contains revision {found}")

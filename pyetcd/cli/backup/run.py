@@ -64,7 +64,7 @@ def _recorder(
 
 
 def _save_final_manifest(recorder: Recorder) -> None:
-    """Record that the archive is complete, so that readers notice even the loss of the last file."""
+    """Write the final manifest at shutdown, so that readers can detect the loss of even the last file."""
     recorder.inventory.refresh(recorder.session.guard.position, is_stopped=True)
     recorder.inventory.save()
 

@@ -1,4 +1,7 @@
-"""Chooses the data directory and the addresses that the user did not specify. ``plan`` and ``start`` choose alike."""
+"""Chooses the data directory and the addresses of the new member if the user did not specify them.
+
+``pyetcd migrate plan`` and ``pyetcd migrate start`` both use this module, so they make the same choices.
+"""
 
 from __future__ import annotations
 
@@ -75,9 +78,11 @@ def _journal(data_dir: str) -> Journal | None:
 
 
 def choose_data_dir(endpoints: Sequence[str], *, once: bool) -> str:
-    """Return the default directory of an unfinished migration of this source, or else the first unused name.
+    """Return the data directory to use if the user did not specify a directory.
 
-    A one-time copy never takes over the directory of a mirror, which may be a standby.
+    If the current directory has an unfinished migration of the same source, that migration is resumed. Otherwise, the
+    result is the first unused name of ``migrated.etcd``, ``migrated-2.etcd`` and so on. A one-time copy (``once``)
+    never reuses the directory of a continuous migration, because that directory may hold a standby.
     """
     targets = set(map(normalize_endpoint, endpoints))
     for path in sorted(Path().glob("migrated*.etcd")):
@@ -91,7 +96,10 @@ def choose_data_dir(endpoints: Sequence[str], *, once: bool) -> str:
 
 
 def _is_unused(name: str) -> bool:
-    """Return whether a directory is missing or empty, or has only a migration that never reached its source."""
+    """Return whether a new migration can use the directory ``name``.
+
+    The directory must be missing or empty, or hold only the state of a migration that never connected to its source.
+    """
     if not os.path.lexists(name):
         return True
     try:
@@ -108,7 +116,10 @@ def _is_unused(name: str) -> bool:
 
 
 def choose_ports(settings: Settings, journal: Journal | None, endpoints: Sequence[str]) -> dict[str, int]:
-    """Return the ports that the user did not specify. A resumed migration keeps its ports, because clients use them."""
+    """Choose the client port and the peer port of the new member, except for ports that the user specified.
+
+    A resumed migration keeps its previous ports, because clients may already use them.
+    """
     offsets = {
         kind: offset
         for kind, offset, flags in (("client", 0, CLIENT_FLAGS), ("peer", 1, PEER_FLAGS))
@@ -129,7 +140,10 @@ def choose_ports(settings: Settings, journal: Journal | None, endpoints: Sequenc
 
 
 def _source_ports(endpoints: Iterable[str]) -> Iterator[int]:
-    """Yield the client port and the usual peer port of a source on this machine, which may be down at the moment."""
+    """Yield the client port and the usual peer port of each source endpoint on this machine.
+
+    The new member must avoid these ports even while the source is down.
+    """
     for endpoint in endpoints:
         host, _, port = normalize_endpoint(endpoint).rpartition(":")
         if port.isdecimal() and (host in ("localhost", "[::1]", "0.0.0.0") or host.startswith("127.")):
@@ -153,7 +167,10 @@ def _is_free(port: int) -> bool:
 
 @contextmanager
 def reserved(ports: Iterable[int]) -> Iterator[None]:
-    """Keep other migrations from choosing these ports during the initial copy. Connections are still refused."""
+    """Reserve the ports for the ``with`` block, so that other migrations do not choose them during the initial copy.
+
+    Connections to a reserved port are still refused.
+    """
     with ExitStack() as sockets:
         for port in ports:
             with suppress(OSError):  # The member reports a port that is in use.

@@ -26,9 +26,8 @@ def member_config(
 ) -> tuple[Config, Logger]:
     """Load the configuration and the logger of the member from flags, environment variables or a configuration file.
 
-    If ``instead`` is given, it replaces the configured logger.
-
-    Raises FatalExit as ``load_config`` does, and MigrateError for settings that a migration does not support.
+    ``instead`` is an optional logger that replaces the configured logger. Raises FatalExit as ``load_config`` does, and
+    MigrateError for settings that a migration does not support.
     """
     argv, path = [*flags, f"--data-dir={data_dir}"], config_file(flags)
     environ = os.environ if path else _without_data_dir(os.environ, data_dir)
@@ -50,7 +49,7 @@ def quiet_member_config(data_dir: str, flags: Sequence[str]) -> Config:
 
 
 def without_ports(config: Config) -> Config:
-    """Return the configuration of a member that only this process uses, and that therefore listens nowhere."""
+    """Return a copy of ``config`` without listen addresses, for a member that only this process uses."""
     return config._replace(
         listen_client_urls=(), listen_client_http_urls=(), listen_peer_urls=(), listen_metrics_urls=()
     )

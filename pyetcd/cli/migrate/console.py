@@ -1,4 +1,4 @@
-"""What ``pyetcd migrate start`` tells a person, in place of the JSON log."""
+"""The human-readable output that ``pyetcd migrate start`` prints on a terminal instead of the JSON log."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from pyetcd.migrate.ui.reports import format_summary, paragraphs, table
 INTERRUPTED = 130  # The status that a shell reports after Ctrl-C.
 LOG_FILE = "log.jsonl"
 LOG_FLAGS = frozenset(("log-outputs", "log-level", "log-format", "logger", "enable-log-rotation"))
-"""The server flags with which a user asks for the usual log."""
+"""The server flags that make the command write the normal server log instead of human-readable output."""
 RESUME = "The migration has stopped. To resume it, run the same command again."
 SHOW_CURSOR = "\r\x1b[K\x1b[?25h"  # Clears the progress bar, which hides the cursor.
 
 
 def say(*parts: str) -> None:
-    """Print paragraphs. A closed terminal or pipe must not stop the member."""
+    """Print paragraphs, and ignore write errors so that a closed terminal or pipe does not stop the member."""
     with suppress(OSError):
         print(f"{paragraphs(*parts)}\n", flush=True)
 
@@ -85,10 +85,10 @@ def as_sentence(line: dict[str, Any]) -> str:
 
 @contextmanager
 def exit_on_interrupt(message: str) -> Iterator[None]:
-    """Make Ctrl-C exit immediately until the member installs its own handler.
+    """Make Ctrl-C exit the process immediately, until the member installs its own signal handler.
 
-    KeyboardInterrupt would wait for requests in other threads, and some libraries print its traceback. The files are
-    consistent at all times.
+    Python's default KeyboardInterrupt would wait for requests in other threads, and some libraries would print a
+    traceback. An immediate exit is safe, because the files on disk are consistent at all times.
     """
 
     def leave(*_: object) -> None:
@@ -107,7 +107,7 @@ def exit_on_interrupt(message: str) -> Iterator[None]:
 
 
 def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, serves: str, *, forwards: bool) -> str:
-    """Return the summary and the next commands of a member that has started to serve."""
+    """Return the text to print once the member serves clients: a summary and the commands to run next."""
     if state is State.REVERSING:
         headline = f"This member is the primary at {serves}. It replicates its writes to the old cluster."
         steps = [("stop --complete", "Complete the migration."), ("rollback", "Or return to the old cluster.")]
@@ -129,7 +129,7 @@ def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, serve
 
 
 def describe_copy(summary: dict[str, Any], start_command: str) -> str:
-    """Return the summary and the next command of a finished one-time copy."""
+    """Return the text to print after a one-time copy: a summary and the command that starts a server on the copy."""
     return paragraphs(
         "The copy is complete and matches the source. The source was not modified.",
         format_summary(summary),

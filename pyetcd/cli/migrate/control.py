@@ -95,7 +95,10 @@ def _cutover(given: argparse.Namespace, data_dir: Path) -> int:
 
 
 def _forced_cutover(given: argparse.Namespace, data_dir: Path) -> int:
-    """Say what may be missing, and then promote the mirror. The migration does not have to be running."""
+    """Print which writes the mirror may lack, and then make the mirror the primary.
+
+    This function works whether or not the migration process is running.
+    """
     from pyetcd.cli.migrate.stopped_mirror import promote_stopped_mirror
 
     def announce(plan: dict[str, Any]) -> None:

@@ -55,7 +55,8 @@ def _add_plan(group: CommandParser) -> None:
         "--fence",
         choices=FENCES,
         default="auth",
-        help="The fence that you intend to pass to 'cutover' (default: %(default)s).",
+        help="Check this method of blocking writes to the source. Pass the value that you intend to pass to 'cutover' "
+        "(default: %(default)s).",
     )
     parser.add_argument("--json", action="store_true", help="Print the plan as JSON.")
 
@@ -151,7 +152,8 @@ def _add_cutover(group: CommandParser) -> None:
     add(
         "--force",
         action="store_true",
-        help="Promote the mirror because the source is permanently lost. The last writes to the source may be missing, "
+        help="Make the mirror the primary after the source has been permanently lost. The last writes to the source "
+        "may be missing, "
         "and rollback is not possible. The command fails if the source still has a quorum.",
     )
     add(
@@ -167,13 +169,25 @@ def _add_cutover(group: CommandParser) -> None:
         dest="command",
         default="",
         metavar="COMMAND",
-        help="Command that blocks writes to the source. Used with '--fence command'.",
+        help="Shell command that blocks writes to the source. This option applies only if you pass '--fence command'.",
     )
-    add("--unfence-command", dest="undo", default="", metavar="COMMAND", help="Command that reverses --fence-command.")
+    add(
+        "--unfence-command",
+        dest="undo",
+        default="",
+        metavar="COMMAND",
+        help="Shell command that allows writes to the source again after --fence-command has blocked them.",
+    )
     _switch_limits(parser)
-    _limit(parser, "--max-lag-seconds", 5.0, "SECONDS", "Maximum allowed replication lag, in seconds")
     _limit(
-        parser, "--verify-age", 3600.0, "SECONDS", "Maximum allowed time since the last successful 'verify', in seconds"
+        parser, "--max-lag-seconds", 5.0, "SECONDS", "Refuse to start if the replication lag exceeds this many seconds"
+    )
+    _limit(
+        parser,
+        "--verify-age",
+        3600.0,
+        "SECONDS",
+        "Refuse to start if the last successful 'verify' is older than this many seconds",
     )
 
 
@@ -208,7 +222,11 @@ def _add_stop(group: CommandParser) -> None:
     add(
         "--complete", action="store_true", help="Complete the migration after the cutover, and keep the member running."
     )
-    add("--unfence", action="store_true", help="With --complete, allow writes to the old cluster again.")
+    add(
+        "--unfence",
+        action="store_true",
+        help="Allow writes to the old cluster again. This option applies only together with --complete.",
+    )
 
 
 def _add_export(group: CommandParser) -> None:
@@ -236,7 +254,8 @@ def _add_export(group: CommandParser) -> None:
     add(
         "--overwrite",
         action="store_true",
-        help="Export even if the target already contains other keys, and replace those keys.",
+        help="Export even if the target already contains keys that differ from the source. Those keys are overwritten "
+        "or deleted.",
     )
     access_flags(parser, "", "the source")
     access_flags(parser, "to-", "the target")
@@ -250,8 +269,9 @@ def _source_flags(parser: argparse.ArgumentParser) -> None:
         "--data-dir",
         default="",
         metavar="DIR",
-        help="Data directory of the new member (default: $ETCD_DATA_DIR, or ./migrated.etcd with a number if that name "
-        "is taken).",
+        help="Data directory of the new member (default: $ETCD_DATA_DIR if set, otherwise ./migrated.etcd). If "
+        "./migrated.etcd is used for something else, the command uses ./migrated-2.etcd, "
+        "./migrated-3.etcd and so on.",
     )
     mode = parser.add_mutually_exclusive_group().add_argument
     mode(
@@ -313,9 +333,9 @@ def _switch_limits(parser: argparse.ArgumentParser) -> None:
         "--max-pause",
         10.0,
         "SECONDS",
-        "Maximum time to block writes before the operation is undone, in seconds",
+        "Undo the operation if writes are blocked for longer than this many seconds",
     )
-    _limit(parser, "--max-lag", 1000, "REVISIONS", "Maximum allowed replication lag, in revisions")
+    _limit(parser, "--max-lag", 1000, "REVISIONS", "Refuse to start if the replication lag exceeds this many revisions")
 
 
 def _limit(parser: argparse.ArgumentParser, flag: str, default: float, unit: str, text: str) -> None:

@@ -26,10 +26,11 @@ PendingRequest = Callable[[], dict[str, Any]]
 
 
 def find_migration() -> Path:
-    """Return the data directory of the only migration in the current directory, or the one that ETCD_DATA_DIR names.
+    """Return the data directory of a migration, for a command that was run without ``--data-dir``.
 
-    A running migration takes precedence over a stopped migration, which takes precedence over a completed migration.
-    Raises MigrateError if there is no such migration, or if the choice is ambiguous.
+    The result is the directory that ETCD_DATA_DIR names, or the only migration in the current directory. Running
+    migrations are preferred, then stopped migrations, and then completed migrations. Raises MigrateError if there is no
+    migration, or if the choice is ambiguous.
     """
     named = os.environ.get("ETCD_DATA_DIR")
     if named and _has_state(Path(named)):
@@ -98,8 +99,9 @@ def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool 
 
 
 def _is_starting(data_dir: Path) -> bool:
-    """Return whether another process has locked the data directory of an unfinished migration, and will therefore
-    respond.
+    """Return whether a migration process is starting in ``data_dir`` and will respond soon.
+
+    This is the case if the migration is unfinished and another process has locked the directory.
     """
     from pyetcd.storage.directory import lock_holder
 
@@ -111,10 +113,10 @@ def _is_starting(data_dir: Path) -> bool:
 
 
 def remove_leftover_fence(data_dir: Path) -> None:
-    """Remove a fence (a block on writes) that a killed cutover or rollback left in place, and report this on standard
-    error.
+    """Unblock writes to the source if a killed cutover or rollback left its fence (write block) in place.
 
-    The function does nothing if the migration is running, because that process removes the fence itself.
+    The function reports the removal on standard error. It does nothing while the migration process is running, because
+    that process removes the fence itself.
     """
     try:
         if not leftover_fence_message(Journal(data_dir)):

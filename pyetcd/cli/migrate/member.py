@@ -1,4 +1,4 @@
-"""Runs the member of a migration in this process."""
+"""Runs the new pyetcd member of a migration inside the current process."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def serve_mirror(
 
 
 class FinalTask:
-    """Work that needs a running member. The work runs on its own thread, and the member stops afterward."""
+    """A task that runs on its own thread while the member is running, and that stops the member when it finishes."""
 
     def __init__(self, work: Callable[[MirrorControl], dict[str, Any]]) -> None:
         self._work = work

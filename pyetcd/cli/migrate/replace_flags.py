@@ -146,7 +146,8 @@ def _cluster_flags(parser: argparse.ArgumentParser) -> None:
         type=split_endpoints,
         default=[],
         metavar="URL[,URL]",
-        help="Client URLs of the cluster. One URL is enough (default: the URLs that are saved in --data-dir).",
+        help="Client URLs of the cluster (default: the URLs that an earlier run saved in the data directory). One URL "
+        "is enough.",
     )
     access_flags(parser, "", "the cluster")
 

@@ -158,7 +158,10 @@ class Start:
             raise
 
     def _save_choices(self) -> None:
-        """Save what a later run must choose again, and open the log file next to the state file."""
+        """Save the chosen ports and the ``--once`` option in the state file, so that a resumed run reuses them.
+
+        This method also opens the log file, which is next to the state file.
+        """
         ports = {**self._journal.get("ports", {}), **self._choices.ports}
         values = {"ports": ports or None, "once": self._options.once or None}
         is_changed = any(self._journal.get(name) != value for name, value in values.items())

@@ -58,7 +58,10 @@ def promote_stopped_mirror(
 
 
 def _with_member(data_dir: Path, task: FinalTask) -> dict[str, Any]:
-    """Start the member without ports, because its last revision is known only after it has replayed its WAL."""
+    """Start the member without listening on any port, and run ``task`` on the member.
+
+    The member must be started because its last revision is known only after it has replayed its WAL.
+    """
     try:
         config = quiet_member_config(str(data_dir), [])
     except FatalExit as ending:
@@ -68,7 +71,11 @@ def _with_member(data_dir: Path, task: FinalTask) -> dict[str, Any]:
 
 
 def _source_condition(endpoints: list[str]) -> Condition:
-    """Return whether the source is lost. Without the source's credentials, only its ports can be checked."""
+    """Return the precondition of a forced cutover that the source is unavailable.
+
+    This command does not have the source's credentials, so it checks only whether the source's ports accept
+    connections.
+    """
     with ThreadPoolExecutor() as pool:
         listening = [each for each, found in zip(endpoints, pool.map(_is_listening, endpoints), strict=True) if found]
     if listening:

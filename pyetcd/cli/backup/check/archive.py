@@ -78,7 +78,10 @@ def _check_indexes(archive: Archive) -> Iterator[str]:
 
 
 def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> bool:
-    """Return whether the archive has all revisions that the hash covers, so that a restore can reproduce the hash."""
+    """Return whether the archive has every revision that the recorded hash covers.
+
+    A restore can reproduce the hash only if all of these revisions are present.
+    """
     try:
         return archive.timeline.plan_restore(answer.revision, history).base.compacted <= answer.compacted
     except NotRestorable:
@@ -121,9 +124,10 @@ def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], obje
 
 
 def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]:
-    """Restore the revision of each recorded hash, compacted as the source cluster was.
+    """Restore the revision of each recorded hash, and yield a message for each error or hash mismatch.
 
-    Yield a message for each error or hash mismatch.
+    The restored data is compacted to the same revision as the source cluster, because the hash depends on the
+    compaction.
     """
     for history, answer in hashes:
         try:
