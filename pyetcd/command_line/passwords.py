@@ -48,7 +48,12 @@ def add_credential_flags(parser: ArgumentParser, prefix: str = "", whose: str = 
         metavar="PASSWORD",
         help=f'Password for --{prefix}user (default: {password_default}). If set, --{prefix}user is not split at ":".',
     )
-    add(f"--{prefix}password-file", default="", metavar="FILE", help="Read the password from FILE, which has one line.")
+    add(
+        f"--{prefix}password-file",
+        default="",
+        metavar="FILE",
+        help="Read the password from FILE, which must contain exactly one line.",
+    )
 
 
 def read_credentials(args: Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> UserCredentials:
