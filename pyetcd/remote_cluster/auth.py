@@ -90,7 +90,10 @@ def is_auth_enabled(source: ClusterClient) -> bool | None:
 
 
 def has_root_role(source: ClusterClient) -> bool:
-    """Return whether the client has the ``root`` role. Only root may ask for a hash, and a future one costs nothing."""
+    """Return whether the client has the ``root`` role.
+
+    The check requests a hash, which only root may do. It uses a future revision, so that the cluster computes nothing.
+    """
     try:
         source.call(HASH_KV, rpc.HashKVRequest(revision=1 << 62), bytes)
     except grpc.RpcError as error:
@@ -121,7 +124,10 @@ def _from_metrics(source: ClusterClient, known: AuthStatus | None) -> AuthStatus
 
 
 def _requires_login(anonymous: ClusterClient) -> bool:
-    """Return whether the member rejects a read. It applies all committed entries before it checks the permission."""
+    """Return whether the member rejects a read from the client ``anonymous``, which is not logged in.
+
+    The result is up to date, because the member applies all committed entries before it checks the permission.
+    """
     try:
         anonymous.revision()
     except grpc.RpcError as error:

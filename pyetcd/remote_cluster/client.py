@@ -57,7 +57,7 @@ class ClusterClient:
     """
 
     def __init__(self, endpoints: Sequence[str], access: Access | None = None) -> None:
-        """Raises SourceError for an invalid endpoint or certificate, and OSError for an unreadable file."""
+        """Create the client. Raises SourceError for an invalid endpoint or certificate, or OSError for a file error."""
         self.access = self._given_access = access or Access()
         self._addresses = {each.target: each for each in self.access.parse_endpoints(endpoints)}
         self._channels = self.access.open_channels(self._addresses.values())
@@ -76,7 +76,10 @@ class ClusterClient:
         self._channels.close()
 
     def only(self, endpoint: str, patience: float = IDENTITY_TIMEOUT_SECONDS) -> ClusterClient:
-        """Return a client for one endpoint that skips the identity check, for use by the check itself."""
+        """Return a client that uses only ``endpoint`` and does not verify the cluster's identity.
+
+        The identity check uses such a client for its own requests.
+        """
         one = copy(self)
         one.endpoints, one._current, one._explains_silence = [endpoint], 0, False
         one.identity, one.patience = AnyCluster(), min(self.patience, patience)
@@ -225,9 +228,10 @@ class ClusterClient:
         return kine.clean_range(body) if path == RANGE and self.is_kine else body
 
     def met(self, endpoint: str, error: grpc.RpcError) -> None:
-        """Record a failed request.
+        """Record that a request to ``endpoint`` failed with ``error``.
 
-        After a lost connection, a different cluster may be at the same address, and the TLS files may have changed.
+        If the connection was lost, the cluster's identity is verified again and the TLS files are reloaded, because
+        both may have changed.
         """
         if details(error).startswith("etcdserver: "):
             self._answered.set()

@@ -57,7 +57,7 @@ class IdentityCheck(Protocol):
         """Record a change (mvccpb.Event) by another client."""
 
     def learn(self, changes: dict[bytes, int]) -> None:
-        """Record the latest changes from a copy of the cluster, given as revisions by key."""
+        """Record keys and mod revisions that identify the cluster. ``changes`` was read from a copy of the cluster."""
 
     def record(self) -> dict[str, Any]:
         """Return the fields to save in the state file."""

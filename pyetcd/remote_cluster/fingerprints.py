@@ -1,4 +1,7 @@
-"""Identify a cluster by some of its changes, because no other cluster modified the same key at the same revision."""
+"""Identify a cluster by a few of its changes, each of which is a key and the revision that modified the key.
+
+An unrelated cluster is very unlikely to have modified the same keys at the same revisions.
+"""
 
 from __future__ import annotations
 
@@ -40,9 +43,9 @@ class KnownChanges:
         return {**self.past, **self.standing}
 
     def add(self, key: bytes, revision: int, lease: int) -> None:
-        """Record a change, with revision 0 for a deletion.
+        """Record that ``revision`` modified ``key``. A ``revision`` of 0 records a deletion.
 
-        Leased keys expire, so they are used only as a last resort.
+        A key with a lease will expire, so such a key is recorded only if no other current change is known.
         """
         self.retire(key)
         if revision and not (lease and self.standing):

@@ -108,7 +108,10 @@ def explain(source: ClusterClient, probes: dict[str, Probe]) -> dict[str, str]:
 
 
 def _is_silent(probe: Probe) -> bool:
-    """Return whether no gRPC server has responded. grpcio turns the status of a web server into a gRPC error."""
+    """Return whether the probe got no response from a gRPC server.
+
+    A response from an ordinary web server does not count, although grpcio reports its HTTP status as a gRPC error.
+    """
     if isinstance(probe, rpc.StatusResponse) or details(probe).startswith("etcdserver: "):
         return False
     return is_retryable(probe) or "http2 header with status" in details(probe)

@@ -38,7 +38,7 @@ SharesHistory = Callable[[ClusterClient], bool | None]
 
 
 class Journal(Protocol):
-    """A state file that stores named values on disk."""
+    """The interface of a state file that stores named values on disk."""
 
     def get(self, name: str, default: Any = None) -> Any:
         """Return the value of ``name``, or the default."""
@@ -120,9 +120,9 @@ class ClusterIdentity:
         return change
 
     def refused(self) -> None:
-        """Choose a different key for the next identity comparison.
+        """Handle a transaction whose identity comparison failed, by choosing a different key for the next comparison.
 
-        Another client may keep modifying the current key.
+        Another client may keep modifying the current key, which would make every comparison on that key fail.
         """
         with self._lock:
             self.known.retire(self.known.newest()[0])
@@ -157,9 +157,10 @@ class ClusterIdentity:
     # -- startup -----------------------------------------------------------------------------------------------------
 
     def settle(self) -> None:
-        """Check that all responding endpoints belong to the known cluster. If none is known yet, adopt the first one.
+        """Check that all responding endpoints belong to the known cluster.
 
-        Raises WrongCluster. Raises SourceLost or grpc.RpcError if no cluster is known and no endpoint responds.
+        If no cluster is known yet, the first cluster that responds becomes the known cluster. Raises WrongCluster.
+        Raises SourceLost or grpc.RpcError if no cluster is known and no endpoint responds.
         """
         if self.cluster_id is not None:
             self.check_endpoints()
@@ -276,7 +277,10 @@ class ClusterIdentity:
         return recognized
 
     def _is_empty(self, cluster: ClusterClient) -> bool:
-        """Return whether the cluster is empty, as expected. An empty cluster has no data that could be harmed."""
+        """Return whether the cluster is empty and is expected to be empty.
+
+        An empty cluster has no changes that identify it, but it also has no data that a write could damage.
+        """
         everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True)
         return not (self.known or cluster.range(everything).kvs)
 
@@ -300,9 +304,10 @@ class ClusterIdentity:
     # -- the saved identity ------------------------------------------------------------------------------------------
 
     def remember(self, cluster: ClusterClient) -> None:
-        """Update the keys and mod revisions that identify the cluster, from its first keys and the keys already known.
+        """Update the keys and mod revisions that identify the cluster.
 
-        Raises SourceLost if the connection switched to a different cluster during the update.
+        The method reads the cluster's first keys in key order, and rereads the keys that are already known. Raises
+        SourceLost if the connection switched to a different cluster during the update.
         """
         page = cluster.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=MAX_CHANGES // 2, keys_only=True))
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}

@@ -21,7 +21,7 @@ def is_kine(status: rpc.StatusResponse) -> bool:
 
 
 def adapt_range(request: rpc.RangeRequest) -> rpc.RangeRequest:
-    """Return a request to which kine responds as etcd responds to ``request``."""
+    """Rewrite a RangeRequest for kine, so that kine returns what etcd would return for the original request."""
     adapted = rpc.RangeRequest.FromString(request.SerializeToString())
     adapted.serializable = False
     if request.key == b"\0" and not request.range_end:  # For a missing key, kine's revision can be out of date.

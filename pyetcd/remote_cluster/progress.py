@@ -27,7 +27,10 @@ class Progress:
             self.started = time.monotonic()
 
     def add(self, count: int, left_before: int) -> None:
-        """Record ``count`` completed units, out of the ``left_before`` that remained. Sleep if the rate is too high."""
+        """Record that ``count`` more units are complete, and sleep if the rate exceeds ``max_rate``.
+
+        ``left_before`` is the number of units that remained before this call. It is used to update the total.
+        """
         with self._lock:
             self.done += count
             self.carried += count

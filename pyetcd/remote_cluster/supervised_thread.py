@@ -21,10 +21,10 @@ def default_retry_delay(_: Exception) -> float:
 
 
 class Supervised:
-    """Calls the function ``step`` on its own thread every ``every`` seconds, even after errors, until ``stop``.
+    """A background thread that calls ``step`` repeatedly, even after errors, until ``stop`` is called.
 
-    ``on_failure`` receives the exception from a failed step and returns the retry delay in seconds. A long step should
-    call ``mark_recovered`` whenever it makes progress.
+    ``every`` is the interval in seconds. ``on_failure`` receives the exception from a failed step and returns the retry
+    delay in seconds. A long step should call ``mark_recovered`` whenever it makes progress.
     """
 
     def __init__(
