@@ -81,7 +81,7 @@ def _diagnose_tls(endpoint: Endpoint, error: Exception, prefix: str) -> str:
         return IS_SILENT
     reason = str(getattr(error, "reason", "") or "")
     if "ALERT_CERTIFICATE_EXPIRED" in reason:
-        return f"the server rejected the client certificate as expired. Renew the file of --{prefix}cert"
+        return f"the server rejected the client certificate as expired. Renew the --{prefix}cert certificate"
     if _uses_tls(endpoint):  # A server that rejects a certificate may reset the connection before its alert is read.
         return (
             "the server ended the TLS connection, probably because it requires a client certificate from a CA that it "
@@ -99,12 +99,12 @@ def _explain_verification(error: ssl.SSLCertVerificationError, prefix: str) -> s
         )
     if error.verify_code in WRONG_TIME:
         return f"the server's TLS certificate is not valid now ({detail}). Renew it, or check this machine's clock"
-    return f"the server's TLS certificate is not trusted ({detail}). Pass the file of its CA with --{prefix}cacert"
+    return f"the server's TLS certificate is not trusted ({detail}). Pass its CA certificate with --{prefix}cacert"
 
 
 def _diagnose_plain(endpoint: Endpoint, prefix: str) -> str:
     if _uses_tls(endpoint):
-        return f"the server requires TLS. Use https://, and pass the file of its CA with --{prefix}cacert"
+        return f"the server requires TLS. Use https://, and pass its CA certificate with --{prefix}cacert"
     return IS_SILENT
 
 

@@ -15,7 +15,10 @@ from .endpoints import Endpoint
 
 
 class ReloadingChannels:
-    """One channel for each endpoint, by gRPC target. Raises BadCertificate or OSError for an unusable TLS file."""
+    """A set of gRPC channels, one for each endpoint, that can be reopened with renewed TLS files.
+
+    Raises BadCertificate or OSError for an unusable TLS file.
+    """
 
     def __init__(self, endpoints: Iterable[Endpoint], ca: str = "", certificate: str = "", key: str = "") -> None:
         self._endpoints = {each.target: each for each in endpoints}
