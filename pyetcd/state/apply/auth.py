@@ -1,4 +1,4 @@
-"""Authorizes entries when they are applied, and applies the entries that change users and roles.
+"""Checks permissions when a Raft log entry is applied, and applies the entries that change users and roles.
 
 The entry's header identifies the caller. The caller is authorized against the state at apply time, so a role that is
 revoked after the proposal no longer grants access (docs/protocol/auth.md#order-of-checks).
@@ -70,7 +70,10 @@ class PermissionChecks:
             self.auth.check_read(caller, r.key, r.range_end)
 
     def txn(self, caller: Caller, r: Txn) -> None:
-        """Check all compares and both branches recursively. A compare needs read permission because it reveals data."""
+        """Authorize a transaction by checking its compares and both branches, including nested transactions.
+
+        A compare needs read permission, because its result reveals data.
+        """
         for compare in r.compare:
             self.auth.check_read(caller, compare.key, compare.range_end)
         for branch in (r.success, r.failure):
@@ -111,7 +114,7 @@ class PermissionChecks:
 
 
 class Revisions(Protocol):
-    """The store's current revision, which is all that auth responses need from the store."""
+    """The interface of any object that provides the store's current revision, which auth responses report."""
 
     @property
     def revision(self) -> int: ...
@@ -152,7 +155,8 @@ class AuthApplier:
     def authenticate(self, r: internal.InternalAuthenticateRequest, index: int) -> ApplyResult | EtcdError:
         """Apply an Authenticate request, and return a response with a new token.
 
-        On every member, a simple token ends with ``index`` - 1.
+        ``index`` is the index of the request's log entry. A simple token ends with the number ``index`` - 1, so every
+        member creates the same token.
         """
         try:
             token = self.auth.authenticate(r.name, r.simple_token, index - 1).encode()

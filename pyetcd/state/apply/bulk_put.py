@@ -1,7 +1,8 @@
 """A fast path for transactions with many plain puts, each with only a key, a value and an optional lease.
 
-Bulk loads consist of such transactions, and a member that catches up applies all of them again. With 100 new keys per
-transaction, each put takes 9 µs instead of 14 µs, measured on a loaded machine.
+Bulk loads consist of such transactions, and a member that catches up applies all of those transactions again. With 100
+new keys per transaction, each put takes 9 µs on the fast path and 14 µs on the general path, measured on a loaded
+machine.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ MIN_OPERATIONS: Final = 8
 def plain_puts(operations: Sequence[rpc.RequestOp]) -> list[rpc.PutRequest]:
     """Return the operations as PutRequests if they qualify for the bulk fast path, and otherwise an empty list.
 
-    They qualify if there are at least MIN_OPERATIONS operations and all of them are plain puts.
+    The fast path requires at least MIN_OPERATIONS operations, and every operation must be a plain put.
     """
     if len(operations) < MIN_OPERATIONS:
         return []

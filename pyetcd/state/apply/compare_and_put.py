@@ -70,7 +70,10 @@ class CompareAndPut:
 
 
 def _done(revision: bytes) -> bytes:
-    """Encode the TxnResponse for a successful compare, without the header. Its PutResponse has only a revision."""
+    """Encode the TxnResponse for a successful compare, without the header.
+
+    The nested PutResponse contains only the revision.
+    """
     size = len(revision)
     return b"\x10\x01\x1a" + bytes((size + 5, 0x12, size + 3, 0x0A, size + 1, 0x18)) + revision
 
@@ -78,7 +81,7 @@ def _done(revision: bytes) -> bytes:
 def _got(revision: bytes, found: bytes | None) -> bytes:
     """Encode the TxnResponse for a failed compare, without the header.
 
-    Its RangeResponse has the key if the key exists.
+    The nested RangeResponse contains ``found``, which is the key's encoded KeyValue, or None for a missing key.
     """
     answer = b"\x0a" + bytes((len(revision) + 1,)) + b"\x18" + revision
     if found is not None:
@@ -128,9 +131,9 @@ def _parse_put(body: bytes, at: int, end: int, key: bytes, expected: int) -> Com
 
 
 def _length(body: bytes, at: int) -> tuple[int, int]:
-    """Decode a varint length of one or two bytes, and return it with the offset after it.
+    """Decode the one-byte or two-byte varint at offset ``at``, and return its value and the offset that follows.
 
-    A longer length is returned as _TOO_LONG.
+    If the varint has more than two bytes, the returned value is _TOO_LONG.
     """
     low, high = body[at], body[at + 1]
     if low < 0x80:

@@ -1,8 +1,8 @@
 """Encodes and decodes the payload of a log entry, which is an InternalRaftRequest that wraps a request.
 
 The fields are listed in docs/protocol/files.md#entry-payload. A proposal embeds the client's request bytes unchanged,
-so nothing is encoded twice. The request header with the proposal's ID comes last, because its field number, 100, is
-higher than those of the common requests. Readers accept any order.
+so nothing is encoded twice. The request header, which contains the proposal's ID, is encoded last, because its field
+number (100) is higher than the field numbers of the common requests. The decoder accepts the fields in any order.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def encode(field: str, request: bytes, request_id: int, caller: Caller | None = 
 def _high_bits(number: int) -> bytes:
     """Encode the high bits of a request ID as varint bytes.
 
-    The result is cached. IDs are sequential, so thousands of IDs share these bytes of their nine-byte varint.
+    The result is cached, because request IDs are sequential and thousands of consecutive IDs have the same high bits.
     """
     return varint(number)
 

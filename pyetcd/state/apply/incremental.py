@@ -1,7 +1,7 @@
 """Applies requests that affect very many keys in time slices of a few milliseconds. See SlicedWork in result.py.
 
-Each function has the same effect as its counterpart in kv.py, but works on a draft of the next revision, which readers
-cannot see yet.
+Each function has the same effect as its counterpart in kv.py, but writes to a pending revision (a draft), which readers
+cannot see until the request has finished.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 AT_ONCE: Final = 1000
 """The maximum number of keys that are deleted in one step."""
 DETACHED: Final = 2000
-"""The number of keys that one time slice detaches from leases or frees."""
+"""The number of keys that are detached from their leases, or freed from memory, in one time slice."""
 SHOWN: Final = 16
 """The number of previous values (prev_kvs) that are encoded at a time. The values may be large."""
 
@@ -89,7 +89,11 @@ def _revoke(writes: KVApplier, lease_id: int, work: SlicedWork) -> Iterator[Appl
 
 
 def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
-    """Run ``steps`` no faster than the backend can write: after each time slice, wait until its rows are accepted."""
+    """Run ``steps`` no faster than the backend can write.
+
+    After each time slice, wait until the backend has accepted the rows that were added to the pending revision
+    ``draft``.
+    """
     for _ in steps:
         yield
         while not draft.early.write():
@@ -97,7 +101,10 @@ def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
 
 
 def detach(writes: KVApplier, keys: Sequence[bytes]) -> Iterator[None]:
-    """Detach deleted keys from their leases. As in etcd, this happens shortly before the deletion is visible."""
+    """Detach deleted keys from their leases.
+
+    As in etcd, the keys are detached shortly before the deletion is visible.
+    """
     for at in range(0, len(keys), DETACHED):
         writes.detach(keys[at : at + DETACHED])
         yield

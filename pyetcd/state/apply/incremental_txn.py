@@ -1,8 +1,8 @@
 """Executes write transactions with very many keys or operations in time slices.
 
 txn.py defines the semantics, and the tests run both paths. Compares and checks read the store directly, because no
-other entry is applied in the meantime. Operations read and write a draft of the next revision, so no reader sees a
-partial transaction.
+other entry is applied in the meantime. Operations read and write a pending revision (a draft) that readers cannot see
+yet, so no reader sees a partial transaction.
 """
 
 from __future__ import annotations
@@ -81,7 +81,10 @@ def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
 
 
 def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
-    """Raise any error that the chosen branches would encounter, as txn.check does, but yield between time slices."""
+    """Raise any error that executing the chosen branches would cause.
+
+    This function performs the same checks as txn.check, but yields between time slices.
+    """
     store = writes.store
     for at, op in enumerate(txn.next_branch(r, path), start=1):
         kind = op.WhichOneof("request")

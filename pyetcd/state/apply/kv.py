@@ -60,7 +60,7 @@ def compact(store: Store, r: rpc.CompactionRequest) -> ApplyResult:
 
 
 class Operations:
-    """Counts store operations for the metrics. Each operation in a transaction is also counted."""
+    """The counters of store operations for the metrics. Each operation in a transaction is also counted."""
 
     __slots__ = ("deletes", "put_bytes", "puts", "ranges", "txns")
 
@@ -84,7 +84,8 @@ class KVApplier:
     def put(self, r: Put) -> ApplyResult:
         """Put one key.
 
-        Raises LeaseNotFound, or else KeyNotFound if ignore_value or ignore_lease refers to a missing key.
+        Raises LeaseNotFound if the lease does not exist. Otherwise, raises KeyNotFound if ignore_value or ignore_lease
+        refers to a missing key.
         """
         key = r.key
         value, lease = self.put_operands(r)
@@ -143,7 +144,7 @@ def resolve_ignored(r: Put, previous: bytes | None) -> tuple[bytes, int]:
 
     Raises KeyNotFound if the key does not exist.
 
-    ``previous`` is the newest framed KeyValue of its key.
+    ``previous`` is the key's current KeyValue as a length-delimited protobuf field, or None for a missing key.
     """
     if previous is None:
         raise KeyNotFound

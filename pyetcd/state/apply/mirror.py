@@ -20,7 +20,10 @@ from pyetcd.state.mvcc.query import Change
 from pyetcd.state.mvcc.replay import replay_revision, replay_steps
 
 PROVISIONAL_TTL: Final = 60
-"""The TTL in seconds of a lease that is known only from an event. The next lease poll corrects the TTL."""
+"""The TTL in seconds for a lease that a replicated event mentions before the lease itself has been replicated.
+
+The real TTL replaces this value when the migration next polls the other cluster's leases.
+"""
 
 
 class MirrorApplier:
@@ -49,7 +52,7 @@ class MirrorApplier:
         return self._end(r, changes, different)
 
     def _steps(self, r: MirrorRequest, now: float, work: SlicedWork) -> Iterator[ApplyResult | None]:
-        """Apply a transaction that has too many events for one time slice."""
+        """Apply a replicated transaction in several time slices, because it has too many events for one step."""
         draft = RevisionDraft(self.store)
         changes: list[Change] = []
         different: list[bytes] = []

@@ -19,8 +19,8 @@ Size = Callable[[], int]
 class Quota:
     """The limit on the size of the database.
 
-    While ``near`` is False, any request fits, so the hot path checks only that flag. Call ``refresh`` to update the
-    flag whenever the size may have changed.
+    The flag ``near`` is True if the database is close enough to the limit that a request might not fit. The hot path
+    checks only that flag. Call ``refresh`` to update the flag whenever the size may have changed.
     """
 
     __slots__ = ("_limit", "_margin", "_size", "near")
@@ -40,7 +40,7 @@ class Quota:
         self.refresh()
 
     def refresh(self) -> None:
-        """Update ``near`` from the current size."""
+        """Check the current database size, and set the flag ``near`` if the next request might exceed the quota."""
         self.near = self._limit > 0 and self._size() + self._margin >= self._limit
 
     def fits(self, cost: int) -> bool:
@@ -93,7 +93,8 @@ def txn_cost(r: Txn) -> int:
 class _Transaction:
     """A nested transaction whose quota cost is being summed.
 
-    ``branch`` is the branch of its parent that contains it.
+    ``branch`` identifies the branch of the parent transaction that contains this transaction: 0 for success, or 1 for
+    failure.
     """
 
     __slots__ = ("branch", "costs", "ops")

@@ -16,7 +16,7 @@ class ApplyResult:
         revision: The store's revision after this request, for the response header.
         body: The encoded response without its header field.
         changes: The changes for watchers, in sub-revision order. All belong to one revision.
-        compaction: The background pass, if the request started a compaction.
+        compaction: The background work that removes old revisions, if the request started a compaction.
         fits: False if the request was applied but must return an error, because it exceeded the quota.
         returned: The number of keys that each range returned. Set only for a read-only transaction.
     """
@@ -46,7 +46,7 @@ class MembershipResult(ApplyResult):
 
 
 class LongApplyResult(ApplyResult):
-    """A result whose response is too large to assemble in one step.
+    """The result of an applied request whose response is too large to assemble in one step.
 
     The response consists of ``body``, followed by ``size`` bytes from the iterator ``pieces``.
     """
@@ -65,16 +65,20 @@ class SlicedWork:
     """A request that must be applied in time slices, so that it does not block all other requests.
 
     Attributes:
-        steps: Yields None between slices, and then the result. It raises EtcdError only before anything has changed.
-            Until it ends, reads see the previous state, and no other entry may be applied.
+        steps: A generator that yields None between time slices, and then the result. The generator raises EtcdError
+            only before anything has changed. Until the generator ends, reads see the previous state, and no other entry
+            may be applied.
         rest: Iterators that free the request's memory in slices, after the result has been handled.
-        fits: See ApplyResult.
+        fits: False if the request must return an error after it is applied, because it exceeded the quota.
     """
 
     __slots__ = ("fits", "rest", "steps")
 
     def __init__(self, work: Callable[[SlicedWork], Iterator[ApplyResult | None]]) -> None:
-        """Call ``work`` to create the generator that applies the request. The generator may append to ``rest``."""
+        """Call ``work`` to create the generator that applies the request.
+
+        The generator may add cleanup work to the list ``rest``.
+        """
         self.rest: list[Iterator[None]] = []
         self.fits = True
         self.steps = work(self)

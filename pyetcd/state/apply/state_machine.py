@@ -40,7 +40,7 @@ Handler = Callable[[Any, float], ApplyResult | SlicedWork]
 
 
 class StateMachine:
-    """The state that entries change: the store, leases, alarms, users and the membership."""
+    """The replicated state, which Raft log entries change: the store, leases, alarms, users and the membership."""
 
     def __init__(
         self,
@@ -80,7 +80,10 @@ class StateMachine:
     def apply(
         self, field: str, request: Any, now: float, caller: Caller | None = None, index: int = 0
     ) -> ApplyResult | EtcdError | SlicedWork:
-        """Apply one request. An EtcdError is returned as the result, and any other exception indicates a bug.
+        """Apply one request.
+
+        If the request fails with an EtcdError, return the error instead of raising it. Any other exception indicates a
+        bug.
 
         ``caller`` comes from the entry's header, and ``index`` is the entry's index in the log.
         """
@@ -104,7 +107,7 @@ class StateMachine:
     def _weighed(self, handler: Handler, field: str, request: Any, now: float) -> ApplyResult | SlicedWork:
         """Apply a request while the database is close to its quota.
 
-        As in etcd, a request that does not fit is applied and then fails.
+        As in etcd, a request that exceeds the quota is still applied, but the client receives an error.
         """
         fits = self.quota.fits(cost(field, request))
         applied = handler(request, now)

@@ -2,8 +2,8 @@
 
 All compares see the state before the transaction.
 
-As in etcd, there are three steps: choose a path through all nested transactions, check everything that may fail, and
-execute. Execution cannot fail, so a rejected transaction has no effect.
+As in etcd, there are three steps: choose the branch of the transaction and of each nested transaction, check everything
+that may fail, and execute. Execution cannot fail, so a rejected transaction has no effect.
 """
 
 from __future__ import annotations
@@ -114,7 +114,10 @@ def compare(store: Store, c: rpc.Compare, weight: TxnBudget | None = None) -> bo
 
 
 def compared_entries(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
-    """Return the encoded KeyValues that a compare applies to, in non-empty, immutable chunks."""
+    """Return the encoded KeyValues that a compare applies to, as a sequence of non-empty lists.
+
+    Later writes do not change the lists.
+    """
     if c.range_end:
         return [chunk for chunk in store.range(Query(key=c.key, end=c.range_end)).kvs.chunks if chunk]
     newest = store.get(c.key)
@@ -124,7 +127,10 @@ def compared_entries(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
 def all_hold(
     compares: Sequence[rpc.Compare], found: Sequence[Sequence[Sequence[bytes]]]
 ) -> Generator[None, None, bool]:
-    """Return whether every compare is true for its KeyValues in ``found``. Yield between time slices."""
+    """Return whether every compare is true, and yield between time slices.
+
+    ``found[i]`` contains the encoded KeyValues that ``compares[i]`` applies to.
+    """
     compared = 0
     for c, chunks in zip(compares, found, strict=True):
         if not chunks and not compare_missing_key(c):
@@ -243,7 +249,8 @@ Steps = Iterator[RangeResult | None]
 def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[RangeResult | None]] | EtcdError:
     """Start the Range operations of a branch, and return their iterators and their first results.
 
-    The first step of each Range captures the entries that it reads.
+    The first step of each Range fixes the data that the Range reads, so later writes do not affect the result. If a
+    Range fails, the error is returned instead of raised.
     """
     try:
         asked = [op.request_range for op in (r.success if taken else r.failure)]
@@ -275,11 +282,13 @@ def write(writes: KVApplier, r: Txn) -> ApplyResult:
 def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
     """Raise any error that the chosen branches would encounter during execution.
 
-    This checks the revisions of ranges, the leases, and the existence of keys for ignore_value and ignore_lease. Ranges
-    at old revisions are executed as a test, because the data on disk may be corrupt. ``weight`` counts the affected
-    keys.
+    This function checks the revisions of ranges, the leases, and the existence of keys for ignore_value and
+    ignore_lease. Ranges at old revisions are executed as a test, because the data on disk may be corrupt. The affected
+    keys and operations are counted against the budget ``weight``, which raises NeedsSlices if the transaction is too
+    large for one step.
 
-    incremental_txn.py has a sliced copy of this function. Sharing one generator would cost 5% of a transaction's time.
+    incremental_txn.py has a copy of this function that works in time slices. Sharing one generator would cost 5% of a
+    transaction's time.
     """
     store, operations = writes.store, next_branch(r, path)
     weight.add(len(operations))
@@ -301,14 +310,18 @@ def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
 
 
 def next_branch(r: Txn, path: Path) -> Sequence[rpc.RequestOp]:
-    """Return the operations of the success or the failure branch, according to the next value of ``path``."""
+    """Return the operations of the branch that the transaction ``r`` takes.
+
+    The next value of the iterator ``path`` is true for the success branch and false for the failure branch.
+    """
     return r.success if next(path) else r.failure
 
 
 def check_revision(store: Store, revision: int) -> None:
     """Raise FutureRevision or Compacted if a Range inside a transaction cannot read ``revision``.
 
-    Unlike in a plain Range, a negative revision does not mean the current revision and is compared unchanged.
+    Outside a transaction, a negative revision means the current revision. In this check, a negative revision is
+    compared with the compact revision like any other number.
     """
     if revision == 0:
         return

@@ -20,7 +20,7 @@ from pyetcd.pb.varint import fields, varint
 from pyetcd.state.apply.entry_codec import TAGS
 
 FIRST_BYTE: Final = TAGS["range"][:1]
-"""The lowest first byte of a current payload. An entry that begins with a lower byte is a v2 request."""
+"""The lowest byte with which a v3 log entry can begin. An entry that begins with a lower byte is a v2 request."""
 
 _METHOD: Final = 2
 _PATH: Final = 3
@@ -31,7 +31,9 @@ _VERSION: Final = "/0/version"
 
 
 def translate_entry(entry: Entry) -> Entry:
-    """Return the entry with a payload that the state machine supports, or an empty payload if it is obsolete.
+    """Convert a log entry with a v2 request into the equivalent v3 entry.
+
+    An obsolete v2 request becomes an entry with an empty payload. Any other entry is returned unchanged.
 
     Raises ValueError if a relevant v2 request is malformed.
     """
@@ -46,7 +48,7 @@ def translate_entry(entry: Entry) -> Entry:
 def v2_request(data: bytes) -> tuple[str, str, str] | None:
     """Return the method, the path and the value of a v2 request, or None if the payload is not a v2 request.
 
-    The request may be bare or inside an InternalRaftRequest.
+    The payload may be the v2 request itself, or an InternalRaftRequest that contains the v2 request.
     """
     try:
         found = dict(fields(data))

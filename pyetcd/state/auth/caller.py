@@ -1,4 +1,4 @@
-"""The caller, which is the user that a token or a certificate identifies. Log entries store the caller."""
+"""The identity of the user who sent a request, as given by a token or a certificate and stored in the log entry."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Reproduces etcd's permission check for inverted ranges, whose end is not after their key.
 
-Such a range contains no keys, but etcd still searches its tree of granted intervals with it. The result depends on the
-shape of the tree, and therefore on the order of the grants. No data is read or written either way, so this module
+Such a range contains no keys, but etcd still looks the range up in its tree of granted intervals. The result depends on
+the shape of the tree, and therefore on the order of the grants. No data is read or written either way, so this module
 exists only to return the same result (conformance case auth/inverted_ranges). permissions.py checks all other requests.
 """
 

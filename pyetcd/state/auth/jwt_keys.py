@@ -14,11 +14,17 @@ _CURVE_BITS: Final = {"ES256": 256, "ES384": 384, "ES512": 521}
 
 
 class BadTokenOptions(ValueError):
-    """The --auth-token options cannot be used to sign or verify tokens. The message matches etcd's message, if any."""
+    """The --auth-token options cannot be used to sign or verify tokens.
+
+    The message matches etcd's message if etcd has the same error.
+    """
 
 
 class Signer(Protocol):
-    """A key and its signing method. ``can_sign`` is False if only the public key is available."""
+    """The interface of an object that signs and verifies tokens with one key.
+
+    ``can_sign`` is False if only the public key is available.
+    """
 
     can_sign: bool
 
@@ -31,7 +37,7 @@ class Signer(Protocol):
 def signer(method: str, public: bytes, private: bytes) -> Signer:
     """Return the signer for ``sign-method``, ``pub-key`` and ``priv-key``. Raises BadTokenOptions.
 
-    The keys are the contents of the files, empty when not given.
+    ``public`` and ``private`` are the contents of the key files. The value is empty if the option was not given.
     """
     if method not in METHODS:
         raise BadTokenOptions("auth: invalid auth options")
@@ -139,7 +145,10 @@ class Hmac:
 
 
 class Rsa:
-    """The RSA signing methods (RS256 to RS512 and PS256 to PS512). As in etcd, a PS salt may have any length."""
+    """The RSA signing methods (RS256 to RS512 and PS256 to PS512).
+
+    As in etcd, the PS methods accept a signature with a salt of any length.
+    """
 
     def __init__(self, method: str, pair: Pair) -> None:
         from cryptography.hazmat.primitives.asymmetric import padding

@@ -1,4 +1,6 @@
-"""Hashes and verifies passwords with bcrypt. Each call takes tens of milliseconds, so run it on a worker thread.
+"""Hashes and verifies passwords with bcrypt.
+
+Each call takes tens of milliseconds, so call these functions on a worker thread.
 
 The format is etcd's: ``$2a$``, a two-digit cost, 22 characters of salt and 31 characters of hash.
 """
@@ -54,7 +56,8 @@ def stored_password(r: Any) -> bytes:
     """Return the bcrypt hash from the base64 ``hashedPassword`` of an add-user or change-password request.
 
     As in etcd, invalid base64 raises NoPasswordUser. A plaintext password appears only in logs from etcd versions
-    before 3.5. It raises LookupError, because hashing it here would produce a different record on each member.
+    before 3.5. Such a password raises LookupError, because hashing the password at apply time would produce a different
+    record on each member.
     """
     if r.password and not r.hashedPassword:
         raise LookupError(

@@ -22,13 +22,13 @@ READ: Final = 0
 WRITE: Final = 1
 READWRITE: Final = 2
 OPEN_END: Final = b"\0"
-"""A range_end that means every key from the start on."""
+"""The range_end value that extends a range from its start key to the end of the keyspace."""
 
 EVERYTHING: Final[Any] = authpb.Permission(permType=READWRITE, range_end=OPEN_END)  # type: ignore[arg-type]
 """The permission that RoleGet reports for the ``root`` role, which has no stored permissions."""
 
 Interval = tuple[bytes, bytes | None]
-"""The range [start, end), without an end when ``end`` is None."""
+"""The key range [start, end). The range has no upper bound if ``end`` is None."""
 
 
 def interval(key: bytes, range_end: bytes) -> Interval:
@@ -97,7 +97,7 @@ class RangeSet:
 class Permissions:
     """The combined permissions of all roles of one user.
 
-    There may be thousands of ranges, so they are merged when first needed.
+    A user may have thousands of key ranges, so the ranges are merged only when they are first needed.
     """
 
     __slots__ = ("_granted", "_read", "_write", "is_root")
@@ -141,8 +141,8 @@ def check_grant(r: rpc.AuthRoleGrantPermissionRequest) -> None:
 def grant(role: authpb.Role, perm: authpb.Permission) -> None:
     """Add a permission to a role, or change the type of the existing permission on that range.
 
-    etcd compares only with the first permission that starts at the key. A second range with the same start is therefore
-    added again each time it is granted.
+    To find an existing permission, etcd looks only at the first permission with the same start key. pyetcd does the
+    same. A second range with that start key is therefore added as a duplicate each time it is granted.
     """
     known = role.keyPermission
     at = bisect_left(known, perm.key, key=_key)

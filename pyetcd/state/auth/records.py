@@ -1,7 +1,7 @@
 """The records of users and roles, in memory and in the backend.
 
-Everything is written through to the buckets ``auth``, ``authUsers`` and ``authRoles`` with etcd's own bytes
-(docs/protocol/files.md#buckets).  Every change of a user or role raises the auth revision by one.
+Every change is immediately written to the buckets ``auth``, ``authUsers`` and ``authRoles`` in etcd's format
+(docs/protocol/files.md#buckets). Every change of a user or role raises the auth revision by one.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class AuthRecords:
     def _role(self, name: str) -> authpb.Role:
         """Return a role's record without copying its possibly thousands of permissions.
 
-        Store any change immediately.
+        The result is the live record, so a caller that modifies the record must write it to the backend immediately.
         """
         role = self.roles.get(name)
         if role is None:

@@ -41,7 +41,7 @@ ROOT: Final = "root"
 class AuthStore(AuthRecords):
     """The auth state: users, roles and tokens.
 
-    Every request checks ``enabled``. The other attributes matter only while it is True.
+    Every request checks ``enabled``. The other attributes matter only while authentication is enabled.
     """
 
     __slots__ = ("enabled", "root_without_permissions", "tokens")
@@ -55,8 +55,8 @@ class AuthStore(AuthRecords):
     def load(self) -> None:
         """Load the state from the backend, at startup or after a snapshot.
 
-        The entries that a snapshot skips may have invalidated any token. All simple tokens are therefore dropped if
-        the auth revision has changed.
+        A snapshot replaces log entries that this member never applied, and those entries may have invalidated any
+        token. All simple tokens are therefore dropped if the auth revision has changed.
         """
         before = self.revision
         super().load()
@@ -127,7 +127,10 @@ class AuthStore(AuthRecords):
     # -- enabling and disabling ---------------------------------------------------------------------------------------
 
     def enable(self) -> None:
-        """Enable authentication, which requires a ``root`` user with the ``root`` role. The revision is unchanged."""
+        """Enable authentication, which requires a ``root`` user with the ``root`` role.
+
+        The auth revision does not change.
+        """
         if self.enabled:
             return
         root = self.users.get(ROOT)
@@ -179,7 +182,7 @@ class AuthStore(AuthRecords):
         return bytes(user.password)
 
     def authenticate(self, name: str, prefix: str, index: int) -> str:
-        """Return a token for a user whose password the proposing member has checked."""
+        """Issue a token for a user. The member that proposed the request has already checked the password."""
         if not self.enabled:
             raise AuthNotEnabled
         user = self.users.get(name)

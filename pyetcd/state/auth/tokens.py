@@ -20,10 +20,10 @@ RandomBytes = Callable[[int], bytes]
 
 
 class Tokens(Protocol):
-    """Issues and validates tokens."""
+    """The interface of a token provider, which issues and validates auth tokens."""
 
     def enable(self) -> None:
-        """Start accepting tokens, because authentication was enabled or is enabled at startup."""
+        """Start accepting tokens. This method is called when authentication is enabled, including at startup."""
 
     def disable(self) -> None:
         """Invalidate all tokens, because authentication was disabled."""
@@ -70,7 +70,7 @@ class NoTokens:
 
 
 class SimpleTokens:
-    """Random tokens that are kept in memory. Each use resets a token's TTL.
+    """A token provider that issues random tokens and keeps them in memory. Each use resets a token's TTL.
 
     Args:
         ttl: Seconds for which a token stays valid after its last use. 0 means 300.

@@ -1,4 +1,4 @@
-"""Stores the active alarms by type and member. In the ``alarm`` bucket, each key is an encoded AlarmMember.
+"""Stores the active alarms by type and member. In the database's ``alarm`` bucket, each key is an encoded AlarmMember.
 
 The values in the bucket are empty.
 """

@@ -1,7 +1,7 @@
 """Stores members and cluster versions in the buckets ``members``, ``members_removed`` and ``cluster``.
 
-The data, including any downgrade, is stored (docs/protocol/files.md#buckets) and listed
-(docs/protocol/membership.md#messages) exactly as in etcd. IDs are generated in operations/config/initial_cluster.py.
+The stored records, including the downgrade state, have etcd's format (docs/protocol/files.md#buckets). The member list
+also matches etcd's (docs/protocol/membership.md#messages). IDs are generated in operations/config/initial_cluster.py.
 """
 
 from __future__ import annotations
@@ -67,7 +67,10 @@ def member_key(member_id: int) -> bytes:
 
 
 def keep_members(backend: Backend, known: Container[int]) -> None:
-    """Remove all members that are not in ``known``. etcd 3.5 can leave removed members in the bucket."""
+    """Delete the stored record of every member whose ID is not in ``known``.
+
+    etcd 3.5 can leave removed members in the bucket.
+    """
     for key, _ in list(backend.scan(Bucket.MEMBERS, b"", None)):
         if int(key, 16) not in known:
             backend.delete(Bucket.MEMBERS, key)
@@ -75,7 +78,10 @@ def keep_members(backend: Backend, known: Container[int]) -> None:
 
 @dataclass(slots=True)
 class Membership:
-    """The members by ID, the removed IDs, and the cluster version. Every change is written to the backend."""
+    """The cluster's membership: the current members, the IDs of removed members, and the cluster version.
+
+    Every change is written to the backend.
+    """
 
     backend: Backend
     cluster_id: int

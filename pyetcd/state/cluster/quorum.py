@@ -13,7 +13,7 @@ from pyetcd.errors import NotEnoughStarted, UnhealthyCluster
 from pyetcd.state.cluster.membership import MemberInfo, Membership
 
 ActiveFor = Callable[[int], float]
-"""Returns the seconds for which a member has been reachable, or 0 if it is unreachable.
+"""A function that returns the seconds for which a member has been reachable, or 0 if it is unreachable.
 
 For these checks, the value for the local member is infinite.
 """
@@ -43,8 +43,8 @@ def check_addition(membership: Membership, new: MemberInfo, active_for: ActiveFo
 def check_removal(membership: Membership, member_id: int, active_for: ActiveFor, *, strict: bool) -> None:
     """Raise NotEnoughStarted or UnhealthyCluster if removing the member would put the quorum at risk.
 
-    A learner can always be removed, and an unreachable member skips the health check. The last voter can never be
-    removed.
+    A learner can always be removed, and the health check is skipped if the member to remove is unreachable. The last
+    voter can never be removed.
     """
     leaving = membership.members.get(member_id)
     if leaving is not None and leaving.is_learner:
@@ -58,7 +58,7 @@ def check_removal(membership: Membership, member_id: int, active_for: ActiveFor,
 
 
 def check_promotion(membership: Membership) -> None:
-    """Raise NotEnoughStarted unless a quorum of voters will have started after a learner is promoted.
+    """Raise NotEnoughStarted if promoting a learner would leave too few started voters for a quorum.
 
     The learner counts as started.
     """

@@ -40,7 +40,8 @@ class Lease:
         ttl: The granted TTL in seconds.
         deadline: The expiry time on the caller's clock, or ``inf`` while the lease is paused.
         checkpointed: The remaining seconds at the last checkpoint, or 0 if there is no checkpoint.
-        waiters: Callbacks of renewals that found the lease expired. Each runs once the lease is revoked or paused.
+        waiters: Callbacks of renewals that found the lease expired. Each callback runs when the lease is revoked or
+            paused.
     """
 
     __slots__ = ("checkpointed", "deadline", "id", "keys", "proposed_checkpoint", "ttl", "waiters")
@@ -50,7 +51,10 @@ class Lease:
         self.ttl = ttl
         self.checkpointed = checkpointed
         self.proposed_checkpoint = 0
-        """The serial number of a checkpoint that this member proposed and no renewal has reset, or 0."""
+        """The serial number of the last TTL checkpoint that this member proposed for the lease.
+
+        The value is 0 if there is no such checkpoint, or if a renewal has reset the checkpoint.
+        """
         self.deadline = inf
         self.keys: dict[bytes, None] = {}
         self.waiters: list[Callable[[], object]] = []
@@ -100,9 +104,10 @@ def from_record(value: bytes, min_ttl: int) -> Lease:
 def spread_deadlines(leases: Collection[Lease], now: float, extend: float, rate: int = REVOKE_RATE) -> None:
     """Spread out the deadlines of leases that were renewed together, as all leases are at a leader change.
 
-    In each window that starts at the earliest deadline, three quarters of ``rate`` leases may expire. Further leases
-    are delayed proportionally (docs/protocol/lease.md#times-after-a-leader-change). Nothing changes if there are fewer
-    than ``rate`` leases. ``extend`` is the number of seconds by which the deadlines were already extended.
+    The deadlines are divided into windows of about one second, starting at the earliest deadline. ``rate`` is the
+    maximum number of revocations per second, and three quarters of that number may expire in each window. Further
+    leases are delayed proportionally (docs/protocol/lease.md#times-after-a-leader-change). Nothing changes if there are
+    fewer than ``rate`` leases. ``extend`` is the number of seconds by which the deadlines were already extended.
     """
     if len(leases) < rate:
         return

@@ -16,7 +16,10 @@ from pyetcd.state.lease.queue import DueQueue
 from pyetcd.state.mvcc.backend import Backend, Bucket
 
 EXPIRED_LIMIT: Final = 500
-"""The maximum leases that one expired() call returns. Two calls per second give etcd's rate of 1000 per second."""
+"""The maximum number of leases that one expired() call returns.
+
+Two calls per second give etcd's rate of 1000 per second.
+"""
 RETRY_SECONDS: Final = 3.0
 """Seconds after which an expired lease is reported again if it has not been revoked."""
 CHECKPOINT_LIMIT: Final = 1000
@@ -24,10 +27,10 @@ CHECKPOINT_LIMIT: Final = 1000
 
 
 class Lessor:
-    """All leases of a member.
+    """The lease manager (lessor) of a member, which holds all leases and their attached keys.
 
     Attributes:
-        min_ttl: The minimum TTL in seconds. A lower TTL is silently raised to it.
+        min_ttl: The minimum TTL in seconds. A lower TTL is silently raised to this minimum.
         checkpoint_interval: Seconds between checkpoints of a long lease's remaining TTL. None disables checkpoints,
             which is etcd's default.
     """
@@ -92,7 +95,10 @@ class Lessor:
         return lease.ttl
 
     def revoke(self, id: int) -> list[bytes]:
-        """Remove a lease and return its sorted keys, to be deleted in one revision. Raises LeaseNotFound."""
+        """Remove a lease and return its keys in ascending order.
+
+        The caller must delete the keys in one revision. Raises LeaseNotFound.
+        """
         lease = self._leases.pop(id, None)
         if lease is None:
             raise LeaseNotFound
@@ -123,7 +129,7 @@ class Lessor:
             del self._leases[id].keys[key]
 
     def checkpoint(self, id: int, remaining: int, now: float) -> None:
-        """Store a lease's remaining TTL in seconds, which takes effect at the next promote().
+        """Store a lease's remaining TTL in seconds, which takes effect when this member next becomes the leader.
 
         A value of 0 restores the full TTL.
         """
@@ -194,11 +200,14 @@ class Lessor:
     # -- primary only -----------------------------------------------------------------------------------------
 
     def renew(self, id: int, now: float) -> int | None:
-        """Renew a lease. Return its TTL, None if it does not exist, or 0 if it has expired but is not revoked yet.
+        """Renew a lease and return its TTL in seconds.
 
-        A lease whose deadline is after ``read_until`` is still renewed, because the renewal may have waited in its
-        socket. After a result of 0, the response is not known until the revocation is applied, so call when_settled().
-        Raises NotPrimaryLessor.
+        Return None if the lease does not exist, or 0 if the lease has expired but has not been revoked yet.
+
+        ``read_until`` is the time up to which the member has read its sockets. An overdue lease whose deadline is after
+        that time is still renewed, because the renewal may have arrived in time and waited in the socket. If the result
+        is 0, the caller must use when_settled() to delay its response until the revocation is applied. Raises
+        NotPrimaryLessor.
         """
         if not self.primary:
             raise NotPrimaryLessor
@@ -214,7 +223,11 @@ class Lessor:
         return lease.ttl
 
     def renew_if_running(self, id: int, now: float) -> int:
-        """Renew a running lease that has no checkpoint and return its TTL.  Return 0 for any other lease."""
+        """Renew a lease on the fast path, and return its TTL.
+
+        Return 0 without renewing if the lease is unknown, paused or expired, or if its remaining TTL has been
+        checkpointed.
+        """
         lease = self._leases.get(id)
         if lease is None or lease.checkpointed or lease.proposed_checkpoint or not now < lease.deadline < inf:
             return 0
@@ -223,9 +236,9 @@ class Lessor:
         return lease.ttl
 
     def has_checkpoint(self, id: int) -> bool:
-        """Return whether a renewal must first reset the lease's checkpoint through the log.
+        """Return whether a renewal must first propose a Raft entry that resets the lease's checkpoint (its stored TTL).
 
-        A checkpoint counts from the time it is proposed, because the next leader may still apply it.  A stored
+        A checkpoint counts from the time it is proposed, because the next leader may still apply the proposal. A stored
         checkpoint also counts when this member has checkpoints disabled.
         """
         lease = self._leases.get(id)
@@ -245,7 +258,10 @@ class Lessor:
         self._leases[id].waiters.append(wake)
 
     def expired(self, now: float, limit: int = EXPIRED_LIMIT) -> list[int]:
-        """Return the leases to revoke now. A lease that is not revoked is returned again after RETRY_SECONDS."""
+        """Return the IDs of up to ``limit`` expired leases to revoke.
+
+        A lease that is not revoked is returned again after RETRY_SECONDS.
+        """
         due: list[int] = []
         while len(due) < limit and (id := self._expiries.take(now)) is not None:
             deadline = self._leases[id].deadline
@@ -273,9 +289,9 @@ class Lessor:
         return due
 
     def promote(self, now: float, extend: float) -> None:
-        """Become the primary lessor.
+        """Make this member the primary lessor, which tracks lease expiry, because the member has become the leader.
 
-        Restart every lease with ``extend`` extra seconds, and spread out the deadlines.
+        Restart the timer of every lease with ``extend`` extra seconds, and spread out the deadlines.
         """
         self.primary = True
         self._expiries.clear()

@@ -1,8 +1,8 @@
 """A heap of lease deadlines that tolerates outdated entries.
 
-Renewals are on the hot path, so they do not update the heap, which would cost 0.6 µs each (`make micro`). An entry only
-says when to check a lease. The lessor compares the entry with the lease's current deadline, and reschedules the entry
-if it is too early.
+Renewals are on the hot path, so they do not update the heap. An update would cost 0.6 µs per renewal (`make micro`). An
+entry only says when to check a lease. The lessor compares the entry with the lease's current deadline, and reschedules
+the entry if the lease has not expired yet.
 """
 
 from __future__ import annotations

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 
 class Readers:
-    """The reads in progress, numbered in the order in which they began.
+    """A registry of the reads in progress, which are numbered in the order in which they began.
 
-    A compaction waits only for reads that began before it. A later read cannot request a revision that the compaction
-    removes.
+    A compaction waits only for the reads that began before the compaction. A later read cannot request a revision that
+    the compaction removes.
     """
 
     __slots__ = ("_active", "begun")
@@ -17,7 +17,7 @@ class Readers:
         self._active: dict[int, None] = {}
 
     def one_more(self) -> Reader:
-        """Register a read, and return a context manager that ends it."""
+        """Register a read, and return a context manager that unregisters the read on exit."""
         self.begun += 1
         self._active[self.begun] = None
         return Reader(self.begun, self._active)
@@ -28,7 +28,7 @@ class Readers:
 
 
 class Reader:
-    """A read in progress.
+    """A context manager that represents one read in progress.
 
     An abandoned read ends when its generator, and therefore this object, is freed. ``__del__`` is needed because mypyc
     generators do not run ``finally`` blocks in that case.

@@ -15,7 +15,7 @@ Rows = tuple[Sequence[bytes], Sequence[bytes]]  # a column of keys, and one of t
 Batch = tuple[list[tuple[bytes, bytes]], bytes | None]  # rows, and the key at which to continue, or None at the end
 
 BATCH_BYTES: Final = 2 << 20
-"""A batch of rows ends when its values reach this size, so that large values cannot make a step slow."""
+"""The total value size at which a batch of rows ends, so that reading large values cannot block the event loop."""
 
 
 class Bucket(StrEnum):
@@ -46,7 +46,7 @@ class EarlyBatch(Protocol):
         """Set each key to the corresponding value."""
 
     def get(self, bucket: Bucket, key: bytes) -> bytes | None:
-        """Return a value that is in the batch or in the backend, or None if there is none."""
+        """Return the value of ``key`` from this batch or else from the backend, or None if the key is in neither."""
 
     def write(self) -> bool:
         """Write the rows added since the last call.
@@ -61,8 +61,9 @@ class EarlyBatch(Protocol):
 class Backend(Protocol):
     """The storage under the MVCC store: a set of buckets, each of which maps ordered keys to values.
 
-    Writes are immediately visible to ``get`` and ``scan``, and ``commit`` turns them into one atomic batch. After a
-    crash, the state reflects a prefix of the commits. Each implementation defines how long that prefix is.
+    Writes are immediately visible to ``get`` and ``scan``, and ``commit`` turns them into one atomic batch. A crash may
+    lose the most recent commits, but never a commit before one that survives. Each implementation defines how many
+    commits can be lost.
     """
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
@@ -92,10 +93,11 @@ class Backend(Protocol):
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
         """Read an entire bucket in ascending order, as lists of keys and of values with up to ``size`` rows each.
 
-        Each list also holds about BATCH_BYTES at most.
+        A batch also ends when its values reach about BATCH_BYTES.
 
-        The first result is the number of internal prefix bytes to skip in each key. Stripping them here would copy
-        every key. The backend must not be written during the iteration.
+        Return the length of the backend's internal key prefix, and an iterator over the batches. The caller must skip
+        that many bytes of each key, because removing the prefix in this method would copy every key. The backend must
+        not be written during the iteration.
         """
 
     def commit(self) -> None:
@@ -104,9 +106,10 @@ class Backend(Protocol):
     def early_batch(self, start: bytes) -> EarlyBatch:
         """Begin a batch of new revisions that is too large for one write.
 
-        The batch holds the rows from the unused key ``start`` on.
+        ``start`` is the key of the first new revision, and must not be in use yet.
 
-        Until ``join``, backend reads do not see these rows, even after other commits, and a crash discards all of them.
+        Until the batch's ``join`` method is called, backend reads do not see these rows, even after other commits, and
+        a crash discards all of them.
         """
 
 
@@ -124,7 +127,7 @@ def take_batch(rows: Iterator[tuple[bytes, bytes]], limit: int) -> Batch:
 
 
 def in_batches(rows: Iterable[tuple[bytes, bytes]], limit: int) -> Iterator[list[tuple[bytes, bytes]]]:
-    """Yield all rows in batches that ``take_batch`` limits."""
+    """Yield all rows in batches. A batch ends after ``limit`` rows, or when its values reach BATCH_BYTES."""
     remaining = iter(rows)
     while taken := take_batch(remaining, limit)[0]:
         yield taken

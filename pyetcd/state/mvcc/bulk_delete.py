@@ -1,8 +1,8 @@
 """Deletes a key range or the keys of a lease in bulk, one tree leaf at a time. One request may delete a million keys.
 
-For 2,000 keys, a put and a bulk delete together take 4 µs per key, compared with 11 µs for individual deletes
-(`make micro`). The functions named ``..._steps`` yield between slices, and must run on a store that has no readers
-(pending_revision.py).
+Putting 2,000 keys and deleting them in bulk takes 4 µs per key, compared with 11 µs when the keys are deleted
+individually (`make micro`). The functions named ``..._steps`` yield between time slices, and must run on a store that
+has no readers (pending_revision.py).
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, tombstone_keys
 SLICE: Final = 500
 """The number of keys deleted per time slice, which takes about 2 ms."""
 SORTED: Final = 3000
-"""The number of keys assigned to leaves per time slice."""
+"""The number of keys that are grouped by tree leaf in one time slice."""
 
 
 class Deletions(Sequence[Change]):
     """The changes of one delete operation. Each Change is created on demand, because few of the keys may be watched.
 
-    ``keys`` is sorted, and ``prevs`` has the previous framed KeyValue of each key.
+    ``keys`` is sorted, and ``prevs`` has the previous KeyValue of each key as a length-delimited protobuf field.
     """
 
     __slots__ = ("keys", "main", "prevs")

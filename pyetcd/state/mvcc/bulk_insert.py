@@ -17,7 +17,7 @@ from pyetcd.state.mvcc.record import encode_first_version, frame
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, put_keys
 
 MAX_KEYS: Final = 200
-"""The maximum keys per insertion, so that the leaf is split at most once."""
+"""The maximum number of keys in one insertion, chosen so that the tree leaf is split at most once."""
 
 PutRow = tuple[bytes, bytes, int]
 """A key, its value and its lease."""

@@ -1,7 +1,8 @@
-"""Compaction takes effect immediately, and a background pass then removes the data (docs/protocol/kv.md#compact).
+"""Compacts the store, and removes the old revisions in a background pass (docs/protocol/kv.md#compact).
 
-The pass runs in bounded steps and has two phases. The index phase finds the revisions to drop in the list of changes.
-The backend phase deletes and hashes them in batches.
+Readers see the compaction immediately. The pass that removes the data runs in short steps and has two phases. The index
+phase finds the revisions to drop in the list of changes. The backend phase deletes and hashes those revisions in
+batches.
 
 ``scheduledCompactRev`` is written before the pass, and ``finishedCompactRev`` with its last batch. A store that is
 loaded in between restarts the pass. The steps never commit. Batches reach the disk in order, so the pass can restart
@@ -52,10 +53,10 @@ class Compaction:
     """The background work of one compaction, which removes old revisions from the index and then from the backend.
 
     Attributes:
-        hash: The hash of the compacted store, which is set when the pass ends.
-        is_cached: Whether ``hash`` is cached for later requests. This requires that the previous compaction had
-            finished when this one was requested, and that the request was made since startup. etcd has the outcome of
-            earlier requests on disk.
+        hash: The hash of the compacted store, which is set when the background work ends.
+        is_cached: Whether ``hash`` is cached for later requests. The hash is cached only if the previous compaction had
+            finished when this compaction was requested, and if the request was made after startup. After a restart,
+            etcd does not repeat a compaction that it finished earlier, and so has no cached hash for it.
         deleted: The number of backend entries removed so far.
     """
 
@@ -106,8 +107,8 @@ class Compaction:
     def step(self, batch_limit: int = BATCH_LIMIT) -> bool:
         """Run one bounded step of the compaction, and return True when the compaction is complete.
 
-        Earlier compactions and earlier reads finish first. The pass pauses while a draft is in progress, because the
-        draft has already added its changes to the history.
+        Earlier compactions and earlier reads finish first. The compaction pauses while a large revision is being built
+        in time slices, because that pending revision has already added its changes to the history.
         """
         if self._index.drafting:
             return False
@@ -151,7 +152,8 @@ class Compaction:
     def _keeps_anything(self) -> Generator[None, None, bool]:
         """Return whether the compaction keeps any revision.
 
-        If no revision is kept, etcd hashes what the previous compaction left.
+        The answer affects the hash: if no revision is kept, etcd hashes all revisions that the previous compaction
+        left.
         """
         if (yield from live_at(self._index, self.revision)):
             return True

@@ -33,8 +33,8 @@ Rows = Callable[[str], Iterable[tuple[bytes, bytes]]]
 class HashResult(NamedTuple):
     """A hash and the revisions that it covers.
 
-    ``compact_revision`` is the compact revision at the time of hashing. A cached hash has the previous compaction's
-    revision.
+    ``compact_revision`` is the compact revision at the time of hashing. For a hash that a compaction has cached, the
+    value is the revision of the compaction before that compaction.
     """
 
     hash: int
@@ -43,7 +43,10 @@ class HashResult(NamedTuple):
 
 
 class HashCache:
-    """The hashes of the last ten compactions, by revision. The cache is checked first and is lost on restart."""
+    """An in-memory cache of the hashes of the last ten compactions.
+
+    HashKV checks this cache before it computes a hash.
+    """
 
     __slots__ = ("results",)
 
@@ -56,7 +59,10 @@ class HashCache:
         del self.results[:-CACHED]
 
     def find(self, revision: int) -> HashResult | None:
-        """Return the cached hash for exactly this revision. After compact(0), every request for 0 gets that hash."""
+        """Return the cached hash for exactly this revision, or None.
+
+        After a compaction at revision 0, every request for revision 0 gets the hash of that compaction.
+        """
         return next((r for r in self.results if r.hash_revision == revision), None)
 
 
@@ -126,8 +132,8 @@ def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, Non
     Only keys with a main revision of at most ``compacted`` are included.
 
     The result includes keys that a running compaction has removed from the index but not yet from the backend. Unlike
-    in a compaction, a tombstone at ``revision`` is treated as dropped. If the compaction would keep nothing, nothing is
-    skipped, because etcd interprets an empty keep set as no compaction.
+    in a compaction, a tombstone at ``revision`` is treated as dropped. If the compaction would keep no revision at all,
+    no key is skipped, because etcd treats that case as if there were no compaction.
     """
     skip = RevisionKeySet()
     if compacted < 0:

@@ -1,6 +1,7 @@
 """The index of older data: superseded revisions, deleted keys and the list of changes since the last compaction.
 
-A live key that was written only once has no entry here, so a newly loaded or compacted store needs no memory per key.
+An existing key that was written only once has no entry here, so a newly loaded or compacted store needs no memory per
+key.
 """
 
 from __future__ import annotations
@@ -75,10 +76,11 @@ class History:
     million lists would add 44 ms to each collection (`make micro`).
 
     Attributes:
-        revs: Maps each key to its packed revisions in ascending order, except the live revision. For a deleted key, the
-            last revision is a tombstone.
-        changed_revs, changed_keys: Every change with main >= the compact revision, in order.
-        trimmed: The number of changes removed from the front, which keeps positions valid after trimming.
+        revs: Maps each key to its earlier revisions in ascending order, as packed integers (revision.py). The key's
+            current revision is not included. For a deleted key, the last revision is a tombstone.
+        changed_revs, changed_keys: The revision and the key of every change at or after the compact revision, in order.
+        trimmed: The number of changes that compactions have removed from the front of those two lists. A position in
+            the lists includes this number, so that the position stays valid after a compaction.
     """
 
     __slots__ = ("changed_keys", "changed_revs", "dead", "revs", "trimmed")
@@ -106,7 +108,7 @@ class History:
             part[key] = [*revs, rev]
 
     def add_tombstones(self, keys: Sequence[bytes], revs: Sequence[int], tombstones: Sequence[int]) -> None:
-        """Record the last live revision and the tombstone of each deleted key.
+        """For each deleted key, record its last revision before the deletion and the revision of its tombstone.
 
         This takes half the time of calling ``supersede`` for each revision (`make micro`).
         """
@@ -136,7 +138,7 @@ class History:
 
         The result is a packed revision (revision.py).
 
-        Only ``revs`` is searched, so the caller must check the live entry first.
+        Only superseded revisions are searched, so the caller must check the key's current revision first.
         """
         revs = self.revs.get(key)
         if revs is None:
@@ -154,7 +156,7 @@ class History:
         return self.trimmed + bisect_left(self.changed_revs, after(revision))
 
     def changed_between(self, start: int, stop: int) -> list[bytes]:
-        """Return the keys between two positions in the list of changes.
+        """Return the keys of the changes from position ``start`` up to position ``stop`` in the list of changes.
 
         Changes that a compaction has trimmed are omitted.
         """
@@ -165,9 +167,9 @@ class History:
     def compact_key(self, key: bytes, live: int, revision: int, limit: int) -> list[bytes]:
         """Remove the revisions of one key that a compaction at ``revision`` drops.
 
-        ``live`` is the key's packed live revision, or 0. Return up to ``limit`` backend keys to delete, after which
-        more may remain. The newest revision <= ``revision`` is kept, unless it is a tombstone with a lower main
-        revision.
+        ``live`` is the key's current revision as a packed integer, or 0 if the key is deleted. Return up to ``limit``
+        backend keys to delete. If the limit is reached, more revisions may remain to be dropped. The key's newest
+        revision at or before ``revision`` is kept, unless that revision is a tombstone from before ``revision``.
         """
         revs = self.revs.get(key)
         if revs is None:
@@ -189,7 +191,9 @@ class History:
         return dropped
 
     def trim_changes(self, revision: int, limit: int) -> bool:
-        """Remove up to ``limit`` changes older than ``revision`` from the list of changes. Return True if none remain.
+        """Remove up to ``limit`` changes older than ``revision`` from the list of changes.
+
+        Return True if no such change remains.
 
         The changes at ``revision`` are kept, because their tombstones are not dropped yet.
         """
@@ -202,7 +206,11 @@ class History:
     # -- debugging
 
     def describe(self, key: bytes, live: int) -> str:
-        """Return the generations of a key as text, oldest first: ``{2.0, 3.0(t)} {5.0}``."""
+        """Return the revisions of a key as text, oldest first, such as ``{2.0, 3.0(t)} {5.0}``.
+
+        Each pair of braces is one generation, which lasts from the key's creation to its deletion. ``(t)`` marks a
+        tombstone.
+        """
         generations: list[list[str]] = [[]]
         for rev in [*self.revs.get(key, ()), *([live] if live else [])]:
             generations[-1].append(text(rev))

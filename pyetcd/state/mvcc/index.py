@@ -1,6 +1,6 @@
 """The index of all keys and of their older revisions in the backend.
 
-Every read and write uses the index. store.py builds the store on top of it.
+Every read and write uses the index. store.py builds the store on top of the index.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ T = TypeVar("T")
 
 
 class Index:
-    """All keys and the locations of their revisions.
+    """The in-memory index, which holds all keys and locates their revisions in the backend.
 
     Attributes:
         revision: The main revision of the last change, or 1 for an empty store.
         compact_revision: The revision of the last compaction, or -1 if there was none.
-        dropping: For each running compaction, oldest first, the backend keys that it has removed from the index but not
-            yet from the backend.
-        drafting: True while the next revision is being built in slices (pending_revision.py). No other write is
-            allowed then.
+        dropping: For each running compaction, oldest first, the backend keys that the compaction has removed from the
+            index but not yet from the backend.
+        drafting: True while the next revision is being built in time slices (pending_revision.py). No other write is
+            allowed during that time.
         generation: The number of times that a snapshot has replaced the contents.
         keys_only_shows_lease: Whether keys_only responses include the lease, as in etcd before 3.7.
     """
@@ -52,7 +52,10 @@ class Index:
         self.keys_only_shows_lease = False
 
     def take_over(self, other: Index) -> None:
-        """Take over the contents of ``other`` in one step. The backend is kept and must already have the rows."""
+        """Replace the contents of this index with the contents of ``other`` in one step.
+
+        This index keeps its backend, which must already contain the rows that ``other`` refers to.
+        """
         self.revision, self.compact_revision = other.revision, other.compact_revision
         self.live, self.history = other.live, other.history
         self.readers, self.dropping, self.drafting = other.readers, other.dropping, False
@@ -63,7 +66,7 @@ class Index:
 
         Yield None between time slices, and then the result.
 
-        The snapshot may be compacted further, so a read that continued could miss revisions without noticing.
+        The snapshot may have a higher compact revision, so a read that simply continued could silently miss revisions.
         """
         while True:
             generation = self.generation
@@ -75,7 +78,7 @@ class Index:
                     break
 
     def resolve(self, revision: int, current: int) -> int:
-        """Return the revision that a read of ``revision`` uses. Raises FutureRevision or Compacted.
+        """Return the revision to read when a request asks for ``revision``. Raises FutureRevision or Compacted.
 
         The rule is in docs/protocol/kv.md#revision-of-a-read.
         """

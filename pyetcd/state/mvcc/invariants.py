@@ -56,7 +56,10 @@ def _check_changes(index: Index) -> None:
 
 
 def _check_backend(index: Index) -> None:
-    """Assert that the index and the backend have the same revisions. This holds while no compaction is running."""
+    """Assert that the index and the backend have the same revisions.
+
+    This invariant holds only while no compaction is running.
+    """
     known = {rev: key for key, revs in index.history.revs.items() for rev in revs}
     known |= {rev: key for key, _, rev in index.live.items()}
     entries = [row for row in index.backend.scan(Bucket.KEY, b"", None) if row[1]]  # restores leave a blank record

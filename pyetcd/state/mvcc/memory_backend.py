@@ -13,8 +13,8 @@ Undo = list[tuple[Bucket, bytes, bytes | None]]
 class _Table:
     """One bucket, stored as a dict and a sorted list of its keys.
 
-    Deleted keys stay in ``order`` until they make up a third of it. A compaction may delete a million keys one at a
-    time, and each removal from such a list would move megabytes.
+    Deleted keys stay in the sorted list ``order`` until they make up a third of the list. A compaction may delete a
+    million keys one at a time, and each removal from such a list would move megabytes.
     """
 
     __slots__ = ("order", "values")
@@ -146,7 +146,7 @@ class MemoryBackend:
             self._undo(self._unflushed.pop())
 
     def copy(self) -> MemoryBackend:
-        """Return a flushed backend with the same rows."""
+        """Return a new backend with the same rows, none of which a simulated crash can lose."""
         other = MemoryBackend(crashable=self._crashable)
         for bucket, table in self._tables.items():
             other.put_all(bucket, [*table.values], [*table.values.values()])

@@ -80,8 +80,9 @@ def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[byt
 def _first_index(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -> Generator[None, None, int | None]:
     """Return the index of the entry that sorts first, or None if there is a tie for first place.
 
-    Each client that waits for a lock requests the oldest key. For 2,000 keys, this takes 0.7 ms, whereas sorting takes
-    0.9 ms (`make micro`). If other entries are tied, it also avoids the slow emulation of Go's sort.
+    Each client that waits for a lock requests the oldest key. For 2,000 keys, finding the first entry takes 0.7 ms,
+    whereas sorting takes 0.9 ms (`make micro`). This function also avoids the slow emulation of Go's sort, which ties
+    among the other entries would require.
     """
     best: Any = None
     where: int | None = None
@@ -99,7 +100,10 @@ def _first_index(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -
 
 
 def _with_ties(keys: list[Any], entries: list[bytes], down: bool) -> Generator[None, None, list[bytes]]:
-    """Sort the entries by ``keys``. Entries with equal keys end up in the same order as with Go's sort."""
+    """Sort the entries by their sort keys ``keys``, in descending order if ``down`` is true.
+
+    Entries with equal keys end up in the same order as with Go's sort.
+    """
     ranks = {key: rank for rank, key in enumerate(sorted(set(keys), reverse=down))}
     pairs = [(ranks[key], entry) for key, entry in zip(keys, entries, strict=True)]
     if len(ranks) < len(pairs):
@@ -110,7 +114,10 @@ def _with_ties(keys: list[Any], entries: list[bytes], down: bool) -> Generator[N
 
 
 def _draining(run: list[tuple[Any, bytes]]) -> Iterator[tuple[Any, bytes]]:
-    """Yield each pair of ``run`` and remove it from the list, so that a million pairs are not all freed at the end."""
+    """Yield each pair of ``run`` and remove the pair from the list.
+
+    The pairs are thereby freed gradually, which avoids a long pause at the end of a large sort.
+    """
     run.reverse()
     while run:
         yield run.pop()

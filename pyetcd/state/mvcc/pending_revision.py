@@ -1,7 +1,8 @@
 """Builds the next revision as a draft, in time slices, while readers still see the previous state.
 
-``store`` is a separate Store with copy-on-write live and dead keys. The changes that it adds to the shared history have
-the next revision, which no read can request yet. Compactions wait until the draft is accepted.
+A draft has its own Store, with copy-on-write copies of the existing keys and the deleted keys. The draft shares the
+history with the real store. The changes that the draft adds to that history belong to the next revision, which no read
+can request yet. Compactions wait until the draft becomes the current revision.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ LEAVES: Final = 4
 class RevisionDraft:
     """A pending revision that readers of the store ``base`` cannot see yet.
 
-    Do not write to ``base`` until ``accept``.
+    Do not write to ``base`` until ``accept`` has been called.
     """
 
     def __init__(self, base: Store) -> None:

@@ -91,7 +91,7 @@ class RangeResult:
     """The result of a Range.
 
     Attributes:
-        kvs: The framed entries.
+        kvs: The KeyValues, each encoded as a length-delimited protobuf field.
         returned: The number of entries in ``kvs``.
         more: Whether the limit has excluded any entries.
         count: The number of keys in the interval.
@@ -112,9 +112,10 @@ class Change:
     """A change to one key in a revision.
 
     Attributes:
-        kv: The framed KeyValue. For a delete, it has only the key and mod_revision.
-        prev: The framed KeyValue before the transaction, or None if the key did not exist or that revision is
-            compacted.
+        kv: The KeyValue as a length-delimited protobuf field. For a delete, the KeyValue has only the key and
+            mod_revision.
+        prev: The key's KeyValue before the transaction, in the same encoding, or None if the key did not exist or that
+            revision is compacted.
         created: True for a put whose create revision equals its mod revision. etcd's watch sends no prev_kv for such a
             put, even if ``prev`` is set.
     """

@@ -1,8 +1,9 @@
 """Executes range queries, in one step for plain queries of the current revision and otherwise in bounded time slices.
 
-At an older revision, the interval is read in pieces while writes continue. Each piece looks up its position by key, and
-every key is always either in the live tree or in the set of deleted keys, so no key is missed. Only a compaction could
-remove the revision. To prevent that, a read that yields between pieces registers in the index's readers.
+At an older revision, the key range is read in batches while writes continue. Each batch looks up its starting position
+by key. Every key is always either in the tree of existing keys or in the set of deleted keys, so no key is missed. Only
+a compaction could remove the revision that is being read. To prevent that, the read registers itself in
+``Index.readers``, and compactions wait for registered reads.
 """
 
 from __future__ import annotations
@@ -34,8 +35,8 @@ def range_at(index: Index, q: Query, current: int) -> RangeResult:
 
     ``current`` is the current revision, or the next revision inside a transaction.
 
-    Raises Compacted, FutureRevision or InvalidSortOption. Reading directly from the live tree takes 1.2 µs for one key
-    and 37 µs for 1,000 keys, compared with 6.4 µs and 87 µs through range_steps (`make micro`).
+    Raises Compacted, FutureRevision or InvalidSortOption. Reading directly from the in-memory tree takes 1.2 µs for one
+    key and 37 µs for 1,000 keys, compared with 6.4 µs and 87 µs through range_steps (`make micro`).
     """
     if q.plain and (q.revision <= 0 or q.revision == current):
         if q.end:
@@ -50,7 +51,7 @@ def range_at(index: Index, q: Query, current: int) -> RangeResult:
 
 
 def _interval(live: LiveTree, q: Query, current: int) -> RangeResult:
-    """Execute an unfiltered range query in key order at the current revision, using only positions and list slicing."""
+    """Execute an unfiltered range query in key order at the current revision, without looking at individual entries."""
     start, stop = live.bounds(q.key, q.end)
     count = live.count(start, stop)
     if q.count_only or not count:
@@ -115,7 +116,7 @@ def _collect(index: Index, q: Query, revision: int, current: int) -> Generator[N
 
 
 def _pinned(live: LiveTree, key: bytes, end: bytes | None, n: int) -> Iterable[Chunk]:
-    """Return the first ``n`` entries of an interval. Later writes do not affect the result."""
+    """Return the first ``n`` entries of the key range [key, end), in chunks. Later writes do not affect the result."""
     start = live.position(key)
     return live.rope(start, live.advance(start, n)).chunks
 
@@ -125,8 +126,8 @@ def _gather(
 ) -> Generator[None, None, tuple[list[bytes], int]]:
     """Collect the entries of ``source`` that pass the query's filters, and return them with the number of entries read.
 
-    Stop after ``wanted`` entries, unless ``wanted`` is 0. With ``is_fetched``, the entries come from the backend, so
-    their size counts as work.
+    Stop after ``wanted`` entries, unless ``wanted`` is 0. If ``is_fetched`` is true, the entries come from the backend,
+    and their size also counts toward the work limit of a time slice.
     """
     entries: list[bytes] = []
     seen = work = 0
@@ -145,8 +146,8 @@ def _gather(
 def _rope(q: Query, entries: list[bytes], n: int, *, keep_lease: bool) -> Generator[None, None, Rope]:
     """Return the first ``n`` entries as a Rope (a chunked byte sequence). A keys_only query omits the values.
 
-    keys_only also omits the lease, because etcd 3.7 serves such a query from its index. When sorting by VALUE, etcd
-    reads the full entries, so the lease is kept.
+    A keys_only query also omits the lease unless ``keep_lease`` is true, because etcd 3.7 serves such a query from its
+    index, which has no leases. When etcd sorts by value, it reads the full entries and returns the lease.
     """
     chunks: list[Chunk] = []
     size = 0
@@ -171,8 +172,8 @@ def exclusive_end(key: bytes, end: bytes) -> bytes | None:
 def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int = PIECE) -> Iterator[list[Entry]]:
     """Yield the entries of [key, end) at ``revision`` in ascending order, in batches that may be empty.
 
-    The first batch covers ``piece`` keys. Later batches grow to PIECE keys, so that a small limit does not make a long
-    run of deleted keys slow.
+    The first batch covers ``piece`` keys. Later batches double in size up to PIECE keys, so that a query with a small
+    limit can still skip many consecutive deleted keys quickly.
     """
     while end is None or key < end:
         live, dead = index.live, index.history.dead
@@ -193,9 +194,10 @@ def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int 
 
 
 def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revision: int) -> list[Entry]:
-    """Return the entries that existed at ``revision``, among keys ``a`` to ``b`` - 1 of leaf ``i`` and ``dead_keys``.
+    """Return the entries that existed at ``revision`` in one small part of the keyspace.
 
-    ``dead_keys`` are the deleted keys in the same part of the keyspace.
+    The part consists of the keys at the indexes ``a`` to ``b`` - 1 of the tree leaf ``i``, and of the deleted keys
+    ``dead_keys`` from the same key range.
     """
     leaf, bound, at = index.live.leaves[i], after(revision), index.history.at
     keys = leaf.keys[a:b]
@@ -275,7 +277,10 @@ def count(index: Index, key: bytes, end: bytes | None, revision: int) -> int:
 
 
 def _lived(index: Index, key: bytes, revision: int) -> bool:
-    """Return whether ``key`` existed at ``revision``. The tree is searched only if the history is inconclusive."""
+    """Return whether ``key`` existed at ``revision``.
+
+    The tree of existing keys is searched only if the key's history does not give the answer.
+    """
     revs, bound = index.history.revs.get(key), after(revision)
     if revs is not None and revs[-1] < bound and not revs[-1] & TOMBSTONE:
         return True  # a put at or before the revision, followed by the live revision
@@ -283,10 +288,10 @@ def _lived(index: Index, key: bytes, revision: int) -> bool:
 
 
 class RangeStreamCursor:
-    """Reads one interval in chunks at a fixed revision.
+    """A cursor that reads one key range in chunks at a fixed revision, for the RangeStream RPC.
 
     ``revision`` is the revision that is read, and ``header_revision`` is the store's revision when the stream began.
-    The cursor does not hold back compactions. A compaction beyond its revision fails the stream with Compacted.
+    The cursor does not delay compactions. If the cursor's revision is compacted, the next read raises Compacted.
     """
 
     __slots__ = ("_end", "_index", "_keys_only", "_next", "header_revision", "revision")

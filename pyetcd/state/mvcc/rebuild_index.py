@@ -1,11 +1,12 @@
 """Rebuilds the index from the backend after a restart, with one scan of all revisions and one sort.
 
-Startup waits for this with up to a million keys, so the rows are processed in columns. All per-row work runs in C or in
-a single comprehension. While no key is repeated or deleted, the loader needs only a set of the keys. From the first
-batch with a repeat or a tombstone, it tracks the position of each key.
+Startup waits for the rebuild, which may cover a million keys. For speed, each batch of rows is processed as one list of
+keys and one list of values (columns). All per-row work runs in C or in a single comprehension. While no key is repeated
+or deleted, the loader needs only a set of the keys. After the first repeated key or tombstone, the loader tracks the
+position of each key.
 
-No container is created per key, so garbage collection would only revisit the same objects. The caller may disable it
-during the load and freeze the result.
+No container is created per key, so garbage collection would only revisit the same objects. The caller may disable
+garbage collection during the load, and call gc.freeze() afterward.
 """
 
 from __future__ import annotations
@@ -48,8 +49,8 @@ class _Loader:
     """Collects all revisions in order, in parallel lists.
 
     Attributes:
-        _seen: All keys, until the first repeated or deleted key. It is empty afterward.
-        _newest: From that point on, the position of each live key's newest revision.
+        _seen: All keys loaded so far. The set is emptied when the first repeated or deleted key is found.
+        _newest: The position of each existing key's newest revision, or None until a repeated or deleted key is found.
     """
 
     def __init__(self, history: History, skip: int) -> None:
@@ -80,7 +81,7 @@ class _Loader:
             self._place(self._newest, start, keys, revs)
 
     def _feed_without_blanks(self, raws: Sequence[bytes], bodies: Sequence[bytes]) -> None:
-        """Add a batch of rows, but skip the empty record that a restore with a revision bump leaves.
+        """Add a batch of rows, but skip the empty record that a restore with --bump-revision writes.
 
         No request can read that record.
 

@@ -45,7 +45,10 @@ _HEADS: Final = 1024
 _KEY_HEADS: Final[tuple[bytes, ...]] = tuple([_KEY + v for v in VARINTS[:_HEADS]])  # a body's prefix, by key length
 _FRAMES: Final = 4096
 FRAMES: Final[tuple[bytes, ...]] = tuple([_FRAME + v for v in VARINTS[:_FRAMES]])
-"""The prefix of a framed body, by body length. For longer bodies, copying costs more than encoding the prefix."""
+"""The precomputed protobuf tag and length for each KeyValue size below 4096 bytes.
+
+Larger sizes are not precomputed, because copying such a KeyValue costs more than encoding its length.
+"""
 
 
 def frame(body: bytes) -> bytes:
@@ -80,7 +83,10 @@ def encode_tombstone(key: bytes) -> bytes:
 
 
 def encode_tombstones(keys: list[bytes]) -> list[bytes]:
-    """Return the tombstones of many keys, in a third of the time of encode_tombstone (`make micro`)."""
+    """Encode the tombstones of many keys.
+
+    This function is three times as fast as calling encode_tombstone for each key (`make micro`).
+    """
     heads = _KEY_HEADS
     try:
         return [heads[len(key)] + key for key in keys]
@@ -98,8 +104,9 @@ def encode_next_version(framed: bytes, key_size: int, main: int, value: bytes, l
 
     The key and the create revision stay the same.
 
-    The version is incremented. This is the hot path, so the key and the create revision are copied as bytes. That takes
-    0.9 µs, compared with 4.2 µs to decode and encode them (`make micro`).
+    The version is incremented, and ``main`` becomes the mod revision. This function is on the hot path, so the key and
+    the create revision are copied as bytes. That takes 0.9 µs, compared with 4.2 µs to decode and encode them (`make
+    micro`).
     """
     start = 2 if framed[1] < 0x80 else _body_start(framed)
     at = start + 1
@@ -210,7 +217,10 @@ def _lease_at(data: bytes, at: int) -> int:
 
 
 def without_value(framed: bytes, *, keep_lease: bool) -> bytes:
-    """Return an entry for a keys_only response, without its value. The lease is kept only with ``keep_lease``."""
+    """Return a length-delimited KeyValue without its value, for a keys_only response.
+
+    The lease is also removed unless ``keep_lease`` is true.
+    """
     at = end = _numbers(framed)[3]
     if keep_lease and at < len(framed) and framed[at] == _VALUE_BYTE:
         size, end = read_varint(framed, at + 1)

@@ -1,7 +1,7 @@
 """Replays another store's transactions with the same revision numbers.
 
-The store computes each create revision and version itself. Comparing them with the other store's values continuously
-verifies that no change was missed, so every difference is reported.
+The store computes each create revision and version itself. These values are compared with the values from the other
+store, and every difference is reported. The comparison verifies that no change was missed.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ SLICE: Final = 200
 def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[list[Change], list[bytes]]:
     """Apply the events of revision ``main`` in sub-revision order, and make ``main`` the current revision.
 
-    Return the changes, and the keys whose result differs from the other store. ``main`` may skip revisions. Raises
-    ValueError if ``main`` is not after the store's revision.
+    Return the changes, and the keys whose result differs from the other store. ``main`` may be more than one revision
+    ahead of the store. Raises ValueError if ``main`` is not after the store's revision.
     """
     changes: list[Change] = []
     different: list[bytes] = []
@@ -37,7 +37,8 @@ def replay_steps(
 ) -> Iterator[None]:
     """Replay a revision as ``replay_revision`` does, but yield between time slices.
 
-    ``store`` is a draft of the next revision. The results are appended to ``changes`` and ``different``.
+    ``store`` must be the store of a pending revision, which readers cannot see yet. The results are appended to
+    ``changes`` and ``different``.
 
     The ``prev`` of a change is the state before the transaction, even if the key changes twice in the transaction.
     """

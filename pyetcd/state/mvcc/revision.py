@@ -64,7 +64,10 @@ def from_key(key: bytes) -> int:
 
 
 def main_key(main: int) -> bytes:
-    """Return the 17-byte key of ``main`` with sub-revision 0, as used for scan bounds and for revisions in META."""
+    """Return the 17-byte key of the revision ``main`` with sub-revision 0.
+
+    Such keys are used as scan bounds and as values in the ``meta`` bucket.
+    """
     return main.to_bytes(8, "big") + SUB_ZERO
 
 

@@ -40,7 +40,7 @@ class RevisionKeySet:
             yield from part
 
     def forget(self, keys: Iterable[bytes], last: bytes) -> None:
-        """Free the shards that contain ``keys`` and lie entirely before ``last``.
+        """Free the memory of each shard that contains any of ``keys`` and lies entirely before the key ``last``.
 
         All keys up to ``last`` must have been deleted from the backend.
         """

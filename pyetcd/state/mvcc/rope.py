@@ -6,7 +6,10 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 PIECE: Final = 64 * 1024
-"""The size of a piece in bytes. malloc reuses memory for it, but maps and unmaps each allocation above 128 KiB."""
+"""The maximum size of each byte string that a Rope yields.
+
+malloc reuses memory for allocations of this size, whereas it calls mmap and munmap for allocations above 128 KiB.
+"""
 
 Chunk = Sequence[bytes]  # entries; never changed once a Rope holds it (leaves copy their list before writing)
 
@@ -53,9 +56,10 @@ def _chunk_pieces(chunk: Chunk) -> Iterator[bytes]:
 
 
 def _run_pieces(run: Chunk) -> Iterator[bytes]:
-    """Yield the entries of ``run`` as one byte string if they fit in 64 KiB, and otherwise split the list in half.
+    """Yield the entries of ``run`` as byte strings of at most 64 KiB.
 
-    A single oversized entry is also split.
+    If the entries do not fit in one byte string, each half of the list is handled separately. A single entry that is
+    larger than 64 KiB is split.
     """
     if sum(map(len, run)) <= PIECE:
         yield b"".join(run)

@@ -1,4 +1,4 @@
-"""A chunked sorted set for the deleted keys, which ranges at old revisions must still find."""
+"""A sorted set for the deleted keys, which range queries at old revisions must still be able to find."""
 
 from __future__ import annotations
 
@@ -32,7 +32,10 @@ class SortedKeys:
         return draft
 
     def _own(self, i: int) -> list[bytes]:
-        """Return chunk ``i`` for writing, after copying it if it is shared."""
+        """Return chunk ``i`` for writing.
+
+        If the chunk is shared with another set, replace the chunk with a copy first.
+        """
         chunk = self.chunks[i]
         if self.borrowed is not None and id(chunk) in self.borrowed:
             chunk = self.chunks[i] = chunk.copy()

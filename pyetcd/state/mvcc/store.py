@@ -1,9 +1,10 @@
 """The store, which is etcd's multi-version key-value state on top of a Backend (docs/protocol/kv.md).
 
-Live keys are kept in memory with their encoded KeyValue (tree.py). Earlier revisions are in the backend, and history.py
-locates them. Together, these form the Index.
+Existing keys are kept in memory with their encoded KeyValue (tree.py). Earlier revisions are in the backend, and
+history.py locates those revisions. The tree and the history together form the Index.
 
-The store uses no clock or randomness, and its only I/O is the Backend. The owner of the backend commits it.
+The store uses no clock or randomness, and its only I/O is the Backend. The store never commits the backend, so the
+caller must do so.
 """
 
 from __future__ import annotations
@@ -40,14 +41,15 @@ class Store(Index):
     def load(self) -> None:
         """Rebuild the store from the backend.
 
-        If ``compaction`` is set afterward, the caller must run it to completion.
+        If a compaction was interrupted, the property ``compaction`` returns it afterward, and the caller must run that
+        compaction to completion.
         """
         unfinished = rebuild_index.load(self)
         if unfinished is not None:
             self.compact(unfinished)
 
     def take_over(self, other: Index) -> None:
-        """Take over the contents of ``other``, and abandon any compaction of the previous contents."""
+        """Replace the store's contents with the contents of ``other``, and abandon any running compaction."""
         super().take_over(other)
         self._compaction = None
 
@@ -79,8 +81,8 @@ class Store(Index):
     ) -> list[tuple[int, list[Change]]]:
         """Return the changes of up to ``limit_revisions`` complete revisions from ``start`` to ``end`` - 1.
 
-        With ``with_prev``, ``prev`` is set unless it is compacted, at the cost of one backend read per change. Raises
-        Compacted if ``start`` is before the compact revision.
+        If ``with_prev`` is true, each change includes its previous value in ``prev``, unless that value was compacted.
+        This option costs one backend read per change. Raises Compacted if ``start`` is before the compact revision.
         """
         return watch_history.changes(self, start, end, limit_revisions, with_prev)[0]
 
@@ -89,10 +91,11 @@ class Store(Index):
     ) -> tuple[list[tuple[int, list[Change]]], int]:
         """Return up to ``most`` changes, grouped by revision, and the sub-revision at which to resume.
 
-        Fewer changes are returned if the values are large. The other arguments are the same as for ``changes``.
+        Fewer changes are returned if the values are large. The read begins at the sub-revision ``sub`` of the revision
+        ``start``. The other arguments are the same as for ``changes``.
 
-        The sub-revision is 0 unless the read stopped inside a revision. It cannot be derived by counting changes,
-        because compaction leaves gaps between sub-revisions.
+        The returned sub-revision is 0 unless the read stopped inside a revision. The caller cannot derive the
+        sub-revision by counting changes, because compaction leaves gaps between sub-revisions.
         """
         return watch_history.changes(self, start, end, limit_revisions, with_prev, sub, most)
 
@@ -171,7 +174,8 @@ class Store(Index):
 
         Call ``step`` on the result to remove the old revisions in batches.
 
-        Raises Compacted or FutureRevision. This writes scheduledCompactRev, so commit the backend before stepping.
+        Raises Compacted or FutureRevision. This method records the scheduled compaction in the backend, so commit the
+        backend before you call ``step``.
         """
         self._compaction = schedule(self, self.hashes, revision, self.compaction)
         return self._compaction
@@ -199,14 +203,18 @@ class Store(Index):
     # -- checking
 
     def describe(self, key: bytes) -> str:
-        """Return a key and its generations as text: ``foo {2.0, 3.0(t)} {5.0}``. An unknown key has no generations."""
+        """Return a key and its revisions as text, such as ``foo {2.0, 3.0(t)} {5.0}``.
+
+        Each pair of braces covers one lifetime of the key, and ``(t)`` marks a deletion. For an unknown key, only the
+        name is returned.
+        """
         name = key.decode("utf-8", "backslashreplace")
         return f"{name} {self.history.describe(key, self.live.revision_of(key))}".rstrip()
 
     def check(self) -> None:
         """Assert every invariant, including consistency with the backend.
 
-        This is slow, and is for tests and offline checks.
+        This method is slow, and is meant for tests and offline checks.
         """
         invariants.check(self)
 
@@ -215,8 +223,8 @@ class WriteTxn:
     """A write transaction, whose changes share one main revision (docs/protocol/kv.md#revisions).
 
     ``changes`` is in execution order, and each change's index is its sub-revision. Call ``end`` once to finish. Changes
-    are written directly and are never rolled back. As in etcd, ``apply`` checks everything that can fail before the
-    first change.
+    are written directly and are never rolled back. As in etcd, the caller (the ``apply`` package) checks everything
+    that can fail before the first change.
     """
 
     __slots__ = ("_before", "_begin", "_store", "changes")
@@ -229,7 +237,11 @@ class WriteTxn:
 
     @property
     def revision(self) -> int:
-        """The revision to report for each operation: the starting revision, plus one after the first change."""
+        """The revision to report in the response of an operation.
+
+        This is the store's revision when the transaction began, plus one if the transaction has changed anything so
+        far.
+        """
         return self._begin + 1 if self.changes else self._begin
 
     def range(self, q: Query) -> RangeResult:
@@ -269,7 +281,7 @@ class WriteTxn:
         self.changes.append(change)
 
     def add_all(self, changes: Iterable[Change]) -> None:
-        """Record changes that were made directly on the store at this revision."""
+        """Add changes to this transaction. The caller must already have written the changes to the store."""
         for change in changes:
             self._add(change)
 

@@ -1,8 +1,8 @@
 """The in-memory tree of all existing keys, in sorted leaves that hold each key's current encoded KeyValue.
 
 A range read needs only a few list slices, and a count is a sum of leaf lengths. Four parallel lists hold each leaf's
-first key, the leaf itself, its key count and its size in bytes. ``sum`` over plain integers runs in C, so it covers
-2,000 leaves (a million keys) in microseconds. There is no cached total to invalidate on a write.
+first key, the leaf itself, its key count and its size in bytes. ``sum`` over plain integers runs in C, so adding up
+2,000 leaves (a million keys) takes microseconds. There is no cached total to invalidate on a write.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ Position = tuple[int, int]
 class Leaf:
     """A leaf of the tree. Three parallel lists hold its sorted keys, their encoded KeyValues and their revisions.
 
-    ``shared`` is nonzero if a Rope holds ``framed`` or another tree holds the leaf. LiveTree.own then copies the shared
-    data before the next write.
+    ``shared`` is nonzero if a query result (a Rope) refers to the list of KeyValues, or if another tree refers to the
+    leaf. LiveTree.own then copies the shared data before the next write.
     """
 
     __slots__ = ("framed", "keys", "revs", "shared")
@@ -44,9 +44,9 @@ class Leaf:
 class LiveTree:
     """An ordered map from each existing key to its encoded KeyValue and its mod revision.
 
-    The KeyValues are framed (record.py), and the revisions are packed (revision.py).
+    The KeyValues are length-delimited protobuf fields (record.py), and the revisions are packed integers (revision.py).
 
-    There is always at least one leaf; the first begins at b"".
+    The tree always has at least one leaf, and the first leaf begins at the empty key.
     """
 
     __slots__ = ("counts", "firsts", "leaves", "sizes")
@@ -118,7 +118,8 @@ class LiveTree:
     def rope(self, start: Position, stop: Position) -> Rope:
         """Return the entries between two positions.
 
-        Complete leaves are shared instead of copied, and their sizes come from ``sizes``.
+        If a leaf lies entirely between the positions, the result shares the leaf's list of entries instead of copying
+        it.
         """
         leaves, (first, begin), (last, end) = self.leaves, start, stop
         if first == last:
@@ -237,7 +238,7 @@ class LiveTree:
         del leaf.keys[begin:end], leaf.framed[begin:end], leaf.revs[begin:end]
 
     def remove_marked(self, i: int, is_deleted: list[bool]) -> None:
-        """Remove the marked keys from a leaf. At least one key must remain."""
+        """Remove each key of leaf ``i`` whose item in ``is_deleted`` is true. At least one key must remain."""
         leaf = self.leaves[i]
         stays = [not each for each in is_deleted]
         keys, framed, revs = compress(leaf.keys, stays), compress(leaf.framed, stays), compress(leaf.revs, stays)
@@ -251,7 +252,7 @@ class LiveTree:
         del self.leaves[i:stop], self.firsts[i:stop], self.counts[i:stop], self.sizes[i:stop]
 
     def _merge_if_sparse(self, i: int) -> None:
-        """Merge a sparse leaf with a neighbor, so that many deletions do not leave one leaf per key."""
+        """Merge leaf ``i`` with a neighbor if it has few keys, so that many deletions do not leave one leaf per key."""
         counts = self.counts
         if counts[i] >= SPARSE or len(counts) == 1:
             return
@@ -270,7 +271,7 @@ class LiveTree:
     def fill(self, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
         """Replace the contents of the tree with the given parallel lists, which must be in key order.
 
-        Used at load time.
+        This method is used when the store is loaded.
         """
         starts = range(0, len(keys), LOADED) if keys else range(1)
         self.leaves = [Leaf(keys[s : s + LOADED], framed[s : s + LOADED], revs[s : s + LOADED]) for s in starts]

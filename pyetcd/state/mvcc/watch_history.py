@@ -13,7 +13,7 @@ from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, from_key, m
 
 BATCH: Final = 1000
 PART_BYTES: Final = 8 << 20
-"""A read in parts stops when its changes reach this size."""
+"""The total size of changes in bytes after which Store.changes_in_parts stops reading."""
 
 
 def changes(
@@ -60,7 +60,8 @@ def _change(index: Index, rev: int, body: bytes, with_prev: bool) -> Change:
 def before(index: Index, key: bytes, main: int) -> bytes | None:
     """Return the encoded KeyValue that ``key`` had just before revision ``main``.
 
-    The result is framed (record.py). Return None if the key did not exist or that revision is compacted.
+    The result is a length-delimited protobuf field (record.py). Return None if the key did not exist or that revision
+    is compacted.
     """
     if main - 1 < index.compact_revision:
         return None

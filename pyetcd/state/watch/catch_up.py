@@ -1,9 +1,9 @@
-"""Lets unsynced watchers catch up by reading the store's history.
+"""Lets watchers that are behind (unsynced watchers) catch up by reading the store's history.
 
-A pass is one scan of the history for up to 512 watchers, in slices that keep the event loop responsive. Watchers that
-are nearly current and watchers that are far behind use separate passes, whose slices alternate. A nearly current
-watcher therefore never waits for a watcher that started at revision 1. The last slice of a pass ends at the store's
-current revision, so its watchers become synced without a gap.
+A pass is one scan of the history for up to 512 watchers, in short time slices that keep the event loop responsive.
+Watchers that are nearly caught up and watchers that are far behind use separate passes, which take turns. A watcher
+that is nearly caught up therefore never waits for a watcher that started at revision 1. A pass ends at the store's
+current revision, so its watchers switch to live events without missing a revision.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ PASS_WATCHERS: Final = 512
 PERIOD: Final = 0.1
 """Seconds between the starts of history scans, so that new watchers share a scan. The first scan starts immediately."""
 URGENT_PERIOD: Final = 0.01
-"""Seconds between history scans after a full stream has drained, because its client then waits only for the server."""
+"""Seconds between history scans after a slow client has read its backlog.
+
+This interval is short, because the client is then idle until the server sends more events.
+"""
 NEAR: Final = 1000
 """The maximum number of revisions by which a watcher may lag and still count as nearly caught up."""
 
@@ -42,7 +45,7 @@ class CatchUp:
         self._period = PERIOD
 
     def add(self, watcher: Watcher, *, urgent: bool = False) -> None:
-        """Queue a watcher for the next history scan. With ``urgent``, the scan starts sooner."""
+        """Queue a watcher for the next history scan. If ``urgent`` is true, the scan starts sooner."""
         watcher.state = WatcherState.UNSYNCED
         sooner = urgent and self._period > URGENT_PERIOD
         needs_wakeup = sooner or not self.waiting

@@ -1,8 +1,8 @@
 """A history pass, which is one scan of the revision history for a set of unsynced watchers.
 
-Each watcher's events accumulate in a response until it has 1000 revisions, the pass holds too many bytes, or the pass
-reaches the current revision. A revision is never split across responses. A revision with very many changes is read in
-parts and sent as its own response.
+Each watcher's events accumulate in a response until the response has 1000 revisions, the responses of the pass together
+hold too many bytes, or the pass reaches the current revision. A revision is never split across responses. A revision
+with very many changes is read in parts and sent as its own response.
 """
 
 from __future__ import annotations
@@ -21,15 +21,20 @@ from pyetcd.state.watch.watcher_group import WatcherGroup
 BATCH_REVISIONS: Final = 1000
 """The maximum number of revisions in one response, counted before the watcher's filters are applied."""
 BATCH_BYTES: Final = 16 << 20
-"""The maximum event bytes in all responses of a pass. Shared events count once per watcher."""
+"""The maximum total size in bytes of the unsent events of one history scan.
+
+An event that several watchers share is counted once for each watcher.
+"""
 SLICE_REVISIONS: Final = 200
 """The normal maximum number of revisions read in one step, which takes about two milliseconds."""
 MAX_REVISIONS: Final = 2000
-"""The maximum revisions per step when writes are so fast that steps of the normal size would never catch up."""
+"""The maximum number of revisions per step when writes are so fast that steps of the normal size would never catch up.
+"""
 SLICE_CHANGES: Final = 500
 """The number of changes read in one step, if revisions have more than one change."""
 FIRST_SLICE: Final = 25
-"""The revisions read in the first step, before the value sizes and the number of matching watchers are known."""
+"""The number of revisions read in the first step, before the value sizes and the number of matching watchers are known.
+"""
 SLICE_WORK: Final = 2000
 """The work budget of one step. One unit is an event passed to a watcher, or 512 bytes read."""
 
@@ -124,9 +129,9 @@ class HistoryPass:
         return not self._batches
 
     def _adapt(self, work: int) -> None:
-        """Adjust the number of revisions per step.
+        """Adjust the number of revisions that each step reads, based on the ``work`` units that the last step used.
 
-        Fewer are read if the values are large or there are many watchers.
+        Fewer revisions are read if the values are large or there are many watchers.
         """
         if work > SLICE_WORK:
             self._slice = max(1, self._slice // 2)
@@ -136,9 +141,9 @@ class HistoryPass:
     # -- a revision in parts ------------------------------------------------------------------------------------
 
     def _read_on(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
-        """Continue a large revision that is being read in parts, with its next part from ``history``.
+        """Add the next part of a partially read revision from ``history`` to the pending responses.
 
-        The revision is sent after its last part.
+        The responses are sent once the last part of the revision has been read.
         """
         if history and history[0][0] == self._cursor:
             revision, changes = history.pop(0)
@@ -222,7 +227,8 @@ class HistoryPass:
     def _send(self, watcher: Watcher) -> None:
         """Send the events that were collected for a watcher.
 
-        If its stream is full, remove the watcher from the scan instead.
+        If the watcher's stream is full, remove the watcher from the scan instead. The watcher resumes when the client
+        has read its backlog.
         """
         batch = self._batches.get(watcher)
         if batch is None or not batch.revisions:
@@ -259,7 +265,10 @@ class HistoryPass:
         self._cursor = compact_revision
 
     def _cancel_unreadable(self, error: DamagedState) -> None:
-        """Cancel the watchers that need an unreadable revision. The scan continues for watchers that start after it."""
+        """Cancel the watchers that need an unreadable revision.
+
+        The scan continues for the watchers that start after that revision.
+        """
         self._forget_part()
         for watcher in list(self._batches):
             self._send(watcher)

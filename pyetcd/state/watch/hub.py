@@ -1,8 +1,8 @@
 """The watch hub, which delivers each change of the store to its watchers (docs/protocol/watch.md).
 
-Synced watchers receive a change immediately. A watcher that started at an old revision, or whose stream was full, reads
-the store's history until it has caught up (catch_up.py). For a slow stream, the hub buffers no events and stores only
-each watcher's next revision.
+Watchers that are up to date (synced watchers) receive a change immediately. A watcher that started at an old revision,
+or whose stream was full, reads the store's history until it has caught up (catch_up.py). For a slow stream, the hub
+buffers no events and stores only each watcher's next revision.
 """
 
 from __future__ import annotations
@@ -20,14 +20,17 @@ from pyetcd.state.watch.watcher import ResponseStream, Watcher, WatcherState
 from pyetcd.state.watch.watcher_group import Members
 
 GATHER_LIMIT: Final = 4 << 20
-"""The maximum bytes that may wait for flush(). Above this limit, notify() flushes on its own."""
+"""The maximum size in bytes of the queued responses.
+
+Above this limit, notify() sends them without waiting for flush().
+"""
 
 
 class WatchHub(Registry):
     """Tracks all watchers of a member and delivers the store's changes to them.
 
-    ``notifying`` is true while a revision is being delivered in slices. No watcher counts as up to date during that
-    time.
+    ``notifying`` is true while a revision is being delivered in several time slices. No watcher counts as up to date
+    during that time.
     """
 
     __slots__ = ("_gathered", "_touched", "catch_up", "notifying", "stream_count")
@@ -80,9 +83,11 @@ class WatchHub(Registry):
         return responses
 
     def _deliver(self, revision: int, change: Change, sets: Sequence[Members]) -> None:
-        """Queue one change for all of its watchers. A watcher without options costs one concatenation.
+        """Queue one change for all of its watchers.
 
-        This takes 0.11 ms for 1,000 watchers, compared with 0.66 ms on the general path (`make micro`).
+        For a watcher without filters or fragmentation, building the response takes only one concatenation.
+
+        This method takes 0.11 ms for 1,000 watchers, compared with 0.66 ms on the general path (`make micro`).
         """
         head = self.header(revision)
         shared = SharedEvent(change)
@@ -165,7 +170,7 @@ class WatchHub(Registry):
     # -- watcher states ---------------------------------------------------------------------------------------
 
     def add(self, watcher: Watcher) -> None:
-        """Add a new watcher. It starts as synced if it wants only future revisions."""
+        """Add a new watcher. The watcher needs no catch-up if it asks only for future revisions."""
         self.watcher_count += 1
         current = self.store.revision
         if watcher.start_revision == 0 or watcher.start_revision > current:
@@ -178,8 +183,8 @@ class WatchHub(Registry):
 
         The new store must continue the same history.
 
-        Watchers read the newer revisions from the history.  Watchers of future revisions stay as they are.  The caller
-        must not continue an unfinished ``notify_steps``.
+        Synced watchers catch up by reading the snapshot's newer revisions from the history. Watchers that start at a
+        future revision are not changed. The caller must not continue an unfinished ``notify_steps``.
         """
         self.flush()
         first = self._first_undelivered(known)
@@ -190,7 +195,11 @@ class WatchHub(Registry):
             self.catch_up.add(watcher)
 
     def _first_undelivered(self, known: int) -> int:
-        """Return the first revision that a synced watcher may lack.  A large revision may be only partly delivered."""
+        """Return the first revision that a synced watcher may not have received.
+
+        ``known`` is the store's latest revision. If that revision is still being delivered in time slices, some
+        watchers may not have received it yet.
+        """
         return known if self.notifying else known + 1
 
     def remove(self, watcher: Watcher) -> None:
@@ -209,7 +218,8 @@ class WatchHub(Registry):
     def sync_step(self, now: float) -> float | None:
         """Run one catch-up step. Return the seconds until the next step, or None if no watcher is behind.
 
-        Victims are not included. ``wake`` is called when they can continue.
+        Watchers whose stream is full (victims) do not count as behind. The ``wake`` callback is called when those
+        watchers can continue.
         """
         return self.catch_up.step(now)
 

@@ -1,7 +1,7 @@
 """Delivers a revision with very many changes in time slices. Each watcher still receives one response.
 
-Between slices, the same streams may send requests, and watchers may be added or canceled. A new synced watcher wants
-only later revisions.
+Between time slices, clients may send requests on the same streams, and watchers may be added or canceled. A watcher
+that is added as synced during the delivery receives only later revisions.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """The state that all watchers of a member share: the store, the synced watchers and the service's callbacks.
 
-hub.py uses it for live events, catch_up.py for unsynced watchers, and large_revision.py for very large revisions.
+hub.py uses this state for live events, catch_up.py for unsynced watchers, and large_revision.py for very large
+revisions.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ FRAGMENT_LIMIT: Final = 1572864 + 512 * 1024
 
 
 class WatchedStore(Protocol):
-    """The interface that the hub needs from the store."""
+    """The interface that the watch hub needs from the store."""
 
     revision: int
     compact_revision: int
@@ -36,7 +37,10 @@ class WatchedStore(Protocol):
 
 
 def revision_header(revision: int) -> bytes:
-    """Encode a response header that has only the revision. This is the default for a hub without a member."""
+    """Encode a response header that has only the revision.
+
+    A watch hub uses this function until ``connect`` supplies the member's header function.
+    """
     body = b"\x18" + varint(revision) if revision else b""
     return b"\x0a" + varint(len(body)) + body
 
@@ -87,11 +91,11 @@ class Registry:
         """Set the callbacks of the Watch service. Call this before the first stream is created.
 
         Args:
-            header: Returns the framed response header for a revision.
+            header: Returns the encoded ``header`` field of a response for a revision.
             error_text: Returns the message for a client whose history cannot be read.
             wake: Called when sync_step() has new work.
-            failed: Receives the streams whose events could not be delivered, and the error. It must close only those
-                streams.
+            failed: Receives the streams whose events could not be delivered, and the error. The callback must close
+                those streams and no others.
         """
         self.header = header
         self.error_text = error_text

@@ -1,7 +1,7 @@
 """Encodes WatchResponse messages (docs/protocol/watch.md#events).
 
-A response consists of the header (framed by the member), the watch ID, the flags and the events, in field order. Each
-event is encoded once and shared by all of its watchers. Only the ID differs between watchers.
+A response consists of the header (which the member encodes), the watch ID, the flags and the events, in field order.
+Each event is encoded once and shared by all of its watchers. Only the ID differs between watchers.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.query import Change
 
 STREAM_WIDE: Final = -1
-"""The watch ID of rejections, and of progress notifications for the entire stream."""
+"""The watch ID in responses to rejected create requests, and in progress notifications for the entire stream."""
 
 # The field tags of WatchResponse and Event. Flags include their value.
 _WATCH_ID: Final = b"\x10"

@@ -84,7 +84,10 @@ class WatchStream(ResponseStream):
             self.send(responses.progress(self._hub.header(current), responses.STREAM_WIDE))
 
     def send_periodic_progress(self) -> None:
-        """Send a progress notification to each watcher that requested them and had no events since the last call."""
+        """Send a progress notification to each idle watcher that has progress_notify set.
+
+        A watcher is idle if it has had no events since the last call.
+        """
         current = self._hub.store.revision
         for watcher in list(self.watchers.values()):
             if watcher.progress:
@@ -102,9 +105,9 @@ class WatchStream(ResponseStream):
         self._hub.stream_count -= 1
 
     def drained(self) -> None:
-        """Resume the watchers that this stream blocked while it was full, because the client has drained the stream.
+        """Resume the watchers that were paused while this stream was full.
 
-        These watchers (the victims) catch up from the history.
+        Call this method when the client has read its backlog. The paused watchers then catch up from the history.
         """
         self.full = False
         self.unread_replies = 0

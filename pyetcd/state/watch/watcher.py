@@ -28,9 +28,15 @@ NO_DELETE: Final = 1
 
 
 HIGH_WATER: Final = 2 << 20
-"""The bytes that may wait for a client's flow control before the stream's watchers become victims."""
+"""The number of bytes that the client's flow control may block before the stream counts as full.
+
+The watchers of a full stream are paused until the client has read its backlog.
+"""
 BACKLOGGED_HIGH_WATER: Final = 64 << 10
-"""The limit while the entire connection is backlogged. It is above the level at which drained() is called."""
+"""The lower limit that replaces HIGH_WATER while the entire connection has a backlog.
+
+This limit is above the backlog size at which the stream is reported as drained.
+"""
 
 
 class WatcherState(Enum):
@@ -46,7 +52,7 @@ class ResponseSink(Protocol):
 
     @property
     def pending(self) -> int:
-        """The bytes that were accepted but are still blocked by the client's flow control."""
+        """The number of bytes that have been queued for sending but are still blocked by the client's flow control."""
 
     @property
     def backlogged(self) -> bool:
@@ -72,8 +78,8 @@ class ResponseStream:
     Attributes:
         full: True while the client reads too slowly. No events are queued until the stream has drained.
         victims: The watchers that wait for the stream to drain.
-        unread_replies: The control responses queued while the stream is full. It keeps growing only if a client sends
-            requests without reading.
+        unread_replies: The number of control responses that were queued while the stream was full. The number keeps
+            growing only if a client sends requests without reading.
     """
 
     __slots__ = ("_failed", "full", "outbox", "sink", "unread_replies", "victims", "watchers")
@@ -145,8 +151,8 @@ class Watcher:
     Attributes:
         end: None for a single key, b"" for all keys from ``key`` on, or else the exclusive end of the range.
         has_options: Whether the watcher has filters or accepts fragments.
-        fast_path: Whether the hub may send every matching event without checks. This requires no options and no future
-            start revision.
+        fast_path: Whether the hub may send every matching event without checks. This is true only if ``has_options`` is
+            false and the start revision is not in the future.
         fragment: The size in bytes from which a response is fragmented, or 0 for no fragmentation.
         progress_due: Whether the watcher gets the next periodic progress notification. An event clears this flag.
     """
@@ -220,9 +226,10 @@ class Watcher:
 
 
 class LargeResponse:
-    """One watcher's events for a revision with very many changes.
+    """A buffer that collects one watcher's events for a revision with very many changes.
 
-    The events of each time slice are joined, unless they must stay separate for fragmentation.
+    The events of each time slice are joined, unless the watcher accepts fragmented responses, which are split between
+    events.
     """
 
     __slots__ = ("count", "pieces")

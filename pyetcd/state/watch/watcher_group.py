@@ -1,10 +1,11 @@
 """Finds the watchers of a key.
 
-Single-key watchers are in a dict. Intervals are split at all of their boundaries into segments, in which every key has
-the same watchers. A lookup is one bisection followed by the segment's cached result. Results are computed on first use,
-and are invalidated when an interval that covers the segment is added or removed.
+Single-key watchers are in a dict. For range watchers, the keyspace is split into segments at the start and the end of
+every watched range, so that all keys in a segment have the same watchers. A lookup finds the key's segment with a
+binary search, and returns the cached result for that segment. Results are computed on first use, and are invalidated
+when an interval that covers the segment is added or removed.
 
-An interval tree would cost several microseconds of Python per changed key. A bisection over thousands of boundaries
+An interval tree would cost several microseconds of Python per changed key. A binary search over thousands of boundaries
 costs 0.25 µs.
 """
 
@@ -20,7 +21,10 @@ Members = dict[Watcher, None]
 """An insertion-ordered set."""
 
 CACHED_LIMIT: Final = 1 << 20
-"""The maximum total length of the cached results. Thousands of nested intervals exceed it and clear the cache."""
+"""The maximum total length of the cached results.
+
+The cache is cleared when it exceeds this limit, which takes thousands of nested ranges.
+"""
 
 
 class _Interval:
