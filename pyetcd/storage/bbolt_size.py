@@ -1,8 +1,9 @@
 """Estimates the size of etcd's database file for the quota, Status and the metrics (docs/protocol/kv.md#quota).
 
-Each entry is charged a share of a leaf page. The share depends only on the entry's size, so a deletion refunds the same
-amount. For entries of equal size, the total matches the result of storage/bbolt/tree.py. etcd uses a few more pages,
-depending on when its background commit ran, because an old copy of the last leaf stays in use until the next commit.
+Each entry adds a share of a leaf page to the estimate. The share depends only on the entry's size, so deleting the
+entry subtracts the same amount. For entries of equal size, the total matches the result of storage/bbolt/tree.py. etcd
+uses a few more pages, depending on when its background commit ran, because an old copy of the last leaf stays in use
+until the next commit.
 
 For the same writes, the estimate was within 1% of etcd's size after 4,000 puts of 20 B to 4 KB, after a compaction, and
 after a defragmentation. With values of 1 MB, of which a leaf holds up to four, etcd's file is 10% larger.
@@ -31,7 +32,7 @@ SMALL: Final = _FILL - _HEADER - _ENTRY + 1  # SHARES has the precomputed share 
 def share(size: int) -> int:
     """Return the bytes of leaf page space that an entry uses, if its key and value have ``size`` bytes in total.
 
-    A page counts as ``_FILL`` bytes.
+    The result is scaled so that a full page corresponds to ``_FILL`` bytes, which is how far bbolt fills a leaf.
     """
     need = _ENTRY + size
     entries = max((_FILL - _HEADER) // need, _MIN_ENTRIES)
@@ -52,7 +53,8 @@ def shares(keys: Sequence[bytes], values: Sequence[bytes]) -> int:
 class PageAccount:
     """Estimates the size of the equivalent bbolt file from the leaf page space that keys and leases use.
 
-    Like the size of a bbolt file, ``high_water`` does not shrink when entries are deleted.
+    ``high_water`` is the estimated file size. Like the size of a real bbolt file, the estimate does not shrink when
+    entries are deleted.
     """
 
     __slots__ = ("bytes", "high_water")
@@ -68,14 +70,14 @@ class PageAccount:
         return PAGE * (_FIXED + leaves + (-(-leaves // _LEAVES) if leaves > 1 else 0))
 
     def grow(self) -> None:
-        """Raise the estimated file size to the pages in use, plus one page for copy-on-write.
+        """Increase the estimated file size, if necessary, to the size of the pages in use plus one spare page.
 
-        For example, a new etcd database uses 4 of its 5 pages.
+        bbolt needs the spare page for copy-on-write. For example, a new etcd database uses 4 of its 5 pages.
         """
         self.high_water = max(self.high_water, self.in_use + PAGE)
 
     def shrink(self) -> None:
-        """Release the free pages, as a defragmentation does."""
+        """Remove the free pages from the estimated file size, as a defragmentation does."""
         self.high_water = self.in_use + PAGE
 
     def encode(self) -> bytes:

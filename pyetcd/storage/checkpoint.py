@@ -33,17 +33,18 @@ WAL_BYTES: Final = 32 << 20
 
 
 class Flushable(Protocol):
-    """The database to which log entries are applied, as far as a checkpoint needs it."""
+    """The interface of a database that a checkpoint can flush to disk."""
 
     def flush(self) -> None:
         """Block until all earlier commits are on disk. This method may be called on any thread."""
 
 
 class Checkpointer:
-    """Decides when a checkpoint is due, and performs it.
+    """Flushes the database at intervals (checkpoints), so that old WAL segments can be removed.
 
     Args:
-        background: A separate worker. A flush takes about 0.1 seconds and must not delay WAL writes.
+        background: The worker that flushes the database. It is separate from the WAL's worker, because a flush takes
+            about 0.1 seconds and must not delay WAL writes.
         failed: Receives the DiskFailure that aborted a checkpoint. The WAL still has all entries.
         saved: Receives the index of each checkpoint that is on disk.
     """
@@ -111,7 +112,8 @@ class Checkpointer:
     def _save(self, snapshot: SnapshotRecord) -> None:
         """Flush the database and write the .snap file, on the background thread.
 
-        The WAL may be on another disk, and must not fail because the database's disk is full.
+        The .snap file is not written as part of a WAL write. The WAL may be on another disk, and must not fail because
+        the database's disk is full.
         """
         self._state.flush()
         start_time = perf_counter()

@@ -30,10 +30,10 @@ class DirectoryInUse(Exception):
 
 
 class DataDirectory:
-    """An open and locked data directory, which is created if it is missing.
+    """A data directory that this process has opened and locked. The constructor creates a missing directory.
 
     Raises DirectoryInUse, or OSError if the directory cannot be created. The paths ``member``, ``wal``, ``snap`` and
-    ``state`` refer to the locked directory even if it is renamed. directory_handle.readable() converts them to
+    ``state`` stay valid even if the directory is renamed. directory_handle.readable() converts these paths to
     human-readable paths.
     """
 
@@ -70,7 +70,7 @@ class DataDirectory:
     def new_state(self) -> str:
         """Return the path of an empty directory for a new database.
 
-        state_directory.accept() replaces the old database with the new one.
+        After the new database is complete, replace_database.accept() replaces the old database with it.
         """
         shutil.rmtree(os.path.join(self.snap, PARTIAL), ignore_errors=True)
         return self._hold(os.path.join(self.snap, PARTIAL))
@@ -84,13 +84,13 @@ class DataDirectory:
     def is_in_place(self) -> bool:
         """True while the lock file has not been removed or replaced.
 
-        Otherwise, writes would be lost or would affect another server.
+        If the lock file is gone, further writes would be lost or would go to another server's files.
         """
         return refers_to(os.path.join(self.member, "lock"), self._lock)
 
     @property
     def relocation_error(self) -> str:
-        """A description of any external change to the directory, or "" if the directory is still in place."""
+        """A message that says how the directory was removed, replaced or moved, or "" if it is still in place."""
         if not self.is_in_place:
             return (
                 f"{self._name} was removed or replaced while the server was running, so the server has stopped "
@@ -116,7 +116,10 @@ class DataDirectory:
 
 
 def lock(path: str, member: str, flags: int = os.O_RDWR | os.O_CREAT) -> int:
-    """Return a descriptor that locks ``path`` until it is closed. Raises DirectoryInUse or OSError."""
+    """Lock the data directory ``path`` through the lock file in ``member``, and return the file descriptor.
+
+    Closing the descriptor releases the lock. Raises DirectoryInUse or OSError.
+    """
     name = os.path.join(member, "lock")
     fd = os.open(name, flags, 0o600)
     try:
@@ -142,11 +145,11 @@ def _make(directory: str) -> None:
 
 
 def lock_directory(path: str) -> int:
-    """Return a descriptor that locks the directory against all other processes until it is closed.
+    """Lock the directory against all other processes, and return a descriptor. Closing it releases the lock.
 
     Every command that serves, migrates, restores or checks a directory takes this lock before reading the directory.
-    The lock is on the directory itself, not on a file. It therefore survives a rename or the replacement of
-    subdirectories, and it leaves nothing behind however the process exits. A missing directory is created. Raises
+    The lock is on the directory itself, not on a file. The lock therefore survives a rename or the replacement of
+    subdirectories, and no lock file is left behind, even after a crash. A missing directory is created. Raises
     DirectoryInUse or OSError.
     """
     fd = _inherited_lock(path)
@@ -194,7 +197,7 @@ def _is_at(fd: int, path: str) -> bool:
 
 
 def lock_holder(path: str) -> int:
-    """Return the PID of the process that has locked the directory, or 0 if there is none or it is unknown."""
+    """Return the PID of the process that has locked the directory, or 0 if no lock holder is found."""
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         return _holder(fd)

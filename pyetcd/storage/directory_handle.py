@@ -17,9 +17,10 @@ _PROC_FD_PATH: Final = re.compile(r"/proc/self/fd/\d+")
 
 
 class HeldDirectory:
-    """A directory that is kept open.
+    """A handle that keeps a directory open, and provides a path that always refers to that directory.
 
-    Until ``close``, ``path`` refers to this directory even if it is renamed, mounted over or replaced. Raises OSError.
+    Until ``close`` is called, ``path`` stays valid even if the directory is renamed, hidden by a mount or replaced. The
+    constructor raises OSError if the directory cannot be opened.
     """
 
     def __init__(self, path: str) -> None:
@@ -41,7 +42,10 @@ def refers_to(path: str, descriptor: int) -> bool:
 
 
 def readable(text: object) -> str:
-    """Replace the descriptor paths in ``text`` with current directory names. The descriptors must still be open."""
+    """Replace each path of the form /proc/self/fd/N in ``text`` with the current name of that directory.
+
+    The descriptors must still be open.
+    """
     return _PROC_FD_PATH.sub(_name, str(text))
 
 

@@ -18,8 +18,8 @@ _UNKNOWN_HERE = frozenset((EINVAL, ENOSYS, ENOTTY, EOPNOTSUPP, EPERM))
 class Files:
     """File operations on a real disk. ``durable=False`` (--unsafe-no-fsync) skips every sync.
 
-    ``may_change`` is called before a file is created, renamed or removed. It raises OSError if the change would affect
-    another server's directory (directory.py).
+    ``may_change`` is called before a file is created, renamed or removed. That callback raises OSError if the change
+    would affect another server's directory (directory.py).
     """
 
     def __init__(self, *, durable: bool = True, may_change: Callable[[], None] = lambda: None) -> None:
@@ -112,7 +112,7 @@ class Files:
 
 @contextmanager
 def _naming(fd: int) -> Iterator[None]:
-    """Add the file name to any OSError, because system calls on a descriptor omit it."""
+    """Add the file name to any OSError, because errors from system calls on a descriptor have no file name."""
     try:
         yield
     except OSError as error:

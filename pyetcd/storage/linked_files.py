@@ -13,9 +13,10 @@ _ATTEMPTS: Final = 20
 
 
 class LinkedDirectory:
-    """A temporary directory at ``path``, with links to all current files of ``original`` except ``leave_out``.
+    """A temporary directory with symbolic links to the files in the directory ``original``.
 
-    New files may be created in the directory, which exists until ``close``. Raises OSError.
+    The file named ``leave_out`` gets no link. New files may be created in the temporary directory, which exists at
+    ``path`` until ``close`` is called. Raises OSError.
     """
 
     def __init__(self, original: str, leave_out: str) -> None:

@@ -11,7 +11,7 @@ from pyetcd.storage.file_ops import Files
 from pyetcd.storage.worker import Done, Worker
 
 _MAX_PENDING_BYTES: Final = 4 << 20
-"""The maximum bytes buffered for a slow disk before the sender is paused."""
+"""The maximum number of bytes that may wait to be written to disk before the sender is paused."""
 
 
 def database_name(index: int) -> str:
@@ -32,14 +32,17 @@ class Target(Protocol):
     def write(self, block: bytes) -> None: ...
 
     def keep(self) -> None:
-        """Return when all data is on disk under its final name."""
+        """Block until all data is on disk under its final name."""
 
     def drop(self) -> None:
         """Remove the partial data."""
 
 
 class DatabaseFile:
-    """A database in the form that etcd sends: a single file, which has a temporary name until it is complete."""
+    """The destination for a snapshot that arrives as a single bbolt file, which is the form that etcd sends.
+
+    The file has a temporary name until it is complete.
+    """
 
     def __init__(self, directory: str, index: int, files: Files) -> None:
         self.path = os.path.join(directory, database_name(index))
@@ -122,7 +125,7 @@ class ReceivedSnapshot:
     # -- on the worker's thread ------------------------------------------------------------------------------------
 
     def _attempt(self, job: Callable[[], object]) -> None:
-        """Run a job unless an earlier job has failed, which would leave a gap in the data."""
+        """Run a write job, unless an earlier job has failed. Writing after a failure would leave a gap in the data."""
         if self._failure is not None:
             raise self._failure
         try:

@@ -1,14 +1,15 @@
 """Crash recovery, which reconciles the WAL with the database after a crash or a clean shutdown.
 
-1. The state is opened as the crash left it.  It contains the result of all entries up to some index A, and A itself,
-   which is written in the same atomic batch.  A clean shutdown flushes the state, so A is then the last applied entry.
+1. The database is opened as the crash left it. The database contains the result of all entries up to some index A. The
+   index A is stored in the same atomic batch as the data. A clean shutdown flushes the database, so A is then the last
+   applied entry.
 2. The WAL is read from the segment that contains entry A + 1.  A torn tail was never acknowledged and is removed.
-3. The entries after A are passed to the Raft engine.  Entries up to the commit index are applied immediately, and the
-   rest when the next leader commits them.  They include every acknowledged write, because a response is sent only after
-   its entry is synced.
-4. Recovery fails if the WAL begins after A + 1 (segments or the state were removed), ends before A (synced writes were
-   lost, or the power failed with --unsafe-no-fsync), or has a corrupt record.  A record that looks torn is also corrupt
-   if a later commit index covers an entry that could not be read.  See :func:`check_nothing_committed_after`.
+3. The entries after A are passed to the Raft engine. Entries up to the commit index are applied immediately, and the
+   rest when the next leader commits them. These entries include every acknowledged write, because a response is sent
+   only after its entry is synced.
+4. Recovery fails if the WAL begins after A + 1 (segments or the database were removed), ends before A (synced writes
+   were lost, or the power failed with --unsafe-no-fsync), or has a corrupt record. A record that looks torn is also
+   corrupt if a later commit index covers an entry that could not be read. See :func:`check_nothing_committed_after`.
 """
 
 from __future__ import annotations
@@ -26,10 +27,12 @@ from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, read_wa
 def recover(
     directory: str, applied: int, files: Files, repaired: Callable[[TornTail], object] = lambda torn: None
 ) -> WalContents:
-    """Read the WAL for a database whose last applied entry is ``applied``. A torn tail is repaired at most once.
+    """Read the WAL for a database whose last applied entry is ``applied``.
 
-    Raises CorruptWal in the cases of rule 4 in the module docstring, or WalLocked if another process is writing the
-    WAL.
+    An incomplete last record (a torn tail) is removed. If the WAL is still incomplete afterward, it counts as corrupt.
+
+    Raises CorruptWal if the WAL has a corrupt record or does not continue from the entry ``applied``. Raises WalLocked
+    if another process is writing the WAL.
     """
     try:
         contents = read_wal(directory, applied)
@@ -49,7 +52,7 @@ def recover(
 
 
 def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
-    """Raise CorruptWal if the WAL continues from a received snapshot that the state does not contain."""
+    """Raise CorruptWal if the WAL continues from a received snapshot that the database does not contain."""
     for snapshot in contents.snapshots:
         if applied < snapshot.index <= contents.hard_state.commit and (
             snapshot.index > contents.last_index or contents.entries[snapshot.index - applied - 1].term != snapshot.term
@@ -63,8 +66,10 @@ def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
 def check_nothing_committed_after(path: str, offset: int, last_index: int) -> None:
     """Raise CorruptWal if entries after ``offset`` were committed, and so may have been acknowledged.
 
-    The WAL marks an entry as committed only in a later write, except for the first entry of a single-node cluster.
-    Without this check, a lost sector in the middle of the WAL would look like a torn write.
+    ``last_index`` is the last entry that could be read. The WAL records an entry as committed only in a later write
+    than the entry itself, except for the first entry of a single-node cluster. A higher commit index after ``offset``
+    therefore proves that a completed write was lost. Without this check, a lost sector in the middle of the WAL would
+    look like a torn write.
     """
     remainder = read_from_offset(path, offset)
     states = framed_records(remainder, 0, len(remainder), RecordType.STATE)

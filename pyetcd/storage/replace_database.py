@@ -4,7 +4,7 @@
     rocks.received  is the received state once it is complete and the WAL has its snapshot record
     rocks.replaced  is the previous state, until its last reader has finished
 
-A crash at any point leaves exactly one valid state, which settle() finds at the next start.
+A crash at any point leaves exactly one valid database, which settle() finds at the next start.
 """
 
 from __future__ import annotations

@@ -5,9 +5,9 @@ reaches the disk only when a memtable is flushed. A batch never spans two memtab
 A crash therefore leaves the complete state of some commit, and pyetcd's WAL has the later entries. With one column
 family per bucket, all families would have to be flushed atomically, but rocksdict can flush only one at a time.
 
-The revision bucket sorts first. Its keys only increase, so tables written at different times do not overlap in that
-range. The few later keys that every commit rewrites affect only the last table of a level. RocksDB's compaction can
-therefore move tables instead of merging them.
+The bucket with the revisions sorts before all other buckets. Its keys only increase, so tables written at different
+times do not overlap in that range. Every commit also rewrites a few keys in the other buckets, but those keys affect
+only the last table of a level. RocksDB's compaction can therefore move tables instead of merging them.
 
 Measured with entries of 350 B, committing a single put takes 3.2 µs, and batches of 50 take 0.6 µs per put. Scanning a
 million revisions takes 0.45 s. Flushing 32 MB takes 0.1 s and does not hold the GIL.
@@ -46,7 +46,8 @@ class RocksBackend:
 
     commit() writes a batch atomically, but not durably. flush() makes all earlier commits durable, and may run on
     another thread. If RocksDB cannot write, these methods raise DiskFailure, and no later commit reaches the disk. All
-    reads raise DamagedState if the tables are corrupt (rocks_reader.py), and pass the error to ``damaged`` for logging.
+    reads raise DamagedState if the tables are corrupt (rocks_reader.py), and pass the error to the callback ``damaged``
+    for logging.
 
     RocksDB keeps opening files by path on its own threads. A server therefore passes a path that always refers to the
     same directory (directory.py).
@@ -62,8 +63,9 @@ class RocksBackend:
     ) -> None:
         """Open the database.
 
-        With ``read_only``, nothing in ``path`` is modified. In that mode, call abandon() instead of commit() or
-        close(). ``may_change`` is called before each flush, as in file_ops.py.
+        If ``read_only`` is true, nothing in ``path`` is modified. In that mode, call abandon() instead of commit() or
+        close(). ``may_change`` is called before each flush, and raises OSError if the directory no longer belongs to
+        this server.
         """
         self.path = path
         self.commit_timings = Histogram()
@@ -115,7 +117,8 @@ class RocksBackend:
     def delete(self, bucket: Bucket, key: bytes, value: bytes | None = None) -> None:
         """Remove one entry. A missing key is ignored.
 
-        Without ``value``, the entry's size must be looked up, which takes 1.4 µs instead of 0.6 µs (`make micro`).
+        If ``value`` is not given, the entry must be read to update the size estimate. The deletion then takes 1.4 µs
+        instead of 0.6 µs (`make micro`).
         """
         if value is not None and bucket in COUNTED:
             self._account.bytes -= share(len(key) + len(value))
@@ -270,7 +273,7 @@ class RocksBackend:
     # -- durability and space -------------------------------------------------------------------------------------
 
     def flush(self) -> None:
-        """Return when all earlier commits are on disk. This blocks, and may run on any thread."""
+        """Block until all earlier commits are on disk. This method may run on any thread."""
         try:
             self._may_change()
             self._db.flush(True)
@@ -313,7 +316,10 @@ class RocksBackend:
         self._close_files()
 
     def retire(self, unused: Callable[[], object]) -> None:
-        """Close a replaced database. ``unused`` is called, on any thread, once no snapshot reads its files."""
+        """Close a database that has been replaced.
+
+        The callback ``unused`` is called, on any thread, once no snapshot reads the database's files anymore.
+        """
         self.abandon()
         finalizer: Any = weakref.finalize(self._in_use, unused)
         finalizer.atexit = False
@@ -341,7 +347,8 @@ class RocksBackend:
 def _open(path: str, read_only: bool) -> Rdict:
     """Open the database.
 
-    The column family is named explicitly, because it would otherwise keep the options with which it was created.
+    The column family is named explicitly, because RocksDB would otherwise use the options from when the column family
+    was created.
     """
     os.makedirs(path, 0o700, exist_ok=True)
     access = AccessType.read_only(False) if read_only else AccessType.read_write()

@@ -1,8 +1,9 @@
 """Reads RocksDB tables so that corruption raises an error instead of looking like missing data.
 
 rocksdict 0.3.29 silently ends an iteration at a corrupt block. Whenever an iteration ends, a second iterator therefore
-seeks past the last row. Its status either confirms that no rows follow or reports the error. This check takes 3 µs.
-Checking after every row, which rocksdict's raw iterators allow, would make a scan a third slower.
+seeks past the last row. The status of the second iterator either confirms that no rows follow or reports the error.
+This check takes 3 µs. Checking after every row, which rocksdict's raw iterators allow, would make a scan a third
+slower.
 
 RocksDB verifies the checksum of every block that it reads. Its error messages give the file and the offset.
 """
@@ -30,7 +31,7 @@ class RocksReader:
     Args:
         path: The directory of the tables.
         damaged: Receives every raised error for logging.
-        opened: The alternative path under which RocksDB has opened ``path``.
+        opened: The path that was actually passed to RocksDB. Error messages show ``path`` instead.
     """
 
     def __init__(self, db: Rdict, path: str, damaged: Callable[[DamagedState], object], opened: str) -> None:
@@ -79,7 +80,7 @@ class RocksReader:
         self._check_exhausted(low, high)
 
     def opened(self, low: bytes, high: bytes, skip: int) -> Callable[[], Iterator[Row]]:
-        """Return a function that iterates over the rows that are in ``[low, high)`` now.
+        """Return a function that iterates over a snapshot of the current rows in ``[low, high)``.
 
         The first ``skip`` bytes of each key are removed.
 
@@ -99,7 +100,10 @@ class RocksReader:
             raise self.failure("a RocksDB background flush or compaction failed. See the LOG file in that directory")
 
     def failure(self, reason: object) -> DamagedState:
-        """Build the error for a failed read, pass it to ``damaged``, and return it."""
+        """Build and return the error for a failed read.
+
+        The error is also passed to the ``damaged`` callback for logging.
+        """
         text = f"cannot read the database in {self._path}: {reason}".replace(self._opened, self._path)
         error = DamagedState(readable(text))
         self._damaged(error)

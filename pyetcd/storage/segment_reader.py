@@ -17,7 +17,10 @@ Bytes = bytes | mmap.mmap
 
 
 def read_segment(path: str) -> Bytes:
-    """Return the contents of a file, without reading the hole after its last data. Raises OSError."""
+    """Return the contents of a file.
+
+    The preallocated space at the end is returned as zeros without being read. Raises OSError.
+    """
     with open(path, "rb", buffering=0) as file:
         size = os.fstat(file.fileno()).st_size
         if not size:

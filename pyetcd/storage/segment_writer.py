@@ -86,8 +86,8 @@ class SegmentWriter:
         """Prepare to append at ``offset``: zero the rest of the segment, and restore its preallocated size.
 
         Sectors of a torn write may follow the last readable record, and must not mix with new records. The records that
-        were read may exist only in the page cache, if the process was killed before it synced them. A synced write
-        covers only its own record, so this method syncs the entire segment and its directory.
+        were read may exist only in the page cache, if the process was killed before it synced them. A later synced
+        write would make only its own record durable, so this method syncs the entire segment and its directory.
         """
         fd = self._open[-1][1]
         self.files.truncate(fd, offset)
@@ -98,9 +98,10 @@ class SegmentWriter:
     def write(self, data: bytes, offset: int) -> None:
         """Write ``data`` at ``offset`` and return when it is synced.
 
-        After a failed sync, the data stays in the page cache and is never written. The next start would read it as if
-        it were on disk, and would append after it. The data is therefore truncated. The truncation is synced, because
-        parts of the data may have reached the disk, and callers are told that nothing was stored.
+        After a failed sync, the data stays in the page cache and is never written. The next start would read the data
+        as if it were on disk, and would append more records. After a failure, the segment is therefore truncated to
+        ``offset``. The truncation is synced, because parts of the data may have reached the disk, and callers are told
+        that nothing was stored.
         """
         fd = self._open[-1][1]
         try:
@@ -149,7 +150,9 @@ class SegmentWriter:
         self.files.sync_directory(self.directory)
 
     def release(self, index: int, keep: int, all_segments: list[Segment]) -> list[Segment]:
-        """Close the segments that a restart from ``index`` does not need, and return the removed segments.
+        """Close the segments that a restart from the entry ``index`` does not need.
+
+        Remove the oldest of those segments as far as ``keep`` allows, and return the removed segments.
 
         ``keep`` is --max-wals, the number of files to retain even if they are not needed. 0 retains all files.
         """

@@ -20,10 +20,16 @@ from typing import Final
 from pyetcd.storage.file_ops import Files
 
 FORMAT: Final = "rocksdb-1"
-"""The format that a member advertises. Increase the number if an older RocksDB cannot read newer tables."""
+"""The name of the table format that a member advertises to its peers.
+
+Increase the number if an older RocksDB cannot read newer tables.
+"""
 SENT: Final = "rocks.sent."
 INCOMING: Final = "rocks.incoming."
-"""The name prefixes of directories with tables in transfer. Directories left by a crash are removed."""
+"""The name prefixes of the directories for outgoing (SENT) and incoming (INCOMING) RocksDB tables.
+
+If a crash leaves such a directory behind, the next startup removes it.
+"""
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 _LONGEST_LIST: Final = 1 << 20
 _UNUSED: Final = ("LOG", "LOCK", "IDENTITY")
@@ -140,7 +146,7 @@ class TableDirectory:
             self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
 
     def _end_files(self) -> None:
-        """Sync the current file if it is complete, and any empty files that follow it."""
+        """If the current file is complete, sync and close it, and open the next file. Repeat for any empty files."""
         while self._descriptor >= 0 and not self._missing:
             self._files.sync(self._descriptor)
             self._close()

@@ -1,7 +1,8 @@
 """Writes revisions to RocksDB in parts, ahead of the commit that makes them valid.
 
 A marker row contains the key of the first such revision. The marker is written with the first part and deleted with the
-last part. If startup finds the marker, it removes the revisions, because the WAL still has their entry.
+last part. If startup finds the marker, it removes the revisions, and the log entry that produced them is applied again
+from the WAL.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ class RocksEarlyBatch:
         prefix: The key prefix of the revision bucket.
         get: Reads a value from the backend.
         write: Writes some rows, or returns False if the write must be retried later.
-        join: Receives the remaining rows, and the total size for the page account.
+        join: Receives the remaining rows, and the batch's total size for the estimate of the database size.
     """
 
     def __init__(

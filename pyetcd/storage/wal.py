@@ -1,13 +1,14 @@
-"""The write-ahead log (WAL), which saves each Ready and reports when it is on disk.
+"""The write-ahead log (WAL), which saves Raft's entries and hard state and reports when they are on disk.
 
-The event loop does the encoding and computes the rolling checksum, the offsets and the segment cuts. The writer thread
-only makes system calls. A change of only the commit index needs no sync, and waits for the next synced write, as in
-etcd's page buffer. Losing that change is harmless (consensus/raft/ready.py, rule 2).
+The event loop does the encoding and computes the rolling checksum, the offsets and the points at which a new segment
+begins. The writer thread only makes system calls. A change of only the commit index needs no sync, and waits for the
+next synced write, as in etcd's page buffer. Losing a change of the commit index is harmless (consensus/raft/ready.py,
+rule 2).
 
 A small batch is written directly on the event loop if no other write is in progress. Otherwise, the thread would have
 to wait for a CPU, and the event loop would have to wait again for the result. On two cores shared with a busy API
-server, those waits halved the write rate. While writes are slow, they use the thread, so that a stalled disk blocks
-only writers.
+server, those waits halved the write rate. While the disk is slow, all writes use the thread, so that a stalled disk
+does not block reads.
 
 After the first failed write, nothing more is written, because the kernel's state after a failed sync is unknown.
 """
@@ -46,7 +47,10 @@ _FEW: Final = 8  # the maximum entries of an inline write; the event loop could 
 _SLOW: Final = 0.001  # seconds; for a slower write, the cost of two thread switches is negligible
 SLOW_SYNC_SECONDS: Final = 1.0
 _TOO_SLOW: Final = 0.04
-"""The total seconds of consecutive slow writes. A single slow write may have waited for the CPU, not the disk."""
+"""The total duration in seconds of consecutive slow writes after which all writes go to the writer thread.
+
+A single slow write is not enough evidence, because it may have waited for the CPU and not for the disk.
+"""
 
 
 class WriteAheadLog:
@@ -54,7 +58,8 @@ class WriteAheadLog:
 
     Args:
         worker: Runs the writes in order.
-        soon: Runs an action in a later event loop iteration. Every ``done`` runs through ``soon`` or the worker.
+        soon: Runs an action in a later event loop iteration. Every completion callback is scheduled through ``soon`` or
+            by the worker.
         now: Returns the time in seconds, which is used to detect a slow disk.
     """
 
@@ -116,9 +121,9 @@ class WriteAheadLog:
     def save(self, ready: Ready, done: Done) -> bool:
         """Write the entries and then the hard state of ``ready``.
 
-        Return True if they are already synced or, without must_sync, buffered for the next write. In that case,
-        ``done`` is not called. Otherwise, ``done`` runs on the event loop after this call has returned. It receives
-        None on success, or DiskFailure if the write has failed permanently.
+        Return True if the data is already synced, or if ``ready.must_sync`` is false and the data was buffered for the
+        next write. In that case, ``done`` is not called. Otherwise, ``done`` runs on the event loop after this call has
+        returned. The callback receives None on success, or DiskFailure if the write has failed permanently.
         """
         pending = self._pending
         if ready.entries:
@@ -138,7 +143,9 @@ class WriteAheadLog:
         return self._write_pending(done, len(ready.entries) <= _FEW)
 
     def save_snapshot(self, snapshot: SnapshotRecord, before: Job | None, done: Done) -> None:
-        """Record that the state up to ``snapshot.index`` is on disk. ``before`` runs first to write the .snap file.
+        """Record that the state up to ``snapshot.index`` is on disk.
+
+        The optional job ``before`` runs first, and writes the .snap file.
 
         The commit index is written too, because readers ignore a snapshot record beyond the known commit index.
         """
@@ -180,8 +187,9 @@ class WriteAheadLog:
     def _note_state(self, entries: Sequence[Entry]) -> None:
         """Queue a hard state record to follow ``entries`` in the same write.
 
-        A write never marks its own entries as committed, which check_nothing_committed_after relies on.  The only
-        exception is a commit index of 1.  The engine reports each commit index once, so the next synced write adds it.
+        A write never marks its own entries as committed, because recovery.check_nothing_committed_after relies on that
+        rule. The only exception is a commit index of 1. If the commit index has to be withheld, the next synced write
+        records it, because the Raft engine does not report the same commit index again.
         """
         state = self._hard_state
         self._commit_withheld = bool(entries) and state.commit >= max(entries[0].index, 2)
@@ -209,7 +217,10 @@ class WriteAheadLog:
         return False
 
     def _cut(self) -> Job:
-        """Start the next segment with the current checksum, the metadata and the hard state."""
+        """Switch to the next segment, and return the job that creates its file.
+
+        The new segment begins with the current checksum, the metadata and the hard state.
+        """
         size, encoder = self._offset, self._encoder
         header = encoder.record(RecordType.CRC) + encoder.record(RecordType.METADATA, self.metadata)
         if self._hard_state != HardState():
@@ -288,8 +299,8 @@ def create_wal(
 ) -> None:
     """Atomically create a WAL that contains only its metadata.
 
-    ``index`` is the index of its first entry. It is nonzero if the WAL continues from an imported state. Raises
-    DiskFailure if the directory contains other data, whereas etcd would remove that data.
+    ``index`` is the index of the WAL's first entry, and is nonzero if the WAL continues from an imported database.
+    Raises DiskFailure if the directory contains other data, whereas etcd would remove that data.
     """
     files = files or Files()
     temporary = directory.rstrip("/") + ".tmp"
@@ -311,7 +322,10 @@ def create_wal(
 
 
 def _clear_directory(directory: str) -> None:
-    """Empty the directory of a WAL that is incomplete or has no entries. Raises DiskFailure for any other content."""
+    """Delete the files in a WAL directory, if the WAL is incomplete or has no entries.
+
+    Raises DiskFailure if the directory contains a WAL with entries or any unrelated file.
+    """
     if not os.path.exists(directory):
         return
     names = os.listdir(directory)

@@ -75,7 +75,7 @@ class RecordEncoder:
     def entries(self, entries: Iterable[Entry], out: list[bytes]) -> None:
         """Encode one record per entry, and append the resulting byte strings to ``out``.
 
-        Joined together, the byte strings equal the results of record().
+        The concatenated result is the same as from calling record() for each entry, but this method is faster.
         """
         crc = self.crc
         heads, pads, low, small = _ENTRY_HEADS, _PADS, LOW14, VARINTS
@@ -103,7 +103,10 @@ class RecordEncoder:
 
 
 class BadRecord(Exception):
-    """The record at ``offset`` is invalid. ``torn`` is true if it looks like a write interrupted by a power loss."""
+    """The record at ``offset`` is invalid.
+
+    ``torn`` is true if the record looks like a write that was interrupted by a power loss.
+    """
 
     def __init__(self, offset: int, reason: str, torn: bool) -> None:
         super().__init__(reason)
@@ -151,7 +154,8 @@ class RecordDecoder:
     def _usual_entry(self, data: Bytes, offset: int) -> LogRecord | None:
         """Decode the entry at ``offset`` on the fast path, if it has a common size and the expected bytes.
 
-        A restart reads hundreds of thousands of entries. None means only that the record needs the slow path.
+        A restart reads hundreds of thousands of entries. Return None if the record must be decoded on the slow path,
+        which does not mean that the record is invalid.
         """
         head = data[offset : offset + 11]
         size = int.from_bytes(head[:2], "little")
@@ -199,7 +203,8 @@ class RecordDecoder:
 
         - A record is also torn if its end and the rest of the file are zeros. A complete record does not end in zeros,
           except for its padding.
-        - A record is not torn if another record begins before the missing part. In that case, its length is corrupt.
+        - A record is not torn if another record begins before the missing part. In that case, the record's length field
+          is corrupt.
         """
         data = self.data
         edges = [start, *range((start // _SECTOR + 1) * _SECTOR, min(end, len(data)), _SECTOR), min(end, len(data))]

@@ -32,7 +32,10 @@ from pyetcd.storage.segment_reader import read_segment
 from pyetcd.storage.wal_codec import BadRecord, RecordDecoder, RecordType
 
 EARLIER_ENTRIES: Final = 5000
-"""The number of applied entries that recovery keeps for lagging peers, which is etcd's --snapshot-catchup-entries."""
+"""The number of already applied entries that recovery keeps for lagging peers.
+
+The value is the default of etcd's --snapshot-catchup-entries.
+"""
 
 
 class CorruptWal(Exception):
@@ -77,8 +80,8 @@ class SnapshotRecord:
 class WalContents:
     """The Raft log that a WAL contains, and the position of the next write.
 
-    ``entries`` are consecutive and follow entry ``base_index``. ``earlier`` are the consecutive entries that end at
-    ``base_index``, as far as the segments that were read contain them.
+    ``entries`` are consecutive and follow entry ``base_index``. ``earlier`` are the consecutive entries up to and
+    including ``base_index``. That list goes back no further than the segments that were read.
     """
 
     segments: list[Segment]
@@ -97,7 +100,8 @@ class WalContents:
     def is_blank(self) -> bool:
         """True if the member has to be bootstrapped again, because its first start did not finish writing.
 
-        Only the bootstrap entries have term 1.  Until the WAL marks them as committed, some of them may be missing.
+        Only the bootstrap entries have term 1. Until the WAL marks them as committed, some of those entries may be
+        missing.
         """
         term, vote, commit = self.hard_state
         return term <= 1 and vote == commit == 0 and self.last_index == len(self.entries)
@@ -144,9 +148,10 @@ def select_segments(directory: str, after: int) -> list[Segment]:
 def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
     """Return the Raft log after entry ``after``, including uncommitted entries.
 
-    The state is assumed to be at entry ``after``.  To read further back than the state, pass its index as ``applied``.
-    If a received snapshot has replaced that part of the log, the result begins after ``applied``.
-    Raises CorruptWal, or TornTail (call segment_writer.repair(), then read again).
+    By default, the database is assumed to be at the entry ``after``. To also read entries that the database already
+    contains, pass the database's index as ``applied`` and a lower index as ``after``. If a received snapshot has
+    replaced those entries, the result begins after ``applied``. Raises CorruptWal, or TornTail (call
+    segment_writer.repair(), then read again).
     """
     segments = select_segments(directory, after)
     contents = WalContents(segments, last_index=max(0, segments[0].index - 1), base_index=after)
@@ -219,9 +224,10 @@ class LogReplay:
             contents.earlier = list(self._earlier)
 
     def _precedes_imported_leftovers(self, snapshot: SnapshotRecord) -> bool:
-        """Return whether all remaining entries are discarded entries that an earlier version imported from etcd.
+        """Return whether the entries after ``snapshot`` are all obsolete leftovers of an import from etcd.
 
-        Such entries are uncommitted and older than the snapshot.  Any other entry may have been acknowledged.
+        An earlier version of pyetcd imported entries that the snapshot had already discarded. Such entries are
+        uncommitted and have a lower term than the snapshot. Any other entry may have been acknowledged.
         """
         contents = self.contents
         return (
@@ -294,8 +300,8 @@ class LogReplay:
     def _add_snapshot(self, snapshot: SnapshotRecord) -> None:
         """Add the record of a local checkpoint, or of a snapshot that was received from a leader.
 
-        A checkpoint covers committed entries of this log and discards nothing.  A received snapshot replaces the entire
-        log, unless the member crashed before the state was replaced.
+        A checkpoint covers committed entries of this log and discards nothing. A received snapshot replaces the entire
+        log, unless the member crashed before the database was replaced.
         """
         contents = self.contents
         contents.snapshots.append(snapshot)

@@ -3,8 +3,9 @@
 Measured on two cores with an idle uvloop, the round trip of a job costs 38 µs of latency and 28 µs of CPU time. Using
 eventfds instead of the queue and call_soon_threadsafe made no difference.
 
-While the event loop is busy, the thread waits one switch interval for the GIL. The default of 5 ms would leave the disk
-idle for that long. The short SWITCH_INTERVAL lets a write overlap with the next event loop iteration.
+While the event loop is busy, the thread must wait for the GIL for one switch interval (sys.setswitchinterval). The
+default interval of 5 ms would leave the disk idle for that long. The short SWITCH_INTERVAL lets a write overlap with
+the next event loop iteration.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ Done = Callable[[BaseException | None], object]
 
 
 class Worker(Protocol):
-    """Runs blocking jobs in order, off the event loop."""
+    """The interface of a worker, which runs blocking jobs in order without blocking the event loop."""
 
     def submit(self, job: Job, done: Done) -> None:
         """Run ``job`` off the event loop. ``done`` then runs on the event loop."""
@@ -82,7 +83,7 @@ class SteppedWorker:
         self.jobs.append((job, done))
 
     def step(self) -> bool:
-        """Run the oldest job and call its ``done``. Return False if there was no job."""
+        """Run the oldest job and call its ``done`` callback. Return False if there was no job."""
         if not self.jobs:
             return False
         job, done = self.jobs.popleft()

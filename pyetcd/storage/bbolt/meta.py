@@ -1,4 +1,7 @@
-"""Selects the current meta page. Of a file's two meta pages, this is the valid page with the later transaction."""
+"""Selects the current meta page of a bbolt file.
+
+A file has two meta pages. The current page is the valid page with the higher transaction ID.
+"""
 
 from __future__ import annotations
 

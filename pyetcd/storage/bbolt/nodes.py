@@ -1,4 +1,4 @@
-"""Decodes the elements of a leaf or a branch, and validates every length and offset."""
+"""Decodes the elements of a bbolt leaf page or branch page, and validates every length and offset."""
 
 from __future__ import annotations
 

@@ -132,7 +132,7 @@ class BboltReader:
         backwards: bool = False,
         since: bytes = b"",
     ) -> Iterator[list[Row]]:
-        """Yield the rows of each leaf below ``page``, whose keys must lie in [low, high).
+        """Yield the rows of each leaf in the subtree at ``page``, and check that all keys lie in [low, high).
 
         Leaves that end before ``since`` are not read.
         """

@@ -40,7 +40,8 @@ Node = LeafNode | BranchNode
 class Tree:
     """Yields the nodes of one B+tree, and allocates their pages starting at the page ID ``next_page``.
 
-    Iterate only once. Afterward, ``root`` and ``next_page`` have their final values.
+    A Tree can be iterated only once. Afterward, ``root`` is the page ID of the root node, and ``next_page`` is the
+    first unused page ID.
     """
 
     def __init__(self, rows: Iterable[Row], next_page: int) -> None:
@@ -62,7 +63,7 @@ class Tree:
         return page, pages
 
     def _place(self, child: Child, height: int) -> Iterator[Node]:
-        """Add a finished node to its parent branch, which may finish that branch too."""
+        """Add a finished node to its parent branch, and yield any branch nodes that this completes."""
         if height == len(self._levels):
             self._levels.append(_Level())
         full = self._levels[height].add(child)
@@ -91,7 +92,8 @@ class Tree:
 class _Level:
     """The branch node that is being filled at one level of the tree.
 
-    A full branch is held back until its successor has two children, so that the last branch can borrow a child from it.
+    A full branch is not emitted immediately. Every branch needs two children, so the last branch of the level may have
+    to take a child from the full branch before it.
     """
 
     __slots__ = ("_children", "_full", "_used")

@@ -34,13 +34,13 @@ _FIRST_PAGE: Final = 2
 _TXID: Final = 2  # the transaction ID of the first meta page; the second is one lower, as in any file that bbolt copies
 
 Rows = Callable[[str], Iterable[Row]]
-"""Returns the rows of the named bucket in ascending order. Every call must return the same rows."""
+"""A function that returns the rows of the named bucket in ascending order. Every call must return the same rows."""
 
 
 class Image:
     """A bbolt file that is generated on demand from ``buckets``. The function ``rows`` returns each bucket's rows.
 
-    Exhaust measure() before calling pages().
+    Run the generator measure() to its end before you call pages().
     """
 
     def __init__(self, buckets: Iterable[str], rows: Rows) -> None:
@@ -108,7 +108,10 @@ class _Walk:
 
 
 def small(rows: Iterable[Row]) -> tuple[bytes | None, Iterable[Row]]:
-    """Encode a bucket inline if it is small enough. Otherwise, return None and an iterable of all its rows."""
+    """Encode a bucket for inline storage in its parent's page, if the bucket is small enough.
+
+    Return the encoded bucket and no rows. If the bucket is too large, return None and an iterable of all its rows.
+    """
     source = iter(rows)
     head: list[Row] = []
     used = HEADER.size
