@@ -1,7 +1,7 @@
 """Opens, checks and loads the data directory of a new or restarting member.
 
 This module does not propose or serve anything. Log entries after the applied index are passed to the Raft engine, which
-has them applied again (docs/protocol/files.md#what-a-start-reads).
+passes them to the state machine again (docs/protocol/files.md#what-a-start-reads).
 """
 
 from __future__ import annotations
@@ -231,8 +231,9 @@ def initialize(backend: Backend) -> None:
 
 
 def minimum_ttl(config: Config) -> int:
-    """Return the minimum lease TTL in seconds. A shorter TTL is raised to this minimum
-    (docs/protocol/lease.md#minimum-ttl).
+    """Return the minimum lease TTL in seconds.
+
+    A shorter TTL is raised to this minimum (docs/protocol/lease.md#minimum-ttl).
     """
     ticks = 3 * config.election_ticks // 2
     return -(-ticks * config.heartbeat_interval // 1000)
@@ -241,7 +242,7 @@ def minimum_ttl(config: Config) -> int:
 def load_state(
     config: Config, member_id: int, cluster_id: int, storage: Storage, engine: Engine, *, is_new: bool
 ) -> LoadedState:
-    """Rebuild the parts of the state machine from the backend."""
+    """Load the key-value store, the leases, the alarms and the membership from the backend."""
     backend = storage.backend
     store = Store(backend)
     store.keys_only_shows_lease = config.release.keys_only_shows_lease

@@ -9,7 +9,7 @@ class Layer(IntEnum):
     """The positions in the interceptor chain of a request, outermost first.
 
     The module named in each comment registers its interceptor with ``ServiceRouter.intercept``, and only when it is
-    needed. A single node has only the observers.
+    needed. A single node normally has only the OBSERVERS interceptor.
     """
 
     LEARNER = auto()  # a learner rejects nearly all requests (server.py)

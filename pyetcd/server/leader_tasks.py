@@ -14,7 +14,7 @@ class LeaderDuties:
 
     The schedules run on every member so that they survive leader changes, but each task acts only on the leader.
 
-    A migration stops the duties while another cluster accepts the writes, and starts them again afterward.
+    A migration stops these tasks while another cluster accepts the writes, and restarts the tasks afterward.
     """
 
     def __init__(self, config: Config, member: Member, corruption: CorruptionChecks) -> None:

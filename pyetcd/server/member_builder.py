@@ -36,7 +36,10 @@ from pyetcd.transport.tls.identity import peer_common_name
 GRPC_OVERHEAD_BYTES = 512 * 1024  # the number of bytes by which a gRPC request may be larger than its log entry
 
 Crash = Callable[[BaseException], object]
-"""Called with the fatal error of a member. The state may be partially updated, so nothing may be written afterward."""
+"""A callback that receives the fatal error of a member.
+
+The state may be partially updated, so nothing may be written afterward.
+"""
 
 
 class MemberParts(NamedTuple):

@@ -30,7 +30,7 @@ class MemoryStorage:
 
 
 class MemoryWal:
-    """Discards every entry, because an in-memory member never restarts and so never reads its WAL."""
+    """A WAL that discards every entry, because an in-memory member never restarts and so never reads its WAL."""
 
     def __init__(self) -> None:
         self.bytes_written = 0
@@ -72,9 +72,7 @@ class MemoryState(MemoryBackend):
         return self._account.in_use
 
     def compact_files(self) -> None:
-        """Simulate a defragmentation by removing the free pages from the reported size. There are no files to
-        rewrite.
-        """
+        """Simulate a defragmentation by removing the free pages from the reported database size."""
         self._account.shrink()
 
     def snapshot(self) -> MemorySnapshot:

@@ -1,6 +1,7 @@
 """Proposes a member's attributes, and the cluster version if necessary, before the member serves clients.
 
-For a new member, these proposals are entries 3 and 4. A restart adds only the attributes.
+For a new member, these proposals become the Raft log entries 3 and 4. After a restart, the member proposes only its
+attributes, which are its name and its client URLs.
 """
 
 from __future__ import annotations
@@ -33,10 +34,10 @@ class Publisher:
         self._done: Callable[[EtcdError | None], object] | None = None
 
     def start(self, done: Callable[[EtcdError | None], object]) -> None:
-        """Propose the member's attributes as soon as there is a leader, and call ``done`` with None when the proposals
-        have been applied.
+        """Propose the member's attributes as soon as there is a leader.
 
-        ``done`` receives an error if the disk fails or the server stops. All other errors are retried.
+        ``done`` receives None when the proposals have been applied, or an error if the disk fails or the server stops.
+        After any other error, the proposal is retried.
         """
         self._done = done
         self._attributes()

@@ -25,8 +25,8 @@ from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
 def in_memory(state: PastState) -> MemoryState:
     """Return a backend with the keys and leases of ``state``. The leases do not expire.
 
-    Members are omitted because their names would conflict. Users are omitted so that old passwords are not needed.
-    Exceptions from ``rows`` are propagated.
+    The old members are omitted, because their names could conflict with the new member's name. The users are omitted,
+    so that clients do not need the old passwords. Exceptions from ``state.rows`` are propagated.
     """
     backend = MemoryState()
     for key, value in state.rows(Bucket.META):

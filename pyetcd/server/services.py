@@ -40,13 +40,13 @@ from pyetcd.transport.http2.send_buffer import Traffic
 
 
 class Service(Protocol):
-    """A gRPC service from api/rpc, which provides a list of methods."""
+    """The interface of a gRPC service from api/rpc, which provides a list of methods."""
 
     def methods(self) -> list[Method]: ...
 
 
 class Services(NamedTuple):
-    """The method router and the components that outlive a single request."""
+    """The gRPC method router of a member, and the service components that outlive a single request."""
 
     router: ServiceRouter
     traffic: Traffic

@@ -129,7 +129,8 @@ class MemberStatus:
     def check_read(self, linearizable: bool, done: Callable[[str | None], object]) -> None:
         """Read one key, as etcd's health checks do.
 
-        etcd exits when its disk fails. pyetcd keeps serving reads, but its linearizable check fails.
+        ``done`` receives None, or an error message. After a disk failure, etcd exits. pyetcd keeps serving reads
+        instead, but reports the failure in the linearizable health check.
         """
 
         def read(error: EtcdError | None) -> None:

@@ -35,7 +35,7 @@ class Snapshot(Protocol):
 
 
 class StateBackend(Backend, Protocol):
-    """A backend with the methods that the quota, the metrics and the Status, Snapshot and Defragment RPCs need."""
+    """The interface of a backend that also supports the quota, the metrics and the maintenance RPCs."""
 
     @property
     def commit_timings(self) -> Histogram: ...
@@ -53,7 +53,7 @@ class StateBackend(Backend, Protocol):
 
 
 class StorageWal(Wal, Protocol):
-    """A write-ahead log with metrics."""
+    """The interface of a write-ahead log that also provides metrics."""
 
     @property
     def bytes_written(self) -> int: ...
@@ -63,7 +63,7 @@ class StorageWal(Wal, Protocol):
 
 
 class Checkpoints(Protocol):
-    """Tracks the applied index, and flushes the backend when the WAL has grown long."""
+    """The interface of a checkpointer, which flushes the backend when the WAL has grown long."""
 
     @property
     def encoding_timings(self) -> Histogram: ...
@@ -75,7 +75,7 @@ class Checkpoints(Protocol):
 
 
 class Storage(Protocol):
-    """The open WAL and database of one member."""
+    """The interface of a member's storage, which consists of the open WAL and the open database."""
 
     @property
     def wal(self) -> StorageWal: ...
@@ -166,6 +166,7 @@ class DiskStorage:
 def _entries(snapshot_count: int) -> int:
     """Return the number of entries between checkpoints.
 
-    etcd's default is replaced with a value that was measured for pyetcd (storage/checkpoint.py).
+    If --snapshot-count is 0 or has etcd's default value, the result is a value that was measured for pyetcd
+    (storage/checkpoint.py).
     """
     return ENTRIES if snapshot_count in (0, DEFAULT_SNAPSHOT_COUNT) else snapshot_count + 1

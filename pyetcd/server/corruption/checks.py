@@ -35,8 +35,8 @@ from pyetcd.state.mvcc.hashes import HashResult
 class CorruptionChecks:
     """Runs the corruption checks of a member.
 
-    Call initial() before the member serves, and start() when it begins to serve. The default ``ask_hashes`` is for a
-    single node.
+    Call initial() before the member serves, and start() when it begins to serve. ``ask_hashes`` requests the hashes of
+    the peers. Its default returns no hashes, which suits a single node.
     """
 
     def __init__(self, member: Member, config: Config, log: Logger, ask_hashes: AskHashes = no_peers) -> None:
@@ -137,8 +137,9 @@ class CorruptionChecks:
     # -- compactions ----------------------------------------------------------------------------------------------
 
     def _check_compact_hashes(self, done: Callable[[], None]) -> None:
-        """Compare this member's compaction hashes with those of its peers, newest first, until a hash has been compared
-        with all members.
+        """Compare this member's compaction hashes with the hashes of its peers, newest first.
+
+        Stop at the first hash that reveals a mismatch or that all members have confirmed.
         """
         if not self._member.is_leader:
             done()
@@ -150,7 +151,7 @@ class CorruptionChecks:
     def _check_compaction(self, unchecked: list[HashResult], count: int, done: Callable[[], None]) -> None:
         """Compare the last compaction hash in the list ``unchecked`` with the peers' hashes.
 
-        ``count`` is the original length of the list.
+        ``count`` is the length that the list had when the check began, and is used for logging.
         """
         if not unchecked:
             self._finish_compactions(count, done)

@@ -24,11 +24,11 @@ class PeerHash(NamedTuple):
 PeerHashes = Mapping[int, PeerHash | None]
 """Hashes by member ID. The value is None for a member that did not respond."""
 AskHashes = Callable[[int, Callable[[PeerHashes], object]], object]
-"""Requests the hash at a revision from all peers."""
+"""A function that requests the hash at a revision from all peers, and passes the results to a callback."""
 
 
 def no_peers(_revision: int, on_response: Callable[[PeerHashes], object]) -> None:
-    """Stand in for the hash request to peers (AskHashes) on a single node, by responding immediately with no hashes."""
+    """Call ``on_response`` immediately with no hashes. A single node uses this function, because it has no peers."""
     on_response({})
 
 
@@ -47,8 +47,8 @@ def peer_hash(log_fields: dict[str, Any]) -> PeerHash:
 def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes, log: Logger) -> Iterable[int]:
     """Yield the members whose data is inconsistent with the leader's.
 
-    ``own`` is the leader's hash from when the peers were asked. ``now`` and ``revision`` are the leader's current hash
-    and revision.
+    ``own`` is the hash that the leader computed before it requested the hashes of the peers. ``now`` and ``revision``
+    are the leader's current hash and revision.
     """
     for member, peer in peers.items():
         if peer is None:

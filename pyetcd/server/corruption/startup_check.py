@@ -14,7 +14,7 @@ from pyetcd.transport.tls.client_contexts import ClientContexts
 
 
 def count_mismatches(member: Member, config: Config, own: HashResult, log: Logger) -> int:
-    """Return the number of peers whose data differs from this member's at the revision of the local hash ``own``.
+    """Return the number of peers whose hash differs from this member's hash ``own`` at the same revision.
 
     This call blocks.
 

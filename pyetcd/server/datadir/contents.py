@@ -1,12 +1,12 @@
-"""Classifies a data directory by its contents. Every command does this before it uses a directory.
+"""Classifies a data directory by its contents. Every command classifies a directory before using it.
 
   DATA/member/       a pyetcd member (snap/rocks) or an etcd member (snap/db), with its WAL
   DATA/pyetcd/       the data imported from etcd (import_etcd.py)
   DATA/migrate/      the state of a migration; an export has no member directory
   DATA/replace.json  the state of a rolling replacement; the new members may have directories next to it
 
-The existence of a directory means nothing, because failed starts leave directories behind. A member exists only if its
-WAL or its database exists.
+The existence of a directory does not prove that a member exists, because failed starts leave directories behind. A
+member exists only if its WAL or its database exists.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal_reader import list_segments
 
 IMPORT_DIRECTORY, PARTIAL = "pyetcd", "pyetcd.partial"
-"""Directory names of a complete import and an import in progress (import_etcd.py)."""
+"""The directory names for a finished import of etcd's data and for an import in progress (import_etcd.py)."""
 MIGRATION, REPLACEMENT = "migrate", "replace.json"
 
 _LEFT_BY_STARTS = re.compile(r"lock|.*\.(tmp|broken)")
 _LEFT_BY_MIGRATIONS = re.compile(r"control|fenced|ui-key|.*\.new")
-"""Files that failed starts leave behind; they may be deleted."""
+"""The name patterns of the files that a failed start leaves behind. Such files may be deleted."""
 
 
 class DirKind(Enum):
@@ -50,8 +50,10 @@ SERVED = frozenset((DirKind.EMPTY, DirKind.STRANGE, DirKind.MEMBER, DirKind.OFFI
 MIGRATED = frozenset((DirKind.EMPTY, DirKind.MIRROR, DirKind.SUCCESSOR))
 EXPORTED = frozenset((DirKind.EMPTY, DirKind.EXPORT))
 REPLACED = frozenset((DirKind.EMPTY, DirKind.REPLACEMENT))
-"""Each of these sets lists the directory kinds that one command accepts: a normal start, ``migrate start``,
-``migrate export`` and ``migrate replace``.
+"""The directory kinds that each command accepts.
+
+SERVED is for a normal start, MIGRATED for ``migrate start``, EXPORTED for ``migrate export``, and REPLACED for
+``migrate replace``.
 """
 
 
@@ -160,8 +162,9 @@ def _has_unknown_files(directory: str, left: re.Pattern[str]) -> bool:
 
 
 def _with_migration(found: Contents) -> Contents:
-    """Refine the classification of a data directory by reading the migration's state file (migrate/journal.py,
-    migrate/states.py).
+    """Refine the classification of a data directory by reading the migration's state file.
+
+    migrate/journal.py and migrate/states.py define the contents of that file.
     """
     if found.kind is DirKind.EMPTY and os.path.exists(os.path.join(found.path, REPLACEMENT)):
         return found._replace(kind=DirKind.REPLACEMENT)

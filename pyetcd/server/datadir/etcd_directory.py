@@ -46,7 +46,7 @@ def etcd_database_path(data_dir: str) -> str:
 
 
 class EtcdDirectory:
-    """A locked etcd data directory. Call read() to load it.
+    """A locked etcd data directory. Call read() to load the member's state.
 
     The constructor raises InUse, UnusableDirectory or OSError.
     """
@@ -97,8 +97,9 @@ class EtcdDirectory:
         return found
 
     def _forget_removed(self, found: ImportedMemberInfo) -> None:
-        """Drop the members that are no longer in the Raft configuration, if the WAL goes back far enough to reconstruct
-        that configuration.
+        """Remove from ``found`` the members that are no longer in the Raft configuration.
+
+        Do nothing if the WAL does not go back far enough to reconstruct that configuration.
         """
         snapshot = newest_snapshot(self.snap, found.applied)
         try:
@@ -116,10 +117,10 @@ class EtcdDirectory:
             return 0
 
     def _received(self) -> str:
-        """Return the path of the newest snapshot from the leader that etcd recorded in the WAL but did not rename to
-        ``db``.
+        """Return the path of the newest snapshot that etcd received but did not finish installing.
 
-        Return "" if there is no such snapshot.
+        Such a snapshot is recorded in the WAL, but its file has not been renamed to ``db``. Return "" if there is no
+        such snapshot.
         """
         applied = self._applied(self.database)
         indexes = (int(name[:16], 16) for name in os.listdir(self.snap) if _RECEIVED.fullmatch(name))
@@ -156,8 +157,8 @@ class ImportedMemberInfo:
 
     - ``database`` is the path of the current database file.
     - ``applied`` is the consistent index of that database.
-    - ``contents`` is the WAL. Its ``entries`` are those after ``applied``.
-    - ``torn`` is the position of the WAL's torn tail, if a crash left one.
+    - ``contents`` is the WAL. It contains only the entries after ``applied``.
+    - ``torn`` is the position of an incomplete last record that a crash left in the WAL, or None.
     - ``members`` has the members by ID.
     - ``agreed`` has the IDs in the Raft configuration as of the last membership change.
     """
@@ -178,7 +179,10 @@ class ImportedMemberInfo:
 
     @property
     def commit(self) -> int:
-        """The commit index. etcd writes it lazily, so the database can be ahead of the value in the WAL."""
+        """The Raft commit index.
+
+        etcd does not write the commit index immediately, so the database can be ahead of the value in the WAL.
+        """
         return max(self.contents.hard_state.commit, self.applied)
 
     def _term_of_wal(self) -> int:
@@ -242,7 +246,7 @@ def check_revisions(path: str, raws: Sequence[bytes], bodies: Sequence[bytes], s
 def _are_puts(raws: Sequence[bytes], bodies: Sequence[bytes], skip: int) -> bool:
     """Return whether every row is a put of a key that is shorter than 128 bytes.
 
-    This is nearly always true, and the test takes a fifth of the time needed to check each row.
+    Nearly every batch passes this quick test, which takes a fifth of the time needed to check each row.
     """
     size = skip + 17
     if set(map(len, raws)) != {size} or b"".join(raws)[skip + 8 :: size] != b"_" * len(raws):

@@ -1,9 +1,8 @@
-"""Implements --force-new-cluster, which turns a member of a cluster that has lost its quorum into a single-node
-cluster.
+"""Implements --force-new-cluster, which restarts one member as a single-node cluster after a loss of quorum.
 
 As in etcd, the other members are removed by membership changes that are marked as committed without a quorum.
-Uncommitted entries in etcd's WAL are dropped (import_etcd.py). Those in pyetcd's WAL are kept, because a single
-node acknowledges a write before it records the commit index.
+Uncommitted entries in etcd's WAL are dropped (import_etcd.py). Uncommitted entries in pyetcd's WAL are kept, because a
+single node acknowledges a write before it records the commit index.
 """
 
 from __future__ import annotations
@@ -65,8 +64,10 @@ def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) ->
 
 
 def standalone_changes(members: Iterable[int], own_id: int, term: int, index: int) -> list[Entry]:
-    """Return new log entries, numbered after ``index``, that remove all other members and add ``own_id`` if it is
-    missing.
+    """Return the log entries that make the member ``own_id`` the only member of its cluster.
+
+    The entries remove all other members, and add ``own_id`` if it is not a member. The first entry has the index
+    ``index`` + 1.
     """
     ids = sorted(members)
     changes = [ConfChange(ConfChangeType.REMOVE_NODE, other) for other in ids if other != own_id]

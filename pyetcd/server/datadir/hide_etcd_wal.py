@@ -18,7 +18,7 @@ RETIRED_DIRECTORY = "before-pyetcd"
 
 
 def require_raft_extension(data_dir: str) -> None:
-    """Raise UnusableDirectory if the Raft extension, which a multi-node cluster requires, is missing or stale."""
+    """Raise UnusableDirectory if the Raft extension, which a multi-node cluster requires, is missing or out of date."""
     try:
         check_extension()
     except StaleExtension as error:
@@ -32,15 +32,16 @@ def require_raft_extension(data_dir: str) -> None:
 
 
 def find_segment_directory(wal: str) -> str:
-    """Return the directory that contains the segment files of ``wal``, whether or not ``retire_wal`` has moved them to
-    a subdirectory.
+    """Return the directory that contains the segment files of etcd's WAL.
+
+    The result is ``wal`` itself, or the subdirectory to which ``retire_wal`` has moved the files.
     """
     directory = os.path.join(wal, RETIRED_DIRECTORY)
     return directory if not list_segments(wal) and os.path.isdir(directory) else wal
 
 
 def retire_wal(wal: str, files: Files) -> None:
-    """Move all segments in ``wal`` to a subdirectory, without overwriting existing files."""
+    """Move all segments in ``wal`` to a subdirectory in which etcd does not find them. No file is overwritten."""
     directory = os.path.join(wal, RETIRED_DIRECTORY)
     targets = {each.path: os.path.join(directory, os.path.basename(each.path)) for each in list_segments(wal)}
     waiting = {path: target for path, target in targets.items() if not os.path.exists(target)}

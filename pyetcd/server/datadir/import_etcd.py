@@ -6,11 +6,13 @@
     imported.json        what was imported, and the database's transaction ID at that time
   WAL-DIR/pyetcd/        the WAL, if --wal-dir is set
 
-The database is copied as of its consistent index. The new WAL begins at that index. It contains the later entries, the
-hard state and the identity of the old WAL. The server then applies the entries as it does after any restart.
+The database is copied as of its consistent index. The new WAL begins at that index. The new WAL contains the later
+entries, the hard state and the identity of the old WAL. The server then applies the entries as it does after any
+restart.
 
-If etcd has run on member/ since the import, pyetcd does not start, because either history could be the right one. A
-member of a multi-node cluster keeps its identity, and its old WAL is moved aside (hide_etcd_wal.py).
+If etcd has run on member/ since the import, pyetcd does not start, because it cannot tell whether the user wants etcd's
+data or the imported data. A member of a multi-node cluster keeps its identity, and its old WAL is moved aside
+(hide_etcd_wal.py).
 """
 
 from __future__ import annotations
@@ -55,15 +57,14 @@ _PROGRESS_SECONDS = 2.0
 
 
 def import_path(data_dir: str) -> str:
-    """Return the directory in ``data_dir`` that holds the data imported from etcd, whether or not the directory
-    exists.
-    """
+    """Return the path in ``data_dir`` for the data imported from etcd. The directory may not exist yet."""
     return os.path.join(data_dir, IMPORT_DIRECTORY)
 
 
 def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluster: bool = False) -> DataDirectory:
-    """Open the data directory. If it contains etcd's data, open the imported copy of that data, and run the import
-    first if necessary.
+    """Open the data directory, or the imported copy if the directory contains etcd's data.
+
+    If etcd's data has not been imported yet, import it first.
 
     Raises InUse, UnusableDirectory, BrokenFile, CorruptWal, DirectoryInUse, DiskFailure or OSError.
     """
@@ -214,7 +215,10 @@ def _tail(found: ImportedMemberInfo, force_new_cluster: bool, log: Logger) -> tu
 
 
 class CopyProgress(Protocol):
-    """Reports the progress of copying a database. Sizes are passed in bytes."""
+    """The interface of an object that receives progress updates while a database is copied.
+
+    Sizes are passed in bytes.
+    """
 
     def checked(self, in_use: int) -> None: ...
     def copied(self, size: int) -> None: ...

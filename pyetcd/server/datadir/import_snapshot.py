@@ -1,4 +1,7 @@
-"""Creates the data directory of a migration's mirror member, from a snapshot of the source cluster or from its keys."""
+"""Creates the data directory of a mirror, the member that replicates the source cluster during a migration.
+
+The data comes from a snapshot of the source cluster, or from keys that were read from that cluster.
+"""
 
 from __future__ import annotations
 
@@ -32,8 +35,7 @@ MAX_SCANNED_ROWS = 10_000  # the maximum number of rows to search for those chan
 
 @dataclass(frozen=True, slots=True)
 class MirrorBuilder:
-    """Creates the data directory of a mirror, which is the member that replicates the source cluster during a
-    migration.
+    """Creates the data directory of a mirror from a snapshot or from a list of keys.
 
     ``config`` is the configuration of the mirror. As with any new member, its identity comes from its own flags.
     """
@@ -44,7 +46,9 @@ class MirrorBuilder:
         return classify_directory(str(data_dir)).has_member
 
     def from_snapshot(self, snapshot: Path, data_dir: Path) -> dict[bytes, int]:
-        """Create a data directory from a snapshot, and return the revisions of its latest changes by key.
+        """Create a data directory from a snapshot.
+
+        Return the last few keys that were put, each with its mod revision.
 
         Raises RestoreError, BrokenFile, ConfigError or OSError. A failure leaves no files behind.
         """
@@ -83,7 +87,8 @@ class MirrorBuilder:
         """Create a data directory with the given keys, compacted at ``revision``.
 
         Each call of ``rows`` yields (main revision, sub-revision, KeyValue) in ascending order. ``leases`` maps lease
-        IDs to granted TTLs in seconds. The result and the exceptions are those of ``from_snapshot``.
+        IDs to granted TTLs in seconds. This method returns the same result and raises the same exceptions as
+        ``from_snapshot``.
         """
         snapshot = data_dir.with_suffix(".db")
         try:
@@ -94,7 +99,7 @@ class MirrorBuilder:
 
 
 def latest_changes(snapshot: Path) -> dict[bytes, int]:
-    """Return the revisions of the latest puts by key, oldest first.
+    """Return the last few keys that were put in a snapshot, each with its mod revision, oldest first.
 
     Puts that were overwritten or deleted, and keys with a lease, are skipped.
     """

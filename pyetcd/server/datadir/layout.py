@@ -26,8 +26,8 @@ def with_data_dir(config: Config, log: Logger) -> Config:
 def lock_and_check(config: Config, log: Logger) -> int:
     """Lock the data directory and check that its contents can be served.
 
-    Closing the returned file descriptor releases the lock. Logs the reason and raises FatalExit if the directory is in
-    use, is unusable, belongs to something else, or is to be filled by joining.
+    Closing the returned file descriptor releases the lock. If the directory is in use, is unusable or contains data
+    that a normal start cannot serve, log the reason and raise FatalExit.
     """
     kind = identify(config.data_dir, log)
     if kind == "proxy":

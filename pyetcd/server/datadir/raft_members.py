@@ -37,7 +37,7 @@ def newest_snapshot(directory: str, applied: int) -> SnapshotRecord:
 def members_at(snapshot: SnapshotRecord, entries: Iterable[Entry], applied: int) -> set[int]:
     """Return the member IDs as of index ``applied``. ``entries`` are the entries after the snapshot.
 
-    Rejected changes are also counted. At worst, this includes an extra member.
+    Membership changes that the cluster rejected are also applied, so the result may include an extra member.
     """
     members = snapshot.conf_state or ConfState()
     ids = {*members.voters, *members.learners}

@@ -2,7 +2,7 @@
 
 For the files that are written, see docs/protocol/files.md#restore-and-etcdutl. Revisions, leases, users and alarms are
 kept. The members are replaced with those of the new cluster, and a new WAL begins with one membership change per
-member. This prevents clients from mistaking the new cluster for the old cluster.
+member. The new identity prevents clients from mistaking the new cluster for the old cluster.
 """
 
 from __future__ import annotations
@@ -125,9 +125,9 @@ def _write(plan: Restore, member_id: int, cluster_id: int, members: list[MemberI
 def _mark_unfinished(backend: RocksBackend) -> None:
     """Mark the restored database as incomplete, so that no server starts on it before the WAL exists.
 
-    The WAL is written last.
+    The restore writes the WAL last.
 
-    Otherwise a server could start with only some of the keys after a restore was killed.
+    Without the marker, a server could start with only some of the keys after an interrupted restore.
     """
     backend.put(Bucket.META, CONSISTENT_INDEX, FIRST_INDEX.to_bytes(8, "big"))
     backend.commit()
@@ -157,7 +157,7 @@ def _copy(plan: Restore, backend: RocksBackend) -> None:
 def _bump(backend: RocksBackend, revision: int) -> None:
     """Increase the revision for --bump-revision by writing an empty row.
 
-    The row must match etcdutl's row, so that all members agree.
+    The row must match etcdutl's row, so that members restored with either tool have the same data.
     """
     backend.put(Bucket.KEY, main_key(revision), b"")
     backend.put(Bucket.META, SCHEDULED, main_key(revision))

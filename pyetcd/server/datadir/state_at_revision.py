@@ -1,6 +1,6 @@
 """Reconstructs the database at a past revision from a snapshot and the changes after it.
 
-The result is rows of etcd's bbolt buckets.
+The result consists of the rows for the buckets of etcd's bbolt database.
 
 Revisions only increase, so the rows of the changes follow the rows of the snapshot. The compact revision is recorded as
 scheduled but not finished. Any server that starts on the rows, including etcd, then finishes the compaction.
@@ -33,7 +33,7 @@ DELETE = 1
 PUT_BYTES = 17
 """The length of the row key of a put. The row key of a delete is one byte longer."""
 UNKNOWN_SECONDS = 60
-"""The TTL for a lease that ended before its TTL could be queried."""
+"""The TTL in seconds to use for a lease that expired or was revoked before its TTL could be queried."""
 NEWEST_CHANGES, NEWEST_BYTES = 32, 1 << 18
 
 
@@ -62,7 +62,10 @@ class SnapshotInfo(NamedTuple):
 
 
 def describe_snapshot(snapshot: Path) -> SnapshotInfo:
-    """Read the metadata and the end of a snapshot file. Raises BrokenFile or OSError."""
+    """Read the revisions, the storage version and the last few changes of a snapshot file.
+
+    Raises BrokenFile or OSError.
+    """
     events, size = list[Event](), 0
     with BboltReader(str(snapshot)) as reader:
         version = dict(reader.rows(Bucket.META)).get(STORAGE_VERSION, b"").decode(errors="replace")
@@ -93,13 +96,12 @@ def _decode_row(key: bytes, body: bytes) -> tuple[bool, KeyValue]:
 
 
 def _key_of(body: bytes) -> bytes:
-    """Return the key of a row. A restore with a revision bump leaves a row without a key."""
+    """Return the key in an encoded KeyValue, or b"" for the empty row that a restore with --bump-revision writes."""
     return key_of_body(body) if body else b""
 
 
 def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
-    """Return the key-value record that the put at ``revision`` wrote to ``key``, or None if the snapshot file has no
-    such put.
+    """Return the KeyValue that a put at ``revision`` wrote to ``key``, or None if the snapshot has no such put.
 
     Raises BrokenFile or OSError.
     """
@@ -120,9 +122,11 @@ class PastState:
     - ``changes`` returns the revisions after the snapshot in ascending order, each with its events (mvccpb.Event).
     - ``revision`` and ``compacted`` are the revision and the compact revision to reconstruct.
     - ``seconds`` maps lease IDs to granted TTLs. The TTLs of other leases come from the snapshot.
-    - ``living`` receives the lease IDs in the snapshot, and returns the IDs that existed at the revision.
-    - ``is_dense`` omits the rows that the compaction would remove.
-    - ``bump`` raises the revision by this amount and marks all earlier revisions as compacted, as etcdutl does.
+    - ``living`` is a function that receives the lease IDs in the snapshot, and returns the IDs of the leases that
+      existed at ``revision``.
+    - If ``is_dense`` is true, the rows that a compaction at ``compacted`` would remove are omitted.
+    - ``bump`` is added to the revision. If it is nonzero, all earlier revisions are marked as compacted, as etcdutl
+      does.
     """
 
     snapshot: Path
@@ -155,8 +159,10 @@ class PastState:
         return sorted({**dict(rows), SCHEDULED: main_key(compacted)}.items()) if compacted else rows
 
     def _dense_keys(self) -> Iterator[Row]:
-        """Yield only the rows that compaction keeps: the rows after the compact revision, and the latest row of each
-        key that existed at that revision.
+        """Yield only the rows of the ``key`` bucket that a compaction would keep.
+
+        A compaction keeps all rows after the compact revision, and the latest row of each key that existed at that
+        revision.
         """
         compacted = self.revision if self.bump else self.compacted
         begin, stop = main_key(compacted), main_key(compacted + 1)
@@ -237,7 +243,7 @@ def write_past(state: PastState, target: Path) -> None:
 
 
 def _publish(scratch: Path, target: Path) -> None:
-    """Give a complete file its final name. Unlike a plain rename, this never replaces an existing file."""
+    """Give a complete file its final name. Unlike a plain rename, this function never replaces an existing file."""
     try:
         os.link(scratch, target)
     except FileExistsError:

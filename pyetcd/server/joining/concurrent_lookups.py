@@ -50,7 +50,7 @@ def addresses(host: str, timeout: float = LOOKUP_TIMEOUT) -> list[str]:
 
 
 class Lookups:
-    """Resolves host names to addresses. The first call looks up all of the given host names concurrently.
+    """Resolves host names to addresses. The first call starts concurrent lookups of all names in ``hosts``.
 
     A name is returned unchanged if it has no address or if its lookup times out.
     """

@@ -45,7 +45,10 @@ Reply = TypeVar("Reply", bound=Message)
 
 
 class DiscoveryService:
-    """A client that is used during startup. Every request blocks and is retried indefinitely."""
+    """A client of the discovery service, which a new member uses during startup.
+
+    Every request blocks and is retried indefinitely.
+    """
 
     def __init__(self, config: Config, log: Logger) -> None:
         """Create the client. Raises ConfigError if an endpoint or a certificate cannot be used."""
@@ -87,7 +90,10 @@ class DiscoveryService:
         self._log.warn("failed to connect to the discovery service", error=error)
 
     def join(self, own_id: int, own: str) -> str:
-        """Register this member (``own``), wait for all members, and return the initial cluster. Raises ConfigError."""
+        """Register this member, wait until all members have registered, and return the value for --initial-cluster.
+
+        ``own`` is this member's entry in the form ``name=URL``. Raises ConfigError.
+        """
         try:
             cluster = self._join(f"{self._prefix}/members/{format_id(own_id)}", own)
         except ConfigError as error:
@@ -135,7 +141,7 @@ class DiscoveryService:
         return size
 
     def _members(self) -> dict[str, str]:
-        """Return the value of each registered member, in order of registration."""
+        """Return the ``name=URL`` entry of each registered member by its key, in order of registration."""
         prefix = f"{self._prefix}/members"
         request = rpc.RangeRequest(key=prefix.encode(), range_end=prefix[:-1].encode() + b"t")
         rows = self._request("KV/Range", request, rpc.RangeResponse).kvs
@@ -195,7 +201,10 @@ def _uses_tls(config: Config) -> bool:
 
 
 def _credentials(config: Config) -> grpc.ChannelCredentials:
-    """Create credentials from the same files that etcd accepts. Raises TLSError with etcd's message."""
+    """Create gRPC credentials from the discovery TLS flags, after validating the files as etcd does.
+
+    Raises TLSError with etcd's message.
+    """
     ca, certificate, key = config.discovery_cacert, config.discovery_cert, config.discovery_key
     if certificate or key:
         check_settings(TLSInfo(cert_file=certificate, key_file=key))

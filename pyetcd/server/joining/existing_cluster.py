@@ -27,7 +27,10 @@ from pyetcd.transport.tls.client_contexts import ClientContexts
 _REQUEST_TIMEOUT = 10.0
 """Timeout in seconds for each response."""
 _PROBE_TIMEOUT = 1.0
-"""Timeout in seconds when a response is optional, because all members may still be starting."""
+"""Timeout in seconds for checking whether a cluster already exists.
+
+The timeout is short and a missing response is not an error, because the other members may still be starting.
+"""
 REQUEST_ERRORS = (OSError, ValueError, LookupError, TypeError, http.client.HTTPException)
 """The exceptions that get_json() and the parsing of its result can raise."""
 UNREACHABLE = "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs"
@@ -42,7 +45,10 @@ class JoinInfo(NamedTuple):
 
 
 def fetch_join_info(config: Config, resolve: Resolver = resolve_host) -> JoinInfo:
-    """Query the members in --initial-cluster concurrently. This blocks. Raises ConfigError with etcd's message."""
+    """Ask the members in --initial-cluster for this member's ID, the cluster ID and the member list.
+
+    The members are queried concurrently, and the call blocks. Raises ConfigError with etcd's message.
+    """
     cluster = parse_initial_cluster(config.initial_cluster)
     if config.name not in cluster:
         raise ConfigError(f'couldn\'t find local name "{config.name}" in the initial cluster configuration')
@@ -98,7 +104,7 @@ def _match(
 ) -> MemberInfo:
     """Return the cluster member whose peer URLs match the --initial-cluster entry for ``name``.
 
-    All other members must also be in --initial-cluster.
+    Raises ConfigError unless --initial-cluster lists exactly the current members of the cluster.
     """
     if len(cluster) != len(members):
         raise ConfigError("error validating peerURLs: member count is unequal")
@@ -189,7 +195,10 @@ def get_json(
 
 
 def _connect(host: str, port: int, timeout: float) -> socket.socket:
-    """Connect to the first reachable address of ``host``. The name lookup in http.client has no timeout."""
+    """Connect to the first reachable address of ``host``.
+
+    This function resolves the name itself, because the name lookup in http.client has no timeout.
+    """
     failure: OSError = ConnectionError(f"no IP address found for {host}")
     for address in addresses(host, timeout):
         try:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 MAX_SERVERS = 3
 MAX_DOTS = 15
 LONGEST_NAME = 254
-"""Includes the trailing dot."""
+"""The maximum length of a DNS name, including the trailing dot."""
 
 
 class Resolvers(NamedTuple):
@@ -19,7 +19,7 @@ class Resolvers(NamedTuple):
     servers: Sequence[str] = ("127.0.0.1", "::1")
     search: Sequence[str] = ()
     dots: int = 1
-    """A name with fewer dots is tried with the search list first."""
+    """The ``ndots`` option. A name with fewer dots than this number is tried with the search domains first."""
     patience: float = 5.0
     attempts: int = 2
 
@@ -61,7 +61,7 @@ def read_resolvers(path: str) -> Resolvers:
 
 
 def _is_address(fields: Sequence[str]) -> bool:
-    """Return whether the word is an IP address. Go ignores name servers that are given by name."""
+    """Return whether the first item of ``fields`` is an IP address. Go ignores name servers that are given by name."""
     try:
         return bool(fields and ipaddress.ip_address(fields[0]))
     except ValueError:

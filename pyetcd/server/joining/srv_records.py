@@ -60,7 +60,8 @@ def find_members(config: Config, log: Logger) -> tuple[list[str], str]:
 def _nodes(config: Config, scheme: str, service: str) -> Iterator[str]:
     """Yield the cluster members that the SRV records of one service list.
 
-    The member at an advertised address gets the local name, and others are numbered.
+    Each result has the form ``name=URL``. A record that matches one of this member's advertised peer URLs gets this
+    member's name. The other records get the names 0, 1, 2 and so on.
     """
     found = lookup(f"_{service}._tcp.{config.discovery_srv}")
     advertised = config.initial_advertise_peer_urls
@@ -91,7 +92,8 @@ def _address(host: str, resolve: Resolver) -> str:
 def lookup(name: str) -> list[tuple[str, int]]:
     """Return the hosts and ports of the SRV records, in order of preference. Raises NotFound.
 
-    Like Go's resolver, which etcd uses, this tries the servers and the names from the search list one at a time.
+    Like Go's resolver, which etcd uses, this function tries the name servers and the names from the search list one at
+    a time.
     """
     resolvers = read_resolvers(RESOLVERS)
     problem = ""

@@ -34,8 +34,9 @@ class TLSTunnel:
     """
 
     def __init__(self, host: str, port: int, context: ssl.SSLContext, failed: Callable[[Exception], object]) -> None:
-        """Create the tunnel. ``failed`` is called on the tunnel's thread with the error of each failed connection
-        attempt.
+        """Create the tunnel.
+
+        ``failed`` is called on the tunnel's thread with the error of each failed connection attempt.
         """
         context.set_alpn_protocols(["h2"])
         self._directory = TemporaryDirectory(prefix="pyetcd-")  # not accessible to other users
@@ -92,8 +93,9 @@ class _TunnelFactory(Factory):
 
 
 class _End(Proxy):
-    """One of the two connections of a tunnel. When this connection closes, the other connection is closed after it has
-    sent all pending data.
+    """One of the two connections of a tunnel.
+
+    When this connection closes, the other connection is closed after it has sent all pending data.
     """
 
     transport: Any

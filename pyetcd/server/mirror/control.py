@@ -1,6 +1,7 @@
 """The interface through which ``pyetcd migrate`` controls a mirror member from other threads.
 
-Each call runs on the event loop and blocks until it has finished. Changes that a call reports as applied are on disk.
+Each method runs its work on the event loop, and blocks the calling thread until the work has finished. Changes that a
+call reports as applied are on disk.
 """
 
 from __future__ import annotations
@@ -81,8 +82,9 @@ class MirrorControl:
         return self._member.store.compact_revision
 
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
-        """Apply replicated requests with a single WAL write, and return the keys whose results differ from those in the
-        source cluster.
+        """Apply replicated requests with a single WAL write.
+
+        Return the keys, in hexadecimal, whose resulting state differs from their state in the source cluster.
         """
         futures: list[Future[ApplyResult]] = []
 

@@ -1,5 +1,4 @@
-"""Forwards client writes to the source cluster while this member may not accept writes itself, and relays the
-responses.
+"""Forwards client writes to the source cluster of a migration while this member may not accept writes itself.
 
 A response is delayed until the mirror has reached its revision, so a client can read its own writes. Reads are as
 current as reads from the source cluster (source_reads.py). Each response gets this member's header. Writes are not
@@ -29,11 +28,12 @@ if TYPE_CHECKING:
     from pyetcd.member.member import Member
 
 Answered = Callable[[bytes, int, str], object]
-"""Called on any thread with (body, 0, "") for a response, or with (b"", code, message) for an error."""
+"""A callback that is called on any thread with (body, 0, "") for a response, or with (b"", code, message) for an error.
+"""
 
 
 class Outbound(SourceCluster, Protocol):
-    """The connection to the source cluster."""
+    """The interface of the connection to the source cluster, through which requests are forwarded."""
 
     def send(self, path: str, message: bytes, on_response: Answered) -> Callable[[], None]:
         """Send one request, and return a function that cancels it."""
@@ -80,8 +80,10 @@ class Forwarding:
             each.end(Code.UNAVAILABLE, text)
 
     def end_waiting(self) -> None:
-        """Cancel the forwarded requests that are waiting for other clients, such as Lock requests, because they would
-        wait forever.
+        """Cancel the forwarded requests that are waiting for other clients, such as Lock requests.
+
+        These requests could otherwise wait forever, because the other clients can no longer write to the source
+        cluster.
         """
         for path, cancel in list(self._in_flight.values()):
             if path in WAITS_FOR_OTHERS:

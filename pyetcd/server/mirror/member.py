@@ -39,8 +39,9 @@ class MirroredMember:
         self.gate.set(WritePolicy.OPEN if takes_writes else WritePolicy.HOLD)
 
     def _add_member(self, start: Callable[[Call, bytes], object], call: Call, message: bytes) -> None:
-        """Reject a MemberAdd request while this member may still need to replicate the other cluster, such as after a
-        rollback.
+        """Reject a MemberAdd request until the migration allows other members to join.
+
+        Until then, this member may have to replicate the other cluster again, for example after a rollback.
         """
         if self.admits_others:
             start(call, message)

@@ -23,8 +23,9 @@ HAS_OTHERS = (
 
 
 class MirrorServer:
-    """Starts and stops a Server that mirrors another cluster during a migration. Implements
-    process.serve.ServerLike.
+    """Starts and stops a Server that mirrors another cluster during a migration.
+
+    This class implements process.serve.ServerLike.
     """
 
     def __init__(
@@ -41,7 +42,7 @@ class MirrorServer:
         - ``takes_writes`` says whether the member accepts writes from the start.
         - ``serving`` is called with the member's MirrorControl when the member begins to serve.
         - ``stopping`` is called on a separate thread before anything is stopped.
-        - ``end`` implements MirrorControl.stop().
+        - ``end`` is called to stop the server when the migration calls MirrorControl.stop().
         """
         self._server = server
         self._mirror = MirroredMember(server.parts, server.duties, takes_writes=takes_writes)

@@ -1,8 +1,8 @@
 """Linearizable reads on a mirror that forwards its writes to the source cluster.
 
 The source cluster is the primary. Like a follower that asks its leader for the read index, the mirror requests the
-source's current revision, and the read waits until the mirror has reached it. One request serves all reads that arrived
-before it was sent.
+source's current revision, and the read waits until the mirror has reached that revision. All reads that arrived before
+such a request was sent share its response.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from pyetcd.transport.http2.method import Code
 READ_TIMEOUT = 7.0  # seconds, the same as the read timeout of an etcd follower
 Read = tuple[Call, Callable[[], object]]
 Known = Callable[[int, str], object]
-"""Called on any thread with (revision, "") on success, or with (0, error message) on failure."""
+"""A callback that is called on any thread with (revision, "") on success, or with (0, error message) on failure."""
 
 
 class SourceCluster(Protocol):
-    """The cluster that is being replicated."""
+    """The interface through which a mirror asks the source cluster for its current revision."""
 
     def latest(self, known: Known) -> None:
         """Ask the source cluster for a revision that includes every write acknowledged so far."""
@@ -50,7 +50,7 @@ class SourceReads:
     def read(self, call: Call, action: Callable[[], object]) -> None:
         """Run ``action`` once this member has replicated every write acknowledged so far.
 
-        If that is not possible, fail the request.
+        If the source cluster cannot be reached or this member does not catch up in time, fail the request ``call``.
         """
         self._next.append((call, action))
         if not self._requesting:

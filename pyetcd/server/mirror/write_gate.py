@@ -1,5 +1,4 @@
-"""The write gate, an interceptor that rejects, holds or forwards client writes while this member mirrors another
-cluster.
+"""The write gate, which rejects, holds or forwards client writes while this member mirrors another cluster.
 
 Reads are allowed.
 
@@ -42,9 +41,9 @@ WRITES = frozenset(
         ),
     )
 )  # fmt: skip
-"""Methods that modify replicated data."""
+"""The gRPC methods that modify replicated data."""
 READS = frozenset((b"/etcdserverpb.KV/Range", b"/etcdserverpb.KV/RangeStream"))
-"""Methods that are linearizable unless the request asks for a serializable read."""
+"""The gRPC methods that are linearizable unless the request asks for a serializable read."""
 INTERCEPTED = WRITES | READS
 MAX_HELD_REQUESTS = 10_000
 """The maximum number of held requests. Further requests are rejected."""
@@ -62,7 +61,7 @@ class WritePolicy(Enum):
 
 HOLDING = (WritePolicy.HOLD, WritePolicy.SLOW)
 SECONDARY_POLICIES = (WritePolicy.FORWARD, WritePolicy.HOLD)
-"""The policies under which the other cluster is the primary, or may already be the primary again."""
+"""The write policies under which the other cluster may be accepting writes, so that local data may be out of date."""
 
 
 class Forwarder(Protocol):
@@ -83,8 +82,9 @@ def _raise(error: Exception, _call: WaitingCall | None) -> None:
 
 
 class WriteGate:
-    """An interceptor that applies the current WritePolicy to each client write. member.loop.Loop documents the
-    ``failed`` callback.
+    """An interceptor that applies the current WritePolicy to each client write.
+
+    If a held request raises an exception when it is released, ``failed`` is called with the exception and the request.
     """
 
     def __init__(
@@ -98,15 +98,13 @@ class WriteGate:
         self._waiting: list[tuple[Start, Call, bytes]] = []
 
     def intercept(self, method: Method, start: Start) -> Start:
-        """Wrap the handler of a gRPC method that is listed in INTERCEPTED, so that the write policy applies to each
-        request.
-        """
+        """Wrap the handler of a gRPC method from INTERCEPTED, so that the write policy applies to each request."""
         if method.path in READS:
             return partial(self._read, range_is_serializable, start)
         return partial(self._stream if method.kind is Kind.BIDI else self._unary, method, start)
 
     def set(self, state: WritePolicy) -> None:
-        """Change the policy, and apply it to the held requests unless the new policy also holds writes."""
+        """Change the write policy. Held requests are then handled under the new policy, unless it also holds writes."""
         self.state = state
         if state not in HOLDING:
             self._retry_held(len(self._waiting))
@@ -163,7 +161,7 @@ class WriteGate:
 
 
 class _RejectedStream:
-    """A stream that has already been rejected."""
+    """The handler for a stream that has been rejected. The handler ignores all further input."""
 
     def message(self, body: bytes) -> None:
         """Ignore the message, because the stream has ended."""

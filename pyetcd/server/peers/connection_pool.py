@@ -20,7 +20,10 @@ class ConnectionPool:
         self._closed = False
 
     async def ask(self, method: str, url: str, path: str, headers: Mapping[str, str], body: bytes) -> HTTPResponse:
-        """Send a request, and retry it if the peer had closed the idle connection. Raises OSError."""
+        """Send a request.
+
+        If a reused connection turns out to be closed, retry on another connection. Raises OSError.
+        """
         while (connection := self._take(url)) is not None:
             try:
                 return await self._request(connection, method, url, path, headers, body)

@@ -25,14 +25,15 @@ if TYPE_CHECKING:
 
 
 Chance = Callable[[int], int]
-"""Returns a random number below its argument.  The simulation passes a seeded function."""
+"""A function that returns a random number below its argument. The simulation passes a seeded function."""
 
 
 def first_engine(
     config: Config, own_id: int, members: Sequence[MemberInfo], chance: Chance = random.randrange
 ) -> Engine:
-    """Create the Raft engine of a new member. The first log entries add ``members`` to the cluster. Raises
-    ConfigError.
+    """Create the Raft engine of a new member.
+
+    The first log entries add ``members`` to the cluster. Raises ConfigError.
     """
     entries = bootstrap_entries([(member.id, member.to_json()) for member in members])
     if len(members) == 1:
@@ -102,11 +103,11 @@ def _settings(config: Config, chance: Chance) -> _Settings:
 
 
 def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> bool:
-    """Return whether the cluster has other members now, or had other members at any point in the log entries
-    ``entries``.
+    """Return whether the cluster has other members now, or has other members at any point in ``entries``.
 
-    A joining member that has received only a term does not know any member yet, not even itself. It also counts as
-    having peers, and waits for the leader's log.
+    ``known`` contains the IDs of the current members. A joining member that has learned the Raft term but has received
+    no entries knows no members, not even itself. The result is also true for such a member, so that it waits for the
+    leader's log.
     """
     changes = (decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE)
     return {*known, *(change.node_id for change in changes)} != {own_id}
@@ -128,8 +129,9 @@ def _cluster_engine() -> type[ClusterEngine]:
 def is_only_voter(own_id: int, applied: Membership, entries: Sequence[Entry], commit: int) -> bool:
     """Return whether this member is the only voter from index ``commit`` onward.
 
-    Such a member can run without the Raft extension. A learner, a rejected addition or --force-new-cluster must not
-    prevent it from serving its data. The changes in ``entries`` are applied to a copy of the membership.
+    Such a member can run without the Raft extension. The member must still be able to serve its data if the cluster has
+    a learner, if the log contains a rejected MemberAdd request, or if --force-new-cluster has removed the other
+    members. The changes in ``entries`` are applied to a copy of the membership.
     """
     trial = Membership(MemoryBackend(), 0, applied.max_learners, False, dict(applied.members), set(applied.removed))
     for entry in (entry for entry in entries if entry.type == EntryType.CONF_CHANGE):

@@ -10,7 +10,7 @@ from pyetcd.member.member import Member
 
 
 class LeadershipTransfer:
-    """The leadership transfer at shutdown. It happens at most once, and only if the member is the leader."""
+    """Transfers leadership to another member at shutdown, if this member is the leader. At most one attempt is made."""
 
     def __init__(self, member: Member, log: LineLog) -> None:
         self._member = member
@@ -21,7 +21,7 @@ class LeadershipTransfer:
         self._done: Callable[[], object] | None = None  # set during the transfer
 
     def begin(self, done: Callable[[], object]) -> None:
-        """Start the transfer. ``done`` is called when it succeeds, is skipped or times out."""
+        """Start the transfer. ``done`` is called when the transfer succeeds, fails, is skipped or times out."""
         member, log, own = self._member, self._log, self._own
         leader = {"current-leader-member-id": f"{member.leader:x}"}
         voters = [id for id, info in member.membership.members.items() if not info.is_learner and id != member.id]

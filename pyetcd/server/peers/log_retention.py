@@ -42,8 +42,9 @@ class LogTail:
         self._arrived.pop(member, None)
 
     def state_sent(self, member: int, arrived: bool, now: float) -> None:
-        """Record the result of a snapshot transfer. This method is not called for a member that is removed during the
-        transfer.
+        """Record the result of a snapshot transfer.
+
+        This method is not called for a member that is removed during the transfer.
         """
         was_sent = self._waiting.pop(member, None) is not None
         took = now - self._began.pop(member, now)
@@ -54,7 +55,7 @@ class LogTail:
     def next_cut(self, applied: int, now: float, matched: Callable[[], Mapping[int, int]]) -> int | None:
         """Return the index up to which to truncate the log, or None if no truncation is due yet.
 
-        The Engine interface documents ``matched``.
+        ``matched`` returns the highest log index that each peer is known to have, by member ID.
         """
         last = applied - self._spare
         if last < self._cut + self._every:

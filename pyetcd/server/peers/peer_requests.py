@@ -24,7 +24,10 @@ _RETRY_SECONDS = 0.05  # seconds
 _REPEATABLE = ("/leases", "/leases/internal")  # requests that do no harm if two leaders execute them
 FOUND = 200
 FINAL = (FOUND, 404, 412)
-"""The statuses that are final. After any other status, the next leader may respond differently."""
+"""The HTTP statuses after which a request to the leader is not retried.
+
+After any other status, the request is retried, because the next leader may respond differently.
+"""
 
 
 class PeerCalls:

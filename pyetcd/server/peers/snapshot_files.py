@@ -27,7 +27,7 @@ from pyetcd.storage.worker import Done
 
 
 class ReceivedFiles:
-    """Stores the snapshots that arrive, and installs those that Raft accepts."""
+    """Stores the snapshots from other members on disk, and installs each snapshot that Raft accepts."""
 
     def __init__(self, parts: MemberParts) -> None:
         self._parts = parts
@@ -36,15 +36,16 @@ class ReceivedFiles:
 
     @property
     def _storage(self) -> DiskStorage:
-        """The member's on-disk storage. An in-memory member is always the first member of its cluster, so it sends
-        snapshots but never receives them.
+        """The member's on-disk storage.
+
+        An in-memory member is always the first member of its cluster, so it sends snapshots but never receives them.
         """
         storage = self._parts.state.storage
         assert isinstance(storage, DiskStorage), "an in-memory member cannot install a snapshot"
         return storage
 
     def begin(self, message: bytes) -> IncomingState:
-        """Return the object that receives the snapshot data after this raftpb.Message.
+        """Return the object that receives the snapshot data that follows the raftpb.Message ``message``.
 
         The data is a bbolt database or a set of RocksDB tables.
         """
@@ -91,7 +92,10 @@ class ReceivedFiles:
 
 
 def _verify(index: int, path: str) -> None:
-    """Refuse a snapshot with the wrong index before Raft accepts the snapshot, so that the leader sends another."""
+    """Raise ValueError if the database at ``path`` is not at the log index ``index``.
+
+    This check runs before Raft accepts the snapshot, so that the leader sends a new snapshot after a mismatch.
+    """
     if os.path.isdir(path):
         backend = RocksBackend(path, read_only=True)
         try:

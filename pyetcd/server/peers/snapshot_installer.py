@@ -58,7 +58,7 @@ class NewState(Protocol):
         """Block until the new state is on disk."""
 
     def accept(self) -> None:
-        """Make the new state the state that the member opens after a restart."""
+        """Replace the previous state on disk, so that the member opens the new state after a restart."""
 
     def activate(self) -> None:
         """Switch the member's backend to the new state."""
@@ -143,9 +143,10 @@ def check_index(consistent_index: int, snapshot_index: int) -> None:
 
 
 def read_state(database: str, index: Index) -> int | None:
-    """Fill a new key index and an empty backend in one pass over a received bbolt file. See rebuild.load.
+    """Fill a new key index and an empty backend in one pass over a received bbolt file.
 
-    Raises BrokenFile or ValueError if the file is corrupt. The rows that were read until then must be discarded.
+    Return the revision of an unfinished compaction, or None. Raises BrokenFile or ValueError if the file is corrupt.
+    The caller must then discard the index and the backend.
     """
     backend = index.backend
     with BboltReader(database) as reader:
@@ -157,9 +158,10 @@ def read_state(database: str, index: Index) -> int | None:
 
 
 def read_tables(index: Index) -> int | None:
-    """Fill a new key index from the RocksDB tables that another member has sent. See rebuild.load.
+    """Fill a new key index from the RocksDB tables that another member has sent.
 
-    All tables are read, which also verifies them. Raises DamagedState, BrokenFile or ValueError, as read_state does.
+    Return the revision of an unfinished compaction, or None. Reading the tables also verifies their checksums. Raises
+    DamagedState, BrokenFile or ValueError if the data is corrupt.
     """
     backend = index.backend
     for bucket in Bucket:
@@ -192,11 +194,11 @@ def replace_state(
     unfinished: int | None,
     attached: Iterable[tuple[bytes, int]],
 ) -> None:
-    """Reload every component of the member from the backend, after a snapshot has brought the backend to a later state
-    of the same history.
+    """Reload every component of the member after a snapshot has replaced the contents of the backend.
 
-    The last three arguments are those of Loaded.  They are computed beforehand, because a pass over a million keys
-    takes a second.
+    The snapshot must be a later state of the same history. ``index`` is the new key index, ``unfinished`` is the
+    revision of an unfinished compaction, and ``attached`` lists the keys with their lease IDs. The caller computes
+    these values beforehand, because scanning a million keys takes a second.
     """
     store = member.store
     known = store.revision

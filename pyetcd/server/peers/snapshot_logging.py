@@ -47,11 +47,10 @@ class OutgoingSnapshotLog:
 
 
 class IncomingState(ReceivedSnapshot):
-    """Receives the snapshot data (a bbolt database or RocksDB tables) that follows a raftpb.Message, and logs the
-    transfer.
+    """Receives the data of a snapshot (a bbolt database or RocksDB tables), and logs the transfer.
 
-    verify  runs on the worker with the path of the stored snapshot, and raises an error to refuse the snapshot
-    ended   is called when the transfer has succeeded or failed, and can be called twice
+    ``verify`` runs on the worker with the path of the stored snapshot, and raises an error to reject the snapshot.
+    ``ended`` is called when the transfer has succeeded or failed, and may be called twice.
     """
 
     def __init__(

@@ -1,7 +1,7 @@
 """Sends a snapshot to a lagging member as a bbolt database, which etcd members also accept.
 
-The file is generated during the transfer, a few pages per event loop iteration. It contains the state from the time at
-which Raft decided to send it. See docs/protocol/peers.md#snapshot-transfer.
+The file is generated during the transfer, a few pages per event loop iteration. The file contains the state from the
+moment at which Raft requested the snapshot. See docs/protocol/peers.md#snapshot-transfer.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ from pyetcd.storage.bbolt.writer import Image, Rows
 
 SLICE_PAGES = 32
 PIECE_BYTES = 128 << 10
-"""The bytes sent per event loop iteration. Single pages would take 20,000 iterations on each side for 75 MB."""
+"""The number of bytes sent per event loop iteration.
+
+Sending one page at a time would take 20,000 iterations on each side for 75 MB.
+"""
 FIRST_WITH_STORAGE_VERSION = ClusterVersion(3, 6)
 
 
@@ -57,8 +60,9 @@ async def database(
 
 
 async def or_failure(pieces: AsyncIterator[bytes], failed: Callable[[Exception], object]) -> AsyncIterator[bytes]:
-    """Yield the chunks of a snapshot. After a read error, call ``failed`` and end the transfer as if the connection
-    were lost.
+    """Yield the chunks of a snapshot.
+
+    After a read error, call ``failed`` and end the transfer as if the connection were lost.
     """
     try:
         async for piece in pieces:
@@ -87,7 +91,7 @@ def _joined(pages: Iterator[bytes]) -> Iterator[bytes]:
 def _fitting(rows: Iterable[Row], cluster_version: str) -> Iterator[Row]:
     """Set the storage version in an outgoing snapshot to the cluster version.
 
-    A member cannot start with a newer storage version, and releases before 3.6 do not have one.
+    A member cannot start with a newer storage version, and etcd releases before 3.6 have no storage version at all.
     """
     for key, value in rows:
         if key != STORAGE_VERSION:

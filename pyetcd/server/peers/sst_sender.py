@@ -73,8 +73,9 @@ def _with_position(message: bytes, directory: str) -> bytes:
 
 
 async def pieces(tables: SentTables, reactor: Reactor) -> AsyncIterator[bytes]:
-    """Yield the RocksDB table files in chunks. The files are read on a thread, so that a slow disk does not block the
-    event loop.
+    """Yield the RocksDB table files in chunks.
+
+    The files are read on a thread, so that a slow disk does not block the event loop.
     """
     pool = reactor.getThreadPool()
     while piece := await deferToThreadPool(reactor, pool, tables.read, PIECE_BYTES):

@@ -1,7 +1,7 @@
 """Binds the member's sockets in the same order as etcd, and with the same error messages.
 
-The order is peers, clients, metrics. HTTP and HTTPS client URLs with the same address share a socket. This module does
-not accept connections.
+Peer sockets are bound first, then client sockets, and then metrics sockets. HTTP and HTTPS client URLs with the same
+address share a socket. This module does not accept connections.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ _NO_METRICS_PAIR = "client TLS key/cert (--cert-file, --key-file) must be provid
 
 
 class ListenError(Exception):
-    """A listener cannot be created. If another address would help, ``flags`` names the flags that set it."""
+    """A listener cannot be created.
+
+    If the address could not be bound, ``flags`` names the command-line flags that set the address.
+    """
 
     flags = ""
 
@@ -47,7 +50,7 @@ class BoundListener:
     http_only: bool = False
     secure: bool = False
     address: str = ""
-    """``host:port``, once it is bound."""
+    """The socket's address as ``host:port``, or an empty string until the socket is bound."""
     taken: socket.socket | None = None
 
     def hand_over(self) -> socket.socket:
@@ -64,7 +67,7 @@ class BoundListener:
 class Listeners:
     """The bound sockets of a member.
 
-    ``bind`` fills ``peers``, ``clients`` and ``metrics``.
+    After ``bind`` is called, the lists ``peers``, ``clients`` and ``metrics`` contain the sockets of each kind.
     """
 
     def __init__(self, config: Config, log: Logger) -> None:
@@ -106,7 +109,7 @@ class Listeners:
         return "--listen-metrics-urls"
 
     def close(self) -> None:
-        """Close the sockets that have not been handed to a port."""
+        """Close the sockets that are bound but are not being served yet."""
         for listener in (*self.peers, *self.clients, *self.metrics):
             if listener.taken is not None:
                 listener.taken.close()
@@ -139,9 +142,7 @@ class Listeners:
                 raise
 
     def _bind_peer(self, listener: BoundListener, info: TLSInfo) -> None:
-        """Bind a peer socket without listening yet, so that early connections from peers are refused instead of
-        queued.
-        """
+        """Bind a peer socket without listening yet, so that early connections are refused instead of queued."""
         self._bind(listener, listen=False)
         if listener.url.is_secure:
             if info.empty:
@@ -248,8 +249,9 @@ class Listeners:
             raise ListenError(str(problem)) from None
 
     def _with_own(self, info: TLSInfo, wanted: bool, side: str, urls: Iterable[Url]) -> TLSInfo:
-        """Return the TLS settings ``info``, with a self-signed certificate added if automatic TLS is enabled and no
-        certificate is set.
+        """Return the TLS settings ``info``, with a self-signed certificate added if necessary.
+
+        The certificate is added if automatic TLS is enabled (``wanted``) and ``info`` has no certificate.
         """
         if not wanted:
             return info

@@ -57,7 +57,7 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
 
 
 def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | None]) -> dict[str, int]:
-    """Return the number of rejected snapshots by sender, including those from when the member was a single node."""
+    """Return the number of rejected snapshots by sender, including any that this member rejected as a single node."""
     refused, transport = Counter(parts.member.refused.snapshots), current()
     if transport is not None:
         refused[UNKNOWN_SENDER] += transport.refused_snapshots
@@ -66,7 +66,7 @@ def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | Non
 
 
 def _peers(parts: MemberParts, current: Callable[[], Transport | None]) -> list[PeerStatus]:
-    """Return the status of each peer. Without a peer transport, each member that has been added has an empty status."""
+    """Return the status of each peer. If this member has no peer transport yet, every peer has an empty status."""
     transport = current()
     if transport is not None:
         return [*transport.departed, *(peer.status for peer in transport.peers.values() if not peer.remote)]

@@ -1,7 +1,8 @@
 """Serves the client URLs of a removed member, so that clients with a fixed endpoint list keep working.
 
-This member listens on the URLs when it is a voter and no member has the peer URLs in --inherited-from. It stops
-listening if such a member joins again, because that member needs the addresses.
+The option --inherited-from gives the peer URLs of the removed member. This member listens on the inherited client URLs
+while it is a voter and no current member has those peer URLs. If a member with those peer URLs joins again, this member
+stops listening, because the returning member needs the addresses.
 """
 
 from __future__ import annotations
@@ -55,7 +56,8 @@ class InheritedAddresses:
     def _are_free(self) -> bool:
         """Return whether the member that used the inherited URLs has been removed from the cluster.
 
-        A member that is only down will need its addresses again.
+        A member that is down but has not been removed will need its addresses again. The result is also false while
+        this member is a learner.
         """
         members = self._member.membership.members
         own = members.get(self._member.id)

@@ -12,7 +12,7 @@ from pyetcd.operations.logs.logger import Logger
 _MCL_CURRENT, _MCL_FUTURE = 1, 2
 MIN_OPEN_FILES = 150
 _OPEN_MAX = 10_240
-"""The actual maximum on macOS when it reports that there is no limit."""
+"""The maximum number of open files on macOS, which applies even if the system reports that there is no limit."""
 
 
 def raise_file_limit(log: Logger) -> bool:

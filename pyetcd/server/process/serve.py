@@ -66,7 +66,10 @@ class Process:
         Deferred.fromCoroutine(self.run(build)).addBoth(self._end)
 
     def _end(self, _result: object) -> None:
-        """Stop the reactor with crash(), because stop() waits for threads that may be blocked in a DNS lookup."""
+        """Stop the reactor immediately.
+
+        reactor.crash() is used, because reactor.stop() waits for threads that may be blocked in a DNS lookup.
+        """
         self.reactor.crash()
 
     async def run(self, build: Callable[[Process], ServerLike]) -> None:
@@ -113,8 +116,9 @@ class Process:
     # -- failures -------------------------------------------------------------------------------------------------
 
     def _fail(self, error: Exception) -> None:
-        """Prepare the final log message of a failed server. etcd uses one of three messages, depending on the stage
-        that failed.
+        """Prepare the final log message of a failed server.
+
+        etcd uses one of three messages, depending on the stage that failed.
         """
         message, error_text = messages.START_FAILED, readable(error)
         if isinstance(error, ServingError):

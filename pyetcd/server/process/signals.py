@@ -22,7 +22,7 @@ def go_name(number: int) -> str:
 def end_at_once() -> None:
     """Let SIGTERM and SIGINT kill the process immediately, as they do during etcd's startup.
 
-    This lasts until on_stop_signals() is called.
+    This behavior lasts until on_stop_signals() is called.
 
     Startup can take minutes. No data is lost, because the files on disk are consistent at all times.
     """
@@ -68,7 +68,7 @@ def end_within(seconds: float, status: Callable[[], int], on_timeout: Callable[[
 def end_process(status: int) -> NoReturn:
     """Exit immediately from any thread, without waiting for other threads.
 
-    A negative status is the signal with which to kill the process.
+    If ``status`` is negative, the process kills itself with the signal number ``-status``.
     """
     for stream in (sys.stdout, sys.stderr):
         with suppress(OSError, ValueError):

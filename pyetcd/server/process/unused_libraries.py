@@ -8,8 +8,8 @@ from typing import Final
 _UNUSED: Final = ("OpenSSL", "h2")
 """The libraries for Twisted's own TLS and HTTP/2.
 
-Importing the first costs 80 ms of CPU and 13 MB, and the second costs 30 ms. An old pyOpenSSL even fails to import with
-a new version of cryptography.
+Importing OpenSSL costs 80 ms of CPU time and 13 MB of memory, and importing h2 costs 30 ms. An old pyOpenSSL even fails
+to import with a new version of cryptography.
 """
 
 

@@ -39,7 +39,8 @@ class CannotCheck(Exception):
 def check_directory(path: str, wal_dir: str = "", *, original: bool = False, progress: Progress) -> Report:
     """Run all checks on a data directory.
 
-    If the directory was imported, ``original`` selects etcd's original files. Raises CannotCheck or OSError.
+    If the directory was imported from etcd and ``original`` is true, check etcd's original files instead of the
+    imported copy. Raises CannotCheck or OSError.
     """
     if not os.path.isdir(path):
         raise CannotCheck(f"{path} is not a data directory")
@@ -98,7 +99,7 @@ def _check_pyetcd(path: str, member: str, wal_dir: str, progress: Progress) -> R
 def _applied_index(backend: RocksBackend) -> int:
     """Return the applied index, or 0 if the RocksDB table that stores it is corrupt.
 
-    The database check reports that corruption.
+    The corruption is not reported here, because the later check of the database reports it.
     """
     try:
         return _number(backend, CONSISTENT_INDEX)

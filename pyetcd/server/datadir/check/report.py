@@ -8,13 +8,14 @@ from dataclasses import dataclass, field
 MAX_PROBLEMS = 20  # for each part; further problems are only counted
 
 Progress = Callable[[str, int], object]
-"""Called with the kind of item that is being checked and the number of items checked so far."""
+"""A callback that receives the kind of item that is being checked and the number of items checked so far."""
 
 
 @dataclass(slots=True)
 class Part:
-    """The check results for one part of the data directory, such as the WAL: a summary of its contents and any
-    problems.
+    """The check results for one part of the data directory, such as the WAL.
+
+    The results are a summary of the part's contents and any problems that were found.
     """
 
     name: str

@@ -1,5 +1,6 @@
-"""Checks that each row of the ``key`` bucket matches its revision and is consistent with the previous row for the same
-key.
+"""Checks the rows of the ``key`` bucket, which stores all revisions.
+
+Each row must match its revision, and must be consistent with the previous row for the same key.
 """
 
 from __future__ import annotations

@@ -15,7 +15,8 @@ def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> 
     """Check every record of every segment. Return None if the WAL cannot be read to its end.
 
     ``applied`` is the database's applied index, which determines whether a received snapshot has replaced the log. If
-    ``ours`` is true, also report the problems that prevent pyetcd from starting.
+    ``ours`` is true, pyetcd wrote the WAL, and the function also checks that no committed entry follows the last
+    readable record.
     """
     segments = list_segments(wal)
     if not segments:
