@@ -79,10 +79,9 @@ class Authority:
         usages: Sequence[x509.ObjectIdentifier] = BOTH,
         days: tuple[int, int] = (-1, 30),
     ) -> SignedPair:
-        """Issue a certificate and its key, and write them to ``<stem>.crt`` and ``<stem>.key``, replacing existing
-        files.
+        """Issue a certificate, and write it and its key to ``<stem>.crt`` and ``<stem>.key``.
 
-        ``days`` is the validity period, relative to now.
+        Existing files are replaced. ``days`` gives the start and the end of the validity period in days from now.
         """
         key = ec.generate_private_key(ec.SECP256R1())
         builder = self._builder(_name(common_name), key, days)

@@ -10,7 +10,8 @@ import shlex
 def words_of(command: str) -> list[str]:
     """Split a command as a shell does, but keep the path of an existing program intact even if it contains spaces.
 
-    An example is ``"$PWD/etcd --debug"``. Raises ValueError for an unclosed quote.
+    For example, ``/my tools/etcd --debug`` gives two arguments if the file ``/my tools/etcd`` exists. Raises ValueError
+    for an unclosed quote.
     """
     for end in (found.start() for found in re.finditer(r"\s|$", command)):
         if os.sep in command[:end] and os.path.isfile(command[:end]):

@@ -16,7 +16,7 @@ NAME = "default"
 PYETCD = python_module("pyetcd.cli.main")
 ANSWER_SECONDS = 2.0
 UNDECIDED = {"etcdcluster": ("not_decided", "3.0.0"), "storage": ("unknown", "3.5.0")}
-"""The values that ``/version`` reports just after a new cluster starts."""
+"""The placeholder values that ``/version`` reports until a new cluster has determined its versions."""
 
 
 class Advertised(NamedTuple):
@@ -26,7 +26,7 @@ class Advertised(NamedTuple):
     peer: str
 
     def flags(self) -> list[str]:
-        """Return the flags of a cluster with one member."""
+        """Return the etcd flags that start a single-node cluster with these advertised URLs."""
         return [
             f"--name={NAME}",
             f"--advertise-client-urls={self.client}",
@@ -36,7 +36,10 @@ class Advertised(NamedTuple):
 
 
 LOCALHOST = Advertised("http://localhost:2379", "http://localhost:2380")
-"""Fixed URLs for servers whose responses are compared. They produce the same IDs regardless of the actual ports."""
+"""The URLs to advertise when the responses of two servers are compared.
+
+Servers that advertise the same URLs get the same member ID and cluster ID, regardless of their actual ports.
+"""
 
 
 class EtcdProcess(Program):
@@ -51,7 +54,7 @@ class EtcdProcess(Program):
 
     Args:
         command: Command to run, optionally with flags, as a string or a list of arguments. The default runs pyetcd.
-        folder: Directory for the data and the log. If None, ``close`` deletes the temporary directory that is used.
+        folder: Directory for the data and the log. If None, a temporary directory is used, and ``close`` deletes it.
         flags: Additional etcd flags. They override the generated flags, because etcd uses the last value of a flag.
         environment: Additional environment variables for the process.
         advertised: Client and peer URLs to advertise. The default is the URLs on which the server listens.

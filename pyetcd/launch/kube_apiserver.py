@@ -29,13 +29,14 @@ class KubeAPIServer(Program):
     Args:
         etcd_url: URL of the etcd server, or a comma-separated list of URLs.
         command: Command to run, as a string or a list of arguments. The default is ``kube-apiserver`` on the PATH.
-        folder: Directory for the credentials and the log. If None, ``close`` deletes the temporary directory that is
-            used.
+        folder: Directory for the credentials and the log. If None, a temporary directory is used, and ``close`` deletes
+            it.
         flags: Additional kube-apiserver flags, which follow the generated flags.
 
     Attributes:
         token: The administrator's bearer token.
-        certificate: The certificate file that verifies the server. It exists once the server has started.
+        certificate: The certificate file with which clients verify the server. The file exists once the server has
+            started.
         kubeconfig: A kubeconfig file with the URL, the token and the certificate.
     """
 

@@ -29,7 +29,7 @@ class _Ports:
     """Allocates free ports from blocks that stay reserved until the process exits.
 
     A server's ports are unbound before it listens and while it is stopped, and no other process may take them during
-    that time. A process reserves a block by binding its first port.
+    that time. A process reserves a block by keeping a socket bound to the first port of the block.
     """
 
     def __init__(self) -> None:

@@ -24,7 +24,7 @@ class NotReady(RuntimeError):
 
     Args:
         problem: Description of the failure.
-        log: The server's log. The message includes the end of it.
+        log: The text of the server's log. The error message includes the end of the log.
 
     Attributes:
         sentence: The message on a single line.
@@ -41,7 +41,7 @@ class Program:
 
     Args:
         command: Command to run, optionally with flags.
-        folder: Directory for the data and the log. If None, ``close`` deletes the temporary directory that is used.
+        folder: Directory for the data and the log. If None, a temporary directory is used, and ``close`` deletes it.
         flags: Additional flags, which override earlier flags.
         environment: Additional environment variables.
     """
