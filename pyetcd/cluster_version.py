@@ -65,8 +65,9 @@ FIRST_VERSION: Final = ClusterVersion(3, 0)
 
 
 class Downgrade(NamedTuple):
-    """The state of a cluster downgrade. While the downgrade is enabled, servers of version ``target``, such as
-    ``3.6.0``, are allowed.
+    """The state of a cluster downgrade.
+
+    While the downgrade is enabled, the cluster accepts servers that run the version ``target``, such as ``3.6.0``.
 
     The target is empty if no downgrade is enabled.
     """
@@ -94,7 +95,7 @@ def next_version(
     Args:
         agreed: The current cluster version, or None if there is none yet.
         servers: The lowest version among the members, or None if a member cannot be reached.
-        job: The current downgrade job.
+        job: The current state of the cluster downgrade.
     """
     if agreed is None:
         return servers or FIRST_VERSION

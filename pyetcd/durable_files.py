@@ -10,7 +10,7 @@ from .errors import naming
 
 
 def write_atomically(path: Path, text: str) -> None:
-    """Replace a file atomically and durably. Raises OSError with the file name."""
+    """Replace a file atomically and durably. If the write fails, the OSError includes the file name."""
     with naming(path):
         replace(path, text)
         sync_directory(path.parent)
@@ -42,7 +42,10 @@ def append_line(path: Path, text: str) -> None:
 
 
 def sync_directory(path: Path) -> None:
-    """Sync a directory, so that renames in it are durable. Some network and FUSE file systems cannot do this."""
+    """Sync a directory, so that renames in it are durable.
+
+    Do nothing on a file system that cannot sync directories, such as some network and FUSE file systems.
+    """
     descriptor = os.open(path, os.O_RDONLY)
     try:
         os.fsync(descriptor)

@@ -2,7 +2,8 @@
 
 Each difference was observed by replaying the cases recorded from 3.7.1 against that etcd version.
 ``tests/compat/releases.py`` runs the comparison, and docs/reference/etcd-versions.md lists what is emulated. The table
-is read when the member is built. A running server reads at most one attribute, and only where versions differ.
+``RELEASES`` is read once, when the member is built. A running server checks at most one attribute of a ``Release``, and
+only in the operations whose behavior differs between versions.
 """
 
 from __future__ import annotations
@@ -22,18 +23,21 @@ class Release(NamedTuple):
     absent: frozenset[bytes] = frozenset()
     """Paths of the RPCs that this version lacks. They fail with Unimplemented."""
     keys_only_shows_lease: bool = False
-    """A keys_only read includes the lease. 3.7 serves it from the index, which does not store leases."""
+    """Whether a keys_only read returns each key's lease ID.
+
+    etcd 3.7 omits the ID, because it serves such a read from its index, which does not store leases.
+    """
     auth_status_needs_root: bool = False
     short_status: bool = False
-    """Status has no storageVersion, dbSizeQuota and downgradeInfo."""
+    """Whether the Status response omits the fields storageVersion, dbSizeQuota and downgradeInfo."""
     plain_hash: bool = False
-    """HashKV has no hash_revision."""
+    """Whether the HashKV response omits the field hash_revision."""
     unversioned_storage: bool = False
-    """Neither /version nor the Snapshot responses report the storage version."""
+    """Whether /version and the Snapshot responses omit the storage version."""
     bare_maintenance_errors: bool = False
-    """Hash, HashKV, Snapshot and Defragment fail with status Unknown and the store's own error message."""
+    """Whether Hash, HashKV, Snapshot and Defragment fail with status Unknown and the store's own error message."""
     root_without_permissions: bool = False
-    """RoleGet returns no permissions for the ``root`` role unless some were granted."""
+    """Whether RoleGet returns no permissions for the ``root`` role unless some were granted."""
 
     @property
     def cluster_version(self) -> str:

@@ -26,15 +26,15 @@ class EmptyKey(BadRequest):
 
 
 class KeyNotFound(BadRequest):
-    """A put set ``ignore_value`` or ``ignore_lease`` for a missing key, or a transaction operation is empty."""
+    """A put uses ``ignore_value`` or ``ignore_lease`` for a missing key, or a transaction operation is empty."""
 
 
 class ValueProvided(BadRequest):
-    """A put set both ``ignore_value`` and a value."""
+    """A put request provides a value although it also sets ``ignore_value``."""
 
 
 class LeaseProvided(BadRequest):
-    """A put set both ``ignore_lease`` and a lease."""
+    """A put request provides a lease although it also sets ``ignore_lease``."""
 
 
 class TooManyOps(BadRequest):
@@ -70,7 +70,7 @@ class RoleEmpty(BadRequest):
 
 
 class PermissionNotGiven(BadRequest):
-    """A RoleGrantPermission request has no permission."""
+    """A RoleGrantPermission request does not specify the permission to grant."""
 
 
 class PasswordTooLong(BadRequest):
@@ -161,7 +161,7 @@ NotSupportedForLearner = LearnerRefuses
 
 
 class NotEnoughStarted(StateConflict):
-    """After the membership change, too few started voting members would remain for a quorum."""
+    """After the membership change, too few of the voting members would have started to form a quorum."""
 
 
 class UnhealthyCluster(StateConflict):
@@ -381,8 +381,7 @@ def sentence(error: BaseException) -> str:
 
 @contextmanager
 def naming(path: object) -> Iterator[None]:
-    """Add a file name to any ``OSError`` that is raised in the ``with`` block without a file name, such as a write
-    error.
+    """Add a file name to any ``OSError`` from the ``with`` block that lacks a file name, such as a write error.
 
     Args:
         path: File name to add.

@@ -6,7 +6,7 @@ There are three implementations, all on top of ``transport/net/reactor``:
 - ``server/server_loop.py`` belongs to one server, and its timers are cancelled when that server stops.
 - ``testing/fake_clock.py`` adds a clock that a test can advance.
 
-Tests of the core use their own loops, which they step manually.
+Unit tests use their own event loops, which they advance manually.
 """
 
 from __future__ import annotations
@@ -32,17 +32,23 @@ class EventLoop(Protocol):
         """A function that schedules an action for the next loop iteration, after all readable input has been read."""
 
     def later(self, seconds: float, action: Callable[[], object]) -> Callable[[], None]:
-        """Run ``action`` after ``seconds``. Return a function that cancels it and is safe to call at any time."""
+        """Run ``action`` after ``seconds``.
+
+        Return a function that cancels the action and is safe to call at any time.
+        """
 
 
 class WaitingCall(Protocol):
-    """A request whose client is waiting for a response as long as ``open`` is True."""
+    """The interface of a request in progress. ``open`` is True while the client is waiting for the response."""
 
     @property
     def open(self) -> bool: ...
 
     def abandon(self, code: int, text: str) -> object:
-        """Abort the request. The client receives the status, and the handler is told to stop."""
+        """Abort the request.
+
+        The client receives the gRPC status ``code`` with the message ``text``, and the handler is told to stop.
+        """
 
 
 INTERNAL_ERROR: Final = (13, "internal error")

@@ -24,7 +24,8 @@ BOUNDS: Final = exponential_buckets(0.001, 14)
 class Histogram:
     """A histogram with fixed bucket bounds.
 
-    ``counts[i]`` counts the bucket with upper bound ``bounds[i]``, and the last count is the overflow.
+    ``counts[i]`` is the number of values in the bucket whose upper bound is ``bounds[i]``. The last item of ``counts``
+    is the number of values above the highest bound.
     """
 
     __slots__ = ("bounds", "counts", "total")

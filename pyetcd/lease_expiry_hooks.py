@@ -1,7 +1,7 @@
 """Tells in-process clients which leases have expired because a test advanced the server's clock.
 
-A client renews its lease every few seconds and would notice the expiry only then. A client in the same process polls
-this module to notice it sooner.
+A client would normally notice the expiry only at its next renewal, which can be several seconds later. A client in the
+same process as the server polls this module to notice the expiry sooner.
 """
 
 from __future__ import annotations

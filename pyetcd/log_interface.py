@@ -9,7 +9,10 @@ from typing import Any, Protocol
 
 
 class LineLog(Protocol):
-    """Writes one log line per call. ``logs.logger.Logger`` is the real implementation."""
+    """The interface of a logger, which writes one log line per call.
+
+    ``logs.logger.Logger`` is the real implementation.
+    """
 
     def debug(self, text: str, fields: Any = None, /, **more: Any) -> None: ...
 

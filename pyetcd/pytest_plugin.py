@@ -87,7 +87,10 @@ class PluginOptions:
             self._parser.optparser._option_string_actions.pop(flag, None)
 
     def pytest_plugin_registered(self) -> None:
-        """Give an option to a conftest.py that defines it during collection, and apply that file's default."""
+        """Give up an ``--etcd-NAME`` option if a conftest.py file defines the same option during test collection.
+
+        The option then gets the default value from that conftest.py file.
+        """
         for name in list(self._short_names):
             if self._config is not None and (option := self._option_of_project(name)) is not None:
                 self._short_names.remove(name)
