@@ -11,7 +11,7 @@ from typing import TypeVar
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .change_files import decode_file
-from .checked_json import CHECKSUM, decode_json
+from .checksummed_json import CHECKSUM, decode_json
 from .errors import ArchiveFileMissing, CorruptArchive
 from .file_names import BaseSnapshot, ChangeFile
 from .manifest import MANIFEST, Manifest, decode_manifest

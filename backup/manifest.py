@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from .checked_json import decode_json, encode_json
+from .checksummed_json import decode_json, encode_json
 from .errors import CorruptArchive
 
 MANIFEST = "manifest.json"

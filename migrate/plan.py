@@ -21,7 +21,7 @@ from pyetcd.remote_cluster.first_contact import choose_endpoint, connect, probe_
 from . import source_checks as checks
 from .errors import MigrateError
 from .findings import BLOCKER, OK, WARNING, Finding, PlanResult
-from .machine_checks import check_disk, check_ports, check_quota
+from .host_checks import check_disk, check_ports, check_quota
 from .source_usage import SourceUsage, fence_effect, observe_usage
 from .v2_usage import check_v2
 

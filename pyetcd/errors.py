@@ -284,7 +284,7 @@ class RoleNotGranted(StateConflict):
 
 
 class PermissionNotGranted(StateConflict):
-    """The role has no permission for exactly this key range."""
+    """A permission cannot be revoked, because none of the role's permissions has exactly this key range."""
 
 
 # -- the server is unavailable ----------------------------------------------------------------------------------

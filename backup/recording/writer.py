@@ -7,7 +7,7 @@ from threading import Lock
 
 from ..archive import LATEST
 from ..change_files import encode
-from ..checked_json import encode_json
+from ..checksummed_json import encode_json
 from ..file_names import ChangeFile
 from ..storage.storage import Storage
 from ..timeline import IdleMarker

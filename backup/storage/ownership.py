@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
-from ..checked_json import decode_json, encode_json
+from ..checksummed_json import decode_json, encode_json
 from ..errors import ArchiveFileMissing, ArchiveMismatch, CorruptArchive, EncryptionKeyError
 from ..file_names import parse_name
 from .cipher import Cipher

@@ -15,7 +15,7 @@ from pyetcd.remote_cluster.versions import parse_version
 
 from ..errors import MigrateError
 from ..findings import BLOCKER, OK, WARNING, Finding
-from ..machine_checks import DEFAULT_QUOTA, free_space
+from ..host_checks import DEFAULT_QUOTA, free_space
 from ..ui.formatting import size
 from .cluster_view import ClusterView, MemberAddress, MemberPair, MemberView
 from .command_line import oldest_release

@@ -39,7 +39,7 @@ def test_closed_watch_can_be_entered_again_and_yields_no_new_changes(server: Etc
         assert list(again) == []
 
 
-def test_async_mapping_can_be_nested_and_async_watch_can_be_entered_again(server: Etcd) -> None:
+def test_async_mapping_supports_nested_with_blocks_and_async_watch_supports_repeated_with_blocks(server: Etcd) -> None:
     async def scenario() -> None:
         async with server.async_client() as client, client.mapping("app/") as config:
             async with config, client.watch("app/") as changes:

@@ -15,7 +15,7 @@ def test_variables_are_expanded() -> None:
     assert expand('lease: $l key: "a/${l:x}" name: "$l"', {"l": 255}) == 'lease: 255 key: "a/ff" name: "$l"'
 
 
-def test_negative_numbers_in_hexadecimal_are_unsigned() -> None:
+def test_negative_numbers_are_formatted_as_twos_complement_hex() -> None:
     assert expand('"${l:x}"', {"l": -1}) == '"ffffffffffffffff"'
 
 

@@ -80,7 +80,9 @@ def test_unexpected_error_while_reading_the_source_revision_is_passed_to_the_cal
         raise ValueError("nobody foresaw this")
 
     answers: list[tuple[int, str]] = []
-    Forward(cast(ClusterClient, SimpleNamespace(revision=fail, has_quorum=True))).latest(lambda *answer: answers.append(answer))
+    Forward(cast(ClusterClient, SimpleNamespace(revision=fail, has_quorum=True))).latest(
+        lambda *answer: answers.append(answer)
+    )
     assert until(lambda: answers == [(0, "nobody foresaw this")])
 
 

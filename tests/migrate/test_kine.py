@@ -135,7 +135,9 @@ def test_restarted_mirror_catches_up_with_kine_and_cutover_runs_the_write_blocki
         mirror.kill()
 
 
-def test_writes_that_the_mirror_forwards_to_kine_continue_after_the_cutover(kine: Kine, tmp_path: Path) -> None:
+def test_clients_can_write_through_the_mirror_before_and_after_the_cutover_from_kine(
+    kine: Kine, tmp_path: Path
+) -> None:
     mirror = Mirror([kine.endpoint], tmp_path / "mirror", "--forward-writes")
     try:
         mirror.start()

@@ -95,7 +95,9 @@ Interval = tuple[bytes, bytes | None]  # [start, end), or only the key start if 
 def changed_keys(ops: Sequence[rpc.RequestOp]) -> tuple[set[bytes], list[Interval]]:
     """Return the keys that ``ops`` and their nested transactions put, and the intervals they delete.
 
-    Raises DuplicateKey. Two quirks match etcd. Nested transactions are visited in order, so a delete in a nested
+    Raises DuplicateKey if a key is put twice, or is both put and deleted.
+
+    The check reproduces two quirks of etcd. Nested transactions are visited in order, so a delete in a nested
     transaction conflicts only with the puts of later sibling transactions. A delete of all keys from a given key onward
     counts as the literal interval [key, "\\0"), which overlaps nothing.
     """

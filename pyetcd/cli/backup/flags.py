@@ -228,12 +228,12 @@ def _add_history(group: CommandParser) -> None:
 def _add_check(group: CommandParser) -> None:
     parser = group.add_command(
         "check",
-        "Verify an archive or snapshot file by restoring it",
+        "Verify an archive or snapshot file with an in-memory restore",
         """Read every file of an archive, restore several revisions in memory, and compare their hashes with the hashes
         that the cluster reported. You can also pass a snapshot file as ARCHIVE.
 
         If the backup is intact, the last line of output is the word "whole". The exit status is 1 if a file is corrupt
-        or missing, or if the latest revision cannot be restored. Other gaps in the history do not fail the check.""",
+        or missing, or if the latest revision cannot be restored. A gap in the older history is not a failure.""",
         """
         pyetcd backup check etcd-backup
         pyetcd backup check snapshot.db --kube-apiserver ./kube-apiserver

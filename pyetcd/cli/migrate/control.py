@@ -99,7 +99,7 @@ def _forced_cutover(given: argparse.Namespace, data_dir: Path) -> int:
 
     This function works whether or not the migration process is running.
     """
-    from pyetcd.cli.migrate.stopped_mirror import promote_stopped_mirror
+    from pyetcd.cli.migrate.offline_cutover import promote_stopped_mirror
 
     def announce(plan: dict[str, Any]) -> None:
         if not given.json:

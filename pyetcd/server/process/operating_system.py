@@ -36,9 +36,10 @@ def lock_memory() -> None:
     """Prevent the member's memory from being swapped out (--memory-mlock).
 
     etcd locks the memory map of its database. pyetcd keeps the latest values on its heap, so it locks all of its
-    current memory. Future allocations are also locked, unless a limit could make an allocation fail during a write.
+    current memory. Future allocations are locked only if RLIMIT_MEMLOCK does not restrict the process, because an
+    allocation could otherwise fail during a write.
 
-    Raises OSError unless the process has CAP_IPC_LOCK or a high enough limit.
+    Raises OSError if the process lacks CAP_IPC_LOCK and RLIMIT_MEMLOCK is too low.
     """
     import ctypes
 

@@ -101,7 +101,7 @@ def test_manifest_has_no_server_assigned_fields_and_keeps_only_the_status_of_cus
     assert to_manifest(objects["w"])["status"] == {"size": 1}
 
 
-def test_recovery_skips_finished_jobs_and_pods_that_belong_to_a_workload():
+def test_recovery_skips_workload_owned_pods_and_finished_jobs():
     status = {"conditions": [{"type": "Complete", "status": "True"}]}
     objects = select(ObjectQuery("shop"), more={"jobs/shop/j": as_json("batch/v1", "Job", "j", "shop", status=status)})
     assert [name for name, each in objects.items() if skip_reason(each, {})] == ["web-1-a", "j"]

@@ -108,7 +108,7 @@ def test_inactive_writer_loses_the_lock_and_cannot_release_it_afterward(
     second.hold()
 
 
-def test_lock_is_acquired_without_waiting_if_released_or_held_by_the_same_writer(objects: Objects) -> None:
+def test_writer_immediately_acquires_a_free_lock_or_its_own_lock(objects: Objects) -> None:
     waits = list[str]()
     acquired(objects, "first").release()
     for _ in range(2):

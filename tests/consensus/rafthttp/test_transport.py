@@ -346,7 +346,7 @@ def test_exception_in_a_message_handler_closes_only_its_connection(run: Run) -> 
     run(main())
 
 
-def test_a_snapshot_for_an_unknown_or_absent_member_fails(run: Run) -> None:
+def test_sending_a_snapshot_to_an_unknown_or_unreachable_member_fails(run: Run) -> None:
     async def blocks() -> AsyncIterator[bytes]:
         yield b"x"
 
