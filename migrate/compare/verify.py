@@ -191,13 +191,23 @@ class Verification:
         local = (mirrored.enabled, mirrored.revision)
         equal = remote == local == NO_USERS and not (mirrored.users or mirrored.roles)
         if not equal:
-            fresh = self.users.reread()
+            try:
+                fresh = self.users.reread()
+            except OSError as error:
+                if remote != local:
+                    raise
+                reason = f"only the auth revisions were compared, because a snapshot could not be saved: {error}"
+                return _users_result(True, local, local, len(mirrored.users)) | {"reason": reason}
             remote = (fresh.enabled, fresh.revision)
             if remote != local:  # the users have changed since they were last replicated
                 self.users.replace(fresh)
                 mirrored, local = self.member.auth(), remote
             equal = comparable(fresh) == comparable(mirrored)
-        return {"equal": equal, "source": list(remote or local), "mirror": list(local), "users": len(mirrored.users)}
+        return _users_result(equal, remote or local, local, len(mirrored.users))
+
+
+def _users_result(equal: bool, source: tuple[bool, int], mirror: tuple[bool, int], users: int) -> dict[str, Any]:
+    return {"equal": equal, "source": list(source), "mirror": list(mirror), "users": users}
 
 
 def _summary(outcome: dict[str, Any]) -> dict[str, Any]:
