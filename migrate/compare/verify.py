@@ -196,7 +196,7 @@ class Verification:
             except OSError as error:
                 if remote != local:
                     raise
-                reason = f"only the auth revisions were compared, because a snapshot could not be saved: {error}"
+                reason = f"a snapshot of the source could not be saved ({error}), but the auth revisions are equal"
                 return _users_result(True, local, local, len(mirrored.users)) | {"reason": reason}
             remote = (fresh.enabled, fresh.revision)
             if remote != local:  # the users have changed since they were last replicated
