@@ -77,10 +77,15 @@ def test_leader_metrics_count_leases_and_late_heartbeats_and_watches_survive_lea
         assert stream(endpoint, "Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest(ID=1))[0] == OK
         assert [metric(cluster, name, "etcd_debugging_lease_renewed_total") for name in (leader, follower)] == [1, 0]
 
-        os.kill(cluster.members[leader].pid, signal.SIGSTOP)
-        time.sleep(0.3)  # more than two heartbeat intervals
-        os.kill(cluster.members[leader].pid, signal.SIGCONT)
-        eventually(lambda: has_logged(cluster, leader, "warn", LATE_HEARTBEAT))
+        def pause_and_check() -> bool:
+            """A new leader reports a late heartbeat only after it has sent an earlier one, so repeat the pause."""
+            os.kill(cluster.members[leader].pid, signal.SIGSTOP)
+            time.sleep(0.3)  # more than two heartbeat intervals
+            os.kill(cluster.members[leader].pid, signal.SIGCONT)
+            time.sleep(0.3)
+            return has_logged(cluster, leader, "warn", LATE_HEARTBEAT)
+
+        eventually(pause_and_check)
         eventually(lambda: metric(cluster, leader, "etcd_server_heartbeat_send_failures_total") > 0)
 
         with grpc.insecure_channel(endpoint) as channel:
