@@ -101,14 +101,14 @@ ENGINE := $(if $(RUST),$(VENV)/.engine)
 .DELETE_ON_ERROR:
 
 serve: $(VENV)/.installed
-	@$(BIN)/python -m tools.serve $(ARGS)
+	@$(BIN)/python -m tools.run_server $(ARGS)
 
 cluster: $(VENV)/.installed $(ENGINE)
-	@$(BIN)/python -m tools.cluster $(ARGS)
+	@$(BIN)/python -m tools.run_cluster $(ARGS)
 
 .PHONY: compiled
 compiled: $(VENV)/.installed $(ENGINE)
-	@$(BIN)/python -m tools.compiled
+	@$(BIN)/python -m tools.build_mypyc
 
 # The tests always write bytecode, because compiling them would cost each worker 7 s of CPU.
 RUN_TESTS := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest
@@ -148,11 +148,11 @@ check: $(VENV)/.installed-dev
 	$(BIN)/python protos/generate.py --check
 	$(BIN)/python -m pytest -p no:cacheprovider \
 	  tests/repository/test_architecture.py tests/repository/test_tracked_files.py tests/repository/test_citations.py
-	$(BIN)/python -m tools.long_files
+	$(BIN)/python -m tools.list_long_files
 
 .PHONY: oldest
 oldest: $(VENV)/.installed $(ENGINE)
-	$(BIN)/python -m tools.oldest $(PYTEST)
+	$(BIN)/python -m tools.check_oldest_dependencies $(PYTEST)
 
 .PHONY: docs
 docs: $(VENV)/.installed-docs

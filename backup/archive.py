@@ -15,9 +15,9 @@ from .checksummed_json import CHECKSUM, decode_json
 from .errors import ArchiveFileMissing, CorruptArchive
 from .file_names import BaseSnapshot, ChangeFile
 from .manifest import MANIFEST, Manifest, decode_manifest
-from .storage.ownership import require_metadata
+from .restorable_ranges import IdleMarker, Timeline
+from .storage.cluster_ownership import require_metadata
 from .storage.storage import Storage
-from .timeline import IdleMarker, Timeline
 
 T = TypeVar("T")
 LATEST = "latest.json"

@@ -21,7 +21,7 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from .times import format_file_time, parse_file_time
+from .time_format import format_file_time, parse_file_time
 
 _STAMP = r"(\d{8}T\d{6}\.\d{3}Z)"
 _BASE = re.compile(rf"base_(\d+)_(\d+)_(\d+)_(\d+)_{_STAMP}\.db")

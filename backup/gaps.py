@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from .file_names import ChangeFile
-from .timeline import RestorableRange, Timeline
+from .restorable_ranges import RestorableRange, Timeline
 
 
 class GapKind(StrEnum):

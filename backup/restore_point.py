@@ -13,9 +13,9 @@ from .archive import Archive
 from .change_files import Change, iter_changes
 from .errors import CorruptArchive
 from .manifest import MANIFEST
+from .restorable_ranges import RestorePlan
+from .time_format import format_time
 from .time_to_revision import ResolvedRevision
-from .timeline import RestorePlan
-from .times import format_time
 
 
 @dataclass

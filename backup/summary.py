@@ -6,8 +6,8 @@ from typing import Any
 
 from .archive import Archive
 from .gaps import Gap, find_gaps
-from .timeline import RestorableRange
-from .times import format_time, format_utc_time, next_second
+from .restorable_ranges import RestorableRange
+from .time_format import format_time, format_utc_time, next_second
 
 
 def as_dict(archive: Archive) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from zoneinfo import ZoneInfo
 
 from .errors import BackupError
-from .times import parse_duration
+from .time_format import parse_duration
 
 LAST_MILLISECOND = 253_402_128_000_000
 """A time shortly before the year 10000. Later times cannot be formatted."""

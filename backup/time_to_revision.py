@@ -20,7 +20,7 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 from .archive import Archive
 from .errors import NotRestorable
 from .file_names import ChangeFile
-from .times import format_time, next_second
+from .time_format import format_time, next_second
 
 MAX_ARRIVAL_DELAY_MILLISECONDS = 10_000
 """The maximum time between a mark and an arrival for which the arrival time is trusted."""

@@ -15,13 +15,13 @@ from pathlib import Path
 
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
-from pyetcd.launch.command import words_of
 from pyetcd.launch.proxies import exceptions
 from pyetcd.launch.python_command import python_module
+from pyetcd.launch.split_command import words_of
 
-from .model import NotRun
 from .record import command as record
-from .recordings import flags as recording_flags
+from .result_types import NotRun
+from .traffic_analysis import cli_options as recording_flags
 
 CANNOT_TEST = 2
 BUILT_ETCD = Path(__file__).resolve().parent.parent / ".peers" / "bin" / "etcd"
@@ -118,10 +118,10 @@ def _add_selection(parser: argparse.ArgumentParser) -> None:
 def _run(arguments: argparse.Namespace) -> int:
     from rich.console import Console
 
-    from .client_list import select
+    from .client_discovery import select
     from .report import Report, show, write_html, write_json
     from .runner import Commands, run_client
-    from .server import read_version
+    from .server_launcher import read_version
 
     os.environ.update(exceptions(os.environ))  # The clients inherit these proxy exceptions.
     clients = select(arguments.only, arguments.skip, fast=arguments.fast)
@@ -145,7 +145,7 @@ def _run(arguments: argparse.Namespace) -> int:
 
 
 def _list(arguments: argparse.Namespace) -> int:
-    from .client_list import select
+    from .client_discovery import select
 
     for client in select(arguments.only, arguments.skip, fast=arguments.fast):
         print(f"{client.name:16} {client.title}: {', '.join(client.features)}")
@@ -153,7 +153,7 @@ def _list(arguments: argparse.Namespace) -> int:
 
 
 def _report(arguments: argparse.Namespace) -> int:
-    from .usage.command import run
+    from .usage_report.command import run
 
     return run(arguments)
 

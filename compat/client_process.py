@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO
 
-from .model import Line, NotRun, Target, Transcript
+from .result_types import Line, NotRun, Target, Transcript
 
 LINE = re.compile(r"([a-z][a-z0-9-]*): (.*)")
 CANNOT_RUN = 77

@@ -14,7 +14,7 @@ from typing import Any
 
 from pyetcd.launch.python_command import python_module
 
-from .model import NotRun
+from .result_types import NotRun
 
 Settings = Mapping[str, Any]
 BUILD_SECONDS = 3600

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from pyetcd.launch.program import NotReady
 
-from .model import Cell, Client, NotRun, Row, Transcript, compare_transcripts
-from .server import running
+from .result_types import Cell, Client, NotRun, Row, Transcript, compare_transcripts
+from .server_launcher import running
 
 
 @dataclass(frozen=True)

@@ -26,7 +26,7 @@ def main(argv: Sequence[str]) -> int:
     arguments = build_parser().parse_args(list(argv), argparse.Namespace(words=list(argv)))
     with suppress(ValueError):  # Only the main thread can install signal handlers.
         _treat_signals_as_interrupts()
-    from .commands import BadCertificate, CaseError
+    from .run_and_record import BadCertificate, CaseError
     from .wire.endpoint_info import CannotTest
 
     handler: Callable[[argparse.Namespace], int] = arguments.handler
@@ -435,9 +435,9 @@ def _add_connection_options(parser: argparse.ArgumentParser) -> None:
 
 def _command(name: str) -> Callable[[argparse.Namespace], int]:
     """Import and return the function of a subcommand. The late import keeps grpcio out of ``--help``."""
-    from . import commands
+    from . import run_and_record
 
-    handler: Callable[[argparse.Namespace], int] = getattr(commands, name)
+    handler: Callable[[argparse.Namespace], int] = getattr(run_and_record, name)
     return handler
 
 

@@ -23,26 +23,26 @@ from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.supervised_thread import Supervised, until_done
 
 from .compare.verify import Verification
-from .component_names import FENCE
 from .copy.auth import AuthReader
-from .copy.preparation import Preparation
+from .copy.prepare_data_dir import Preparation
 from .copy.repeat_copy import Recopy
-from .cutover.active_fence import ActiveFence
 from .cutover.coordinator import MAX_LAG, CutoverCoordinator
 from .cutover.fence_recovery import UNFENCE_TIMEOUT_SECONDS, leftover_fence_message
+from .cutover.fence_removal import ActiveFence
 from .cutover.operation_lock import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.options import CutoverOptions
-from .cutover.primary_lease import RENEW_SECONDS
+from .cutover.primary_detection import RENEW_SECONDS
 from .errors import MigrateError
 from .follow.compaction import follow_compaction
-from .follow.follower import Follower
 from .follow.leases import Leases
+from .follow.source_replicator import Follower
 from .follow.users import Users
 from .follow.write_forwarding import Forward
 from .journal import Journal
 from .mirror_interface import Builder, FencedMember
 from .options import Options
-from .replication import Replication
+from .replication_direction import Replication
+from .stall_labels import FENCE
 from .states import PRIMARY_STATES, State
 
 LEASE_SECONDS = 5.0

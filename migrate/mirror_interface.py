@@ -1,7 +1,7 @@
 """The interfaces through which a migration controls the pyetcd member that mirrors the source cluster.
 
-The server's implementation (pyetcd/server/mirror/control.py) does not import this module. mypy still checks the
-implementation against these protocols, because the command-line code passes the implementation to the migration. An
+The server's implementation (pyetcd/server/mirror/migration_interface.py) does not import this module. mypy still checks
+the implementation against these protocols, because the command-line code passes the implementation to the migration. An
 export runs without a member, and implements only ``Replica`` and ``ReplicationSource``.
 """
 

@@ -9,12 +9,12 @@ import shutil
 import time
 from typing import Any
 
-from pyetcd.remote_cluster.initial_endpoint import connect
+from pyetcd.remote_cluster.endpoint_selection import connect
 
 from .errors import MigrateError
 from .journal import Journal
 from .migration import Migration
-from .replication import Replication
+from .replication_direction import Replication
 from .states import State
 from .status import summarize_data
 

@@ -16,14 +16,14 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.auth import is_auth_enabled
 from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.endpoint_selection import choose_endpoint, connect, probe_endpoints
 from pyetcd.remote_cluster.error_tracker import describe_error
-from pyetcd.remote_cluster.initial_endpoint import choose_endpoint, connect, probe_endpoints
 
 from . import source_checks as checks
 from .errors import MigrateError
 from .findings import BLOCKER, OK, WARNING, Finding, PlanResult
 from .host_checks import check_disk, check_ports, check_quota
-from .source_usage import SourceUsage, fence_effect, observe_usage
+from .source_clients import SourceUsage, fence_effect, observe_usage
 from .v2_usage import check_v2
 
 TIMEOUT_SECONDS = 5.0  # short, because a user is waiting for the plan

@@ -1,9 +1,9 @@
 """Compile protos/etcd/*.proto into pyetcd/pb, with a private descriptor pool.
 
 Other packages (etcd3, aetcd and grpcio-health) register files named ``rpc.proto`` or packages named ``etcdserverpb`` in
-protobuf's default pool. The generated modules use ``pyetcd.pb.pool.POOL`` instead, so that those packages can be
-imported in the same process. The check of the runtime version is removed, so that the modules load in every protobuf
-version that pyproject.toml allows. ``make oldest`` tests the oldest of those versions.
+protobuf's default pool. The generated modules use ``pyetcd.pb.descriptor_pool.POOL`` instead, so that those packages
+can be imported in the same process. The check of the runtime version is removed, so that the modules load in every
+protobuf version that pyproject.toml allows. ``make oldest`` tests the oldest of those versions.
 
 usage: python protos/generate.py [--check]
 
@@ -47,7 +47,7 @@ def adapt(text: str, *, stub: bool) -> str:
     text = re.sub(
         r"^_builder\.BuildTopDescriptorsAndMessages.*", "define_types(DESCRIPTOR, _globals)", text, flags=re.M
     )
-    text = re.sub(r"^from .* as _descriptor_pool$", "from .pool import POOL, define_types", text, flags=re.M)
+    text = re.sub(r"^from .* as _descriptor_pool$", "from .descriptor_pool import POOL, define_types", text, flags=re.M)
     return text.replace("_descriptor_pool.Default()", "POOL")
 
 

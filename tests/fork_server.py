@@ -18,7 +18,7 @@ from typing import Any
 MODULES = (
     "uvloop", "pyetcd.cli.serve", "pyetcd.operations.config.load", "pyetcd.server.process.serve",
     "pyetcd.consensus.raft.cluster_engine", "pyetcd.server.peers.peers",
-    "pyetcd.cli.migrate.command", "pyetcd.cli.migrate.control", "pyetcd.cli.migrate.start",
+    "pyetcd.cli.migrate.command", "pyetcd.cli.migrate.control_commands", "pyetcd.cli.migrate.start",
 )  # fmt: skip
 MAX_REQUEST_BYTES = 100_000
 """The maximum size of a request, in bytes. Linux accepts twice as much in one datagram."""

@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from pyetcd.cli.git_commit import find_commit
+from pyetcd.cli.build_info import find_commit
 
 ROOT = Path(__file__).resolve().parent.parent
 NOT_SOURCE = ("build", "dist", "target", "*.egg-info", "__pycache__", "*.etcd")

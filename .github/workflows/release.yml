@@ -93,7 +93,7 @@ jobs:
           docker build --build-arg PYETCD_COMPILED=1 --build-arg PYETCD_COMMIT="$GITHUB_SHA" --target etcd --tag pyetcd-etcd .
       - name: Test the images
         run: |
-          docker run --rm --volume "$PWD/tools:/tools:ro" --entrypoint python pyetcd -P /tools/installed.py client judge migration
+          docker run --rm --volume "$PWD/tools:/tools:ro" --entrypoint python pyetcd -P /tools/smoke_test.py client judge migration
           docker run --rm pyetcd-etcd sh -ec 'etcd --version; etcdctl version; etcdutl version'
       - name: Push the images
         env:

@@ -11,9 +11,9 @@ from ..archive import LATEST, Archive
 from ..file_names import BaseSnapshot, ChangeFile, parse_name
 from ..key_index import INDEX_PREFIX
 from ..manifest import MANIFEST, Manifest, RevisionSpan, SourcePosition, union
-from ..storage.ownership import require_metadata
+from ..restorable_ranges import Timeline
+from ..storage.cluster_ownership import require_metadata
 from ..storage.storage import Storage
-from ..timeline import Timeline
 
 SAVE_SECONDS = 30.0
 """The interval at which the manifest is saved if only its revisions and change files have changed."""

@@ -13,7 +13,7 @@ from threading import Event
 from pyetcd.remote_cluster.change_stream import WatchCompacted
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
-from .. import times
+from .. import time_format
 from ..archive import Archive
 from ..errors import CorruptArchive
 from ..file_names import ChangeFile
@@ -22,11 +22,11 @@ from ..manifest import SourcePosition
 from ..storage.storage import Storage
 from ..time_to_revision import RevisionTimestamp
 from .buffer import FULL_BYTES, ChangeBuffer
-from .clock import RecordingClock
 from .cluster_id_guard import PinnedClient
 from .manifest_updater import ManifestUpdater
 from .resume import repair_end, resume_point
-from .session import Session, SessionContext, SnapshotInfo
+from .timestamp_clock import RecordingClock
+from .watch_session import Session, SessionContext, SnapshotInfo
 from .writer import Writer
 
 WRITE_SECONDS = 1.0
@@ -100,7 +100,9 @@ class Recorder:
         buffer, base = resumed
         if not self.clock.continue_from(buffer.opening.moment):
             session = self._new_history(buffer.history + 1)
-            self.report_gap(f"{CAUSES[GapKind.CLOCK]}. The archive ends at {times.format_time(buffer.opening.moment)}")
+            self.report_gap(
+                f"{CAUSES[GapKind.CLOCK]}. The archive ends at {time_format.format_time(buffer.opening.moment)}"
+            )
             return session
         return Session(self._context, buffer, base, timeline.manifest.source)
 
@@ -143,7 +145,7 @@ class Recorder:
     def _report_late(self, changes: ChangeFile) -> None:
         if changes.since != self._late_since:  # a long backlog spans several files
             self._late_since = changes.since
-            since = times.format_time(changes.since)
+            since = time_format.format_time(changes.since)
             self.report_gap(
                 f"the backup received the changes since {since} with a delay, so their times are unknown. "
                 "To restore this period, use --revision instead of --at"
@@ -152,7 +154,7 @@ class Recorder:
     def _report_jump(self, milliseconds: int) -> None:
         self.errors.record(
             f"the system clock jumped {'forward' if milliseconds > 0 else 'back'} by "
-            f"{times.format_duration(abs(milliseconds))}",
+            f"{time_format.format_duration(abs(milliseconds))}",
             "the backup continues to timestamp changes as if the clock had not jumped. If the clock stays at "
             "the new time, the backup adopts that time and starts a new timeline in the archive",
         )

@@ -12,9 +12,9 @@ from ..archive import Archive
 from ..errors import ArchiveFileMissing, ArchiveMismatch, CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
 from ..gaps import GapKind, find_gaps
+from ..restorable_ranges import Timeline
 from ..storage.spool import Spool
 from ..storage.storage import Storage
-from ..timeline import Timeline
 from .recorder import Recorder
 
 DIRECTORY_SECONDS, BUCKET_SECONDS = (3.0, 10.0), (10.0, 6 * 3600.0)

@@ -18,8 +18,8 @@ from tempfile import TemporaryDirectory
 from ..archive import Archive
 from ..errors import CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
+from ..restorable_ranges import RestorePlan, Timeline
 from ..storage.storage import Storage
-from ..timeline import RestorePlan, Timeline
 from .manifest_updater import ManifestUpdater, is_expired
 
 MakeBase = Callable[[BaseSnapshot, Path], int]

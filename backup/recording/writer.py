@@ -9,8 +9,8 @@ from ..archive import LATEST
 from ..change_files import encode
 from ..checksummed_json import encode_json
 from ..file_names import ChangeFile
+from ..restorable_ranges import IdleMarker
 from ..storage.storage import Storage
-from ..timeline import IdleMarker
 from .buffer import ChangeBuffer
 
 

@@ -12,8 +12,8 @@ from pathlib import Path
 from pyetcd.errors import naming
 
 from .cipher import Cipher
+from .cluster_ownership import METADATA_FILE, create_cipher, require_metadata
 from .directory import DirectoryStorage
-from .ownership import METADATA_FILE, create_cipher, require_metadata
 from .storage import Storage, StorageWrapper
 from .temp_snapshots import temporary_copy
 

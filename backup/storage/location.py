@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
 from ..errors import BackupError
+from .cluster_ownership import check_archive_matches, lock_archive
 from .directory import DirectoryStorage
 from .encrypted import with_decryption
-from .ownership import check_archive_matches, lock_archive
 from .spool import Spool
 from .spool_directory import SpoolDirectory, default_spool
 from .storage import Storage

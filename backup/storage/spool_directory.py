@@ -12,8 +12,8 @@ from pathlib import Path
 
 from ..errors import ArchiveFileMissing, ArchiveMismatch, CorruptArchive
 from ..file_names import parse_name
+from .cluster_ownership import ArchiveMetadata, find_unrelated_file
 from .directory import DirectoryStorage
-from .ownership import ArchiveMetadata, find_unrelated_file
 
 RECORD = "spool.json"
 

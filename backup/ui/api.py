@@ -15,8 +15,8 @@ from typing import Any, TypeVar
 from ..errors import ArchiveFileMissing, BackupError
 from ..gaps import Gap
 from ..key_index import KeySelector
+from ..time_format import now
 from ..time_parser import find_zone, parse_time
-from ..times import now
 from ..value_format import changed_lines, cut, format_key, format_value, is_secret
 from .histogram import count_revisions
 from .key_history import ChangeFinder, QueryTimeout, Version

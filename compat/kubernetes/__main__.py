@@ -11,12 +11,12 @@ import sys
 from dataclasses import asdict
 from pathlib import Path
 
-from pyetcd.launch.command import words_of
+from pyetcd.launch.split_command import words_of
 
-from ..client_directory import DirectoryClient
-from ..model import Row, Verdict
+from ..client_config import DirectoryClient
+from ..result_types import Row, Verdict
 from ..runner import Commands, run_client
-from ..server import read_version
+from ..server_launcher import read_version
 from . import build, report
 
 HERE = Path(__file__).parent

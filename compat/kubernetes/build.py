@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ..environment import cache
-from ..model import NotRun
+from ..result_types import NotRun
 
 MODULE = Path(__file__).with_name("go")
 PROGRAMS = ("kube-apiserver", "kube-controller-manager", "kubectl")

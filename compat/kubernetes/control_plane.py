@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pyetcd.launch.kube_apiserver import KubeAPIServer
 
-from .api import Api
+from .api_client import Api
 from .processes import Process, wait_until
 
 EVENT_SECONDS = 20

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from pyetcd.launch.command import words_of
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.ports import free_port
+from pyetcd.launch.split_command import words_of
 
 from .processes import Process, ScenarioFailed, wait_until
 

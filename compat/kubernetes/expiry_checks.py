@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import urllib.request
 
-from .api import Api, Json
+from .api_client import Api, Json
 from .control_plane import COMPACTION_SECONDS, EVENT_SECONDS
 from .processes import wait_until
 from .scenario_context import Run, run_concurrently

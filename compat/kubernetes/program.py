@@ -15,8 +15,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from ..model import NotRun
-from . import build, expiry_checks, failures, read_checks, write_checks
+from ..result_types import NotRun
+from . import build, expiry_checks, read_checks, restart_checks, write_checks
 from .control_plane import ControlPlane
 from .error_log import ErrorLogReader
 from .etcd_backend import Store
@@ -55,15 +55,15 @@ def script(run: Run) -> None:
     started_at = time.monotonic()
     run.measure("API server ready s", run.plane.start())
     log = ErrorLogReader(run.plane.server.log)
-    prober = failures.Prober(run.api)
+    prober = restart_checks.Prober(run.api)
     _steps_without_faults(run)
     run.measure("/readyz ok %", prober.stop())
     _print_errors(run, log, "errors-logged")
     run.measure("store CPU s", run.store.cpu_seconds())
     run.measure("API server CPU s", run.plane.server.cpu_seconds())
-    failures.server_restart(run)
+    restart_checks.server_restart(run)
     _print_errors(run, log, "errors-logged-restart")
-    failures.store_killed(run)
+    restart_checks.store_killed(run)
     run.measure("kinds of error lines around kill -9", len(log.kinds()))
     read_checks.inventory(run)
     read_checks.watch_list(run)

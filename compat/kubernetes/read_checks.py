@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable
 
-from .api import MERGE_PATCH, Api, Json
+from .api_client import MERGE_PATCH, Api, Json
 from .processes import wait_until
 from .scenario_context import Run, run_concurrently
 from .write_checks import NAMESPACES, WIDGET_PATH, config_map, config_maps, revision

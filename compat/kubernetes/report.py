@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ..model import Cell, Row, Verdict
+from ..result_types import Cell, Row, Verdict
 
 STORAGE = "kubernetes_storage"
 HIGHER_IS_BETTER = ("/s", "%")

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TypeVar
 
-from .api import Api
+from .api_client import Api
 from .control_plane import ControlPlane
 from .etcd_backend import Store
 

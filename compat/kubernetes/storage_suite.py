@@ -12,7 +12,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 
-from ..model import NotRun
+from ..result_types import NotRun
 from . import build
 
 CANNOT_RUN = 77

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from .api import APPLY_PATCH, MERGE_PATCH, Json
+from .api_client import APPLY_PATCH, MERGE_PATCH, Json
 from .processes import wait_until
 from .scenario_context import Run, run_concurrently
 

@@ -17,17 +17,17 @@ from pyetcd.remote_cluster.auth import HASH_KV, AuthPoller
 from pyetcd.remote_cluster.change_stream import ChangeStream, WatchCompacted
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.compaction import compact_revision, is_revision_compacted
+from pyetcd.remote_cluster.endpoint_selection import connect, probe_endpoints
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError, TimelineChanged, WrongCluster
-from pyetcd.remote_cluster.initial_endpoint import connect, probe_endpoints
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
-from pyetcd.remote_cluster.progress import Progress
+from pyetcd.remote_cluster.operation_progress import Progress
 from pyetcd.remote_cluster.snapshot import stream_snapshot
 from pyetcd.remote_cluster.supervised_thread import Supervised
-from pyetcd.traffic.block_encoder import ChangeLog
-from pyetcd.traffic.writer import RecordingWriter
+from pyetcd.traffic_recording.block_encoder import ChangeLog
+from pyetcd.traffic_recording.writer import RecordingWriter
 
-from .messages import Warnings
+from .console_output import Warnings
 
 CONNECT_SECONDS = 5.0
 POLL_SECONDS = 1.0

@@ -10,10 +10,10 @@ import argparse
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
 from pyetcd.go_compat.flag_values import parse_duration
-from pyetcd.remote_cluster.access_flags import access_flags
-from pyetcd.traffic.limits import parse_size
+from pyetcd.remote_cluster.connection_flags import access_flags
+from pyetcd.traffic_recording.limit_options import parse_size
 
-from .messages import say
+from .console_output import say
 
 CANNOT_START = 2
 
@@ -107,9 +107,9 @@ def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Record until a signal arrives, and return the exit status."""
-    from pyetcd.encryption import KeyFileError
+    from pyetcd.encryption_keys import KeyFileError
     from pyetcd.remote_cluster.errors import SourceError
-    from pyetcd.traffic.records import RecordingError
+    from pyetcd.traffic_recording.records import RecordingError
 
     from .session import record
 

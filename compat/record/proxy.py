@@ -27,8 +27,8 @@ from twisted.internet.interfaces import IHalfCloseableProtocol
 from twisted.internet.protocol import Factory, Protocol
 from zope.interface import classImplements
 
-from .messages import Warnings
-from .routes import Route
+from .console_output import Warnings
+from .route_options import Route
 from .tls import Certificates, Handshake, Identity
 from .traffic_tap import CONNECTED, DISCONNECTED, FROM_CLIENT, FROM_MEMBER, Tap
 

@@ -19,12 +19,12 @@ import grpc
 from pyetcd.errors import sentence
 from pyetcd.remote_cluster.client import ClusterClient, details
 from pyetcd.remote_cluster.errors import SourceError
-from pyetcd.traffic.records import RecordingError
-from pyetcd.traffic.writer import RecordingWriter
+from pyetcd.traffic_recording.records import RecordingError
+from pyetcd.traffic_recording.writer import RecordingWriter
 
 from .cluster_observer import Observer
+from .console_output import Warnings
 from .decoding.connections import Decoder
-from .messages import Warnings
 from .settings import Settings
 
 FLUSH_SECONDS = 0.25

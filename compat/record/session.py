@@ -18,18 +18,18 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
-from pyetcd.encryption import read_key
+from pyetcd.encryption_keys import read_key
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.launch.python_command import python_module
-from pyetcd.remote_cluster.access_flags import access_from_args
-from pyetcd.traffic.records import RecordingError
+from pyetcd.remote_cluster.connection_flags import access_from_args
+from pyetcd.traffic_recording.records import RecordingError
 from pyetcd.transport.net.address import BACKLOG, bind, host_port
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.tls.settings import TLSInfo
 
-from .messages import Warnings, say
+from .console_output import Warnings, say
 from .proxy import Proxy
-from .routes import Route, parse_routes
+from .route_options import Route, parse_routes
 from .settings import Settings
 from .tls import Certificates
 from .traffic_tap import Tap

@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from pyetcd.remote_cluster.access import Access
+from pyetcd.remote_cluster.connection_settings import Access
 
 
 class Settings(NamedTuple):

@@ -13,19 +13,19 @@ from typing import Any, NamedTuple
 
 from cryptography import x509
 from pyetcd.grpc_client.credentials import BadCertificate, check_files
-from pyetcd.remote_cluster.access import Access
-from pyetcd.traffic.records import RecordingError
+from pyetcd.remote_cluster.connection_settings import Access
+from pyetcd.traffic_recording.records import RecordingError
 from pyetcd.transport.net.tls_transport import TLSTransport
 from pyetcd.transport.tls.client_certificate import read_certificate
-from pyetcd.transport.tls.client_checks import check_revoked
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts
 from pyetcd.transport.tls.files import TLSError, certificates, read_file
 from pyetcd.transport.tls.settings import TLSInfo
+from pyetcd.transport.tls.verify_client import check_revoked
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import Protocol
 
-from .messages import Warnings
+from .console_output import Warnings
 
 
 class Identity(NamedTuple):

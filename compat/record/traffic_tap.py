@@ -10,7 +10,7 @@ from contextlib import suppress
 from time import monotonic
 from typing import IO, Final
 
-from .messages import say
+from .console_output import say
 
 EVENT: Final = struct.Struct("<BQdI")
 """The kind, the connection's number, the time, and the size of the data that follows."""

@@ -8,24 +8,24 @@ import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 
-from pyetcd.conformance.report.files import write_reports
+from pyetcd.conformance.report.write_reports import write_reports
 from pyetcd.conformance.terminal import terminal
 from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.traffic.reader import Recording
+from pyetcd.traffic_recording.reader import Recording
 from rich.progress import track
 
-from ..model import NotRun
-from ..recordings.command import opened
-from ..recordings.report_tables import console_for
-from .candidate.cleanup_process import workspace
-from .candidate.connection import Candidate
-from .candidate.process import CandidateProcess, Snapshot, parse_command
-from .candidate_state import ReplayStopped
+from ..result_types import NotRun
+from ..traffic_analysis.open_recording import opened
+from ..traffic_analysis.report_tables import console_for
 from .comparison import shown_text
 from .plan.planner import Plan
 from .plan_runner import Player
+from .replay_state import ReplayStopped
 from .reports import ReplayReport, show, write_html, write_json, write_junit
+from .server_under_test.cleanup_process import workspace
+from .server_under_test.connection import Candidate
+from .server_under_test.process import CandidateProcess, Snapshot, parse_command
 from .verdict_counts import DIFFERENT, SAME, Results
 
 

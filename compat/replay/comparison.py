@@ -11,8 +11,8 @@ from pyetcd.conformance.case_format.case import Status
 from pyetcd.conformance.case_format.compare import Difference, field_differences, normalize_spaces
 from pyetcd.conformance.wire.client import to_status
 from pyetcd.grpc_client.response_parser import CODES, CallEnded
-from pyetcd.traffic.records import UnaryCall
-from pyetcd.traffic.redaction import REDACTED
+from pyetcd.traffic_recording.records import UnaryCall
+from pyetcd.traffic_recording.redaction import REDACTED
 
 OK = Status("OK", "")
 EXTRA_TTL = 100_000_000

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Sequence
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .candidate.connection import Candidate
 from .comparison import extended_ttl
 from .plan.timeline import Timeline
+from .server_under_test.connection import Candidate
 
 
 class Leases:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.traffic.records import NO_STATUS, UnaryCall
+from pyetcd.traffic_recording.records import NO_STATUS, UnaryCall
 
-from ..recordings.decoded_call import DecodedCall, operations
+from ..traffic_analysis.decoded_call import DecodedCall, operations
 
 CANCELED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE, DATA_LOSS = 1, 2, 4, 13, 14, 15
 NO_OUTCOME = {NO_STATUS, CANCELED, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE, DATA_LOSS}

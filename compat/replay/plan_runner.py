@@ -9,20 +9,20 @@ from collections.abc import Iterable
 
 from pyetcd.conformance.case_format.compare import Difference
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.traffic.records import FinalHash, UnaryCall
+from pyetcd.traffic_recording.records import FinalHash, UnaryCall
 
-from ..recordings.client_identity import ClientIdentity
-from ..recordings.decoded_call import DecodedCall
+from ..traffic_analysis.client_identity import ClientIdentity
+from ..traffic_analysis.decoded_call import DecodedCall
 from . import outcomes
-from .candidate.connection import Candidate
-from .candidate.process import Snapshot
-from .candidate_state import ReplayState, ReplayStopped
 from .leases import Leases
 from .plan.ordering import RACED_WITH_WRITE
 from .plan.planner import Plan
 from .plan.steps import Compaction, LeasesEnded, Phase, Place, Step
+from .recreate_revision import rebuild
+from .replay_state import ReplayState, ReplayStopped
 from .requests import RACED_WITH_LEASE, Requests
-from .revision_from_events import rebuild
+from .server_under_test.connection import Candidate
+from .server_under_test.process import Snapshot
 from .verdict_counts import Results
 from .watches import Watches
 

@@ -12,8 +12,8 @@ from pyetcd.conformance.report.junit import clean, document
 from pyetcd.conformance.terminal import pluralize
 from rich.console import Console
 
-from ..recordings.client_identity import ClientIdentity
-from ..recordings.report_tables import Section, html_parts, print_sections
+from ..traffic_analysis.client_identity import ClientIdentity
+from ..traffic_analysis.report_tables import Section, html_parts, print_sections
 from .verdict_counts import SAME, VERDICTS, Group, Results
 
 HEADLINES = ("No differences", "Differences found", "Incomplete replay")

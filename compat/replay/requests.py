@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.traffic.records import UnaryCall
+from pyetcd.traffic_recording.records import UnaryCall
 
-from ..recordings.decoded_call import DecodedCall
+from ..traffic_analysis.decoded_call import DecodedCall
 from . import outcomes
-from .candidate.connection import Candidate, Outcome, user_of
-from .candidate_state import AUTH_UNKNOWN, ReplayState
 from .comparison import extended_ttl, message_differences, normalize, recorded_status, status_differences
 from .leases import Leases
 from .plan.ordering import RACED_WITH_COMPACTION, RACED_WITH_WRITE, needed_compaction
 from .plan.steps import Undecided
 from .plan.timeline import Timeline
+from .replay_state import AUTH_UNKNOWN, ReplayState
+from .server_under_test.connection import Candidate, Outcome, user_of
 from .verdict_counts import Verdict
 
 RACED_WITH_LEASE = Undecided("a lease of the request was granted, revoked or expired at about the same time")

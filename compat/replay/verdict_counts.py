@@ -7,10 +7,10 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from pyetcd.conformance.case_format.compare import Difference
-from pyetcd.traffic.records import Origin
+from pyetcd.traffic_recording.records import Origin
 
-from ..recordings.client_identity import ClientIdentity, Clients
-from ..recordings.report_tables import shown_key
+from ..traffic_analysis.client_identity import ClientIdentity, Clients
+from ..traffic_analysis.report_tables import shown_key
 from .plan.steps import Skipped, Undecided
 
 SAME, DIFFERENT, UNDECIDED, SKIPPED = VERDICTS = "same", "different", "undecided", "skipped"

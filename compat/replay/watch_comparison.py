@@ -11,10 +11,10 @@ from pyetcd.conformance.case_format.compare import Difference
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
 
-from ..recordings.report_tables import shown_key
-from .candidate_state import ReplayState
+from ..traffic_analysis.report_tables import shown_key
 from .comparison import message_differences
 from .plan.steps import EndWatcher, Undecided
+from .replay_state import ReplayState
 from .verdict_counts import Verdict
 
 OVERTAKEN = Undecided("a compaction ran while the watcher was catching up")

@@ -10,16 +10,16 @@ from pyetcd.conformance.case_format.case import Status
 from pyetcd.conformance.case_format.compare import Difference
 from pyetcd.conformance.wire.client import Call
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.traffic.records import Origin, UnaryCall
+from pyetcd.traffic_recording.records import Origin, UnaryCall
 
-from ..recordings.decoded_call import decode
+from ..traffic_analysis.decoded_call import decode
 from . import outcomes
-from .candidate.connection import Candidate, user_of
-from .candidate_state import AUTH_UNKNOWN, ReplayState
 from .comparison import OK, message_differences, normalize, status_differences
 from .plan.planner import Plan
 from .plan.steps import CloseStream, CreateWatcher, EndWatcher, Progress, Undecided, WatchAction
 from .plan.watch_ordering import ALL_WATCHERS
+from .replay_state import AUTH_UNKNOWN, ReplayState
+from .server_under_test.connection import Candidate, user_of
 from .verdict_counts import Results, Verdict
 from .watch_comparison import WatchComparison
 

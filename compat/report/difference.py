@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from difflib import SequenceMatcher
 
-from ..model import Cell
+from ..result_types import Cell
 
 
 def side_by_side(cell: Cell) -> list[tuple[str | None, str | None]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from html import escape
 from pathlib import Path
 
-from ..model import Cell, Row, Verdict
+from ..result_types import Cell, Row, Verdict
 from .difference import side_by_side
 from .totals import Report
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from ..model import Cell, Row
+from ..result_types import Cell, Row
 from .totals import Report
 
 

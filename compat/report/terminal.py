@@ -6,7 +6,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from ..model import Cell, Row, Verdict
+from ..result_types import Cell, Row, Verdict
 from .difference import differing
 from .totals import Report
 

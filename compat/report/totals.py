@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ..model import Cell, Row, Verdict
+from ..result_types import Cell, Row, Verdict
 
 
 @dataclass(frozen=True)

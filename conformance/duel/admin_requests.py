@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from .generator import STREAMS, Lines, RequestGenerator, member_for_stream
+from .generator_state import STREAMS, Lines, RequestGenerator, member_for_stream
 from .kv_requests import kv, txn
 from .random_values import ROLES, USERS
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..case_format.schema import rpc_for
 from ..case_format.text_format import parse
-from .generator import Lines, RequestGenerator
+from .generator_state import Lines, RequestGenerator
 from .random_requests import delete_request, put_request, range_request, txn_request, watch_create
 from .random_values import LEASES
 

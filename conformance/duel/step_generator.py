@@ -12,7 +12,7 @@ from ..case_format.schema import rpc_for
 from ..wire.endpoint_info import CannotTest
 from .admin_requests import auth, cluster, maintenance, members
 from .compare_servers import parse_lines
-from .generator import STREAMS, Lines, RequestGenerator
+from .generator_state import STREAMS, Lines, RequestGenerator
 from .kv_requests import compact, election, health, kv, lease, lock, raw, txn, watch
 
 GROUPS: dict[str, tuple[float, Callable[[RequestGenerator], Lines]]] = {

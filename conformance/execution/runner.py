@@ -18,7 +18,7 @@ from ..targets.target import ManagedTarget, RemoteTarget, Session, Target
 from ..terminal import pluralize
 from ..wire.client import to_status
 from ..wire.endpoint_info import ServerInUse
-from .kubernetes import ignore_unread_fields
+from .kubernetes_subset import ignore_unread_fields
 from .stall_detection import MachinePause
 from .step_runner import StepResult, StepRunner
 

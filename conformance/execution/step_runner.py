@@ -18,8 +18,8 @@ from ..case_format.schema import Rpc, rpc_for
 from ..case_format.text_format import parse
 from ..targets.target import Session
 from ..wire.client import LARGE, Call, call_unary, close_channel, connect, to_outcome
-from ..wire.drain_watch import next_response, settle
 from ..wire.http_steps import fetch
+from ..wire.pending_watch_responses import next_response, settle
 from ..wire.snapshot import describe_snapshot
 
 CALL_SECONDS = 20.0

@@ -6,9 +6,9 @@ import argparse
 from contextlib import closing
 from pathlib import Path
 
-from pyetcd.launch.command import words_of
+from pyetcd.launch.split_command import words_of
 
-from ..report.files import check_reports_writable, write_reports
+from ..report.write_reports import check_reports_writable, write_reports
 from ..targets.server_process import has_placeholders
 from ..terminal import terminal
 from ..wire.endpoint_info import ONLY_KUBERNETES, CannotTest

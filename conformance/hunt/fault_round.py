@@ -13,11 +13,11 @@ from pyetcd.launch.program import NotReady
 
 from ..stress.command import Run, store_violations, watch_violations
 from ..stress.history import Operation
-from ..stress.traffic import Load
+from ..stress.workload import Load
 from ..terminal import pluralize
 from .consistency import check_hashes, check_revisions
 from .faults.registry import FAULTS
-from .faults.target import FaultTarget
+from .faults.target_member import FaultTarget
 from .guarantees import STARTS, BrokenGuarantee, Violated
 from .leases.checker import violations
 from .plan import Plan

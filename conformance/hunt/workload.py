@@ -11,8 +11,8 @@ from random import Random
 from ..stress.command import Run, default_watchers
 from ..stress.history import Operation, WatchHistory
 from ..stress.kubernetes import KubernetesClient, kubernetes_watchers
-from ..stress.traffic import READ_SECONDS, Client, Load, Members, Watcher, read_changes
 from ..stress.watch_checker import Log
+from ..stress.workload import READ_SECONDS, Client, Load, Members, Watcher, read_changes
 from .background_load import BackgroundLoad
 from .guarantees import RELIABLE, Violated
 from .leases.workload import LeaseWorkload

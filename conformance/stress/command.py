@@ -21,8 +21,8 @@ from ..wire.client import Credentials
 from ..wire.endpoint_info import CannotTest
 from .history import Operation, WatchHistory
 from .linearizability import find_violation
-from .traffic import CALL_SECONDS, Client, Load, Members, Watcher, read_log
 from .watch_checker import GUARANTEES, Log, check_watch, replay
+from .workload import CALL_SECONDS, Client, Load, Members, Watcher, read_log
 
 PUTS = ('fill 0..9 KV.Put key: "stress/{i}"', 'KV.Put key: "stress-over"')
 """The writes of the workload as steps, so that the cleanup of an external server knows which keys to delete."""

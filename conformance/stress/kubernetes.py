@@ -8,7 +8,7 @@ from pyetcd.pb import rpc_pb2
 
 from ..case_format.requests import compare_and_swap_txn
 from .history import WatchHistory
-from .traffic import Client, Load
+from .workload import Client, Load
 
 
 class KubernetesClient(Client):

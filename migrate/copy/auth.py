@@ -6,7 +6,7 @@ from threading import Lock
 
 from pyetcd.pb.mirror_pb2 import MirroredAuth
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.progress import Progress
+from pyetcd.remote_cluster.operation_progress import Progress
 from pyetcd.remote_cluster.snapshot import download
 
 from ..follow.users import auth_by_api

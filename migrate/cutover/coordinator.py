@@ -11,16 +11,17 @@ from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, d
 from pyetcd.remote_cluster.supervised_thread import until_done
 
 from ..compare.verify import Verification
-from ..component_names import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
 from ..plan import KINE_STEPS, KINE_WARNING, cutover_steps
-from ..replication import Replication
-from ..source_usage import observe_usage
+from ..replication_direction import Replication
+from ..source_clients import observe_usage
+from ..stall_labels import JOURNAL
 from ..states import State
-from .active_fence import ActiveFence
 from .cutover import Cutover
+from .fence_removal import ActiveFence
 from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, make_fence
+from .forced_cutover import STEPS, current_loss, force, source_condition, state_condition
 from .health import is_unavailable
 from .kine_cutover import can_fence_kine, cut_over_from_kine
 from .operation_lock import OperationLock
@@ -33,7 +34,6 @@ from .preconditions import (
     require_all,
     rollback_preconditions,
 )
-from .promotion import STEPS, current_loss, force, source_condition, state_condition
 from .rollback import Rollback
 
 SETTLE_SECONDS = 3.0  # how long to wait for transient blockers to clear

@@ -17,11 +17,11 @@ from pyetcd.remote_cluster.client import RETRY_SECONDS, details
 from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..compare.hashes import compare_hashes
-from ..component_names import FENCE, MIRROR
 from ..errors import MigrateError
 from ..follow.compaction import follow_compaction
-from ..replication import Replication
+from ..replication_direction import Replication
 from ..reverse.leases import renew
+from ..stall_labels import FENCE, MIRROR
 from ..states import State
 from .fences import Fence, HoldFence
 from .options import CutoverOptions
@@ -187,7 +187,7 @@ class Cutover:
 
         The hashes were already compared once before the pause. If that comparison took more than HASH_SECONDS, the
         method returns its result instead of hashing again. The earlier result is sufficient, because the mirror has
-        checked that each later transaction got the same revision and result as at the source (follow/session.py).
+        checked that each later transaction got the same revision and result as at the source (follow/watch_session.py).
         """
         if self.early["seconds"] > HASH_SECONDS:
             return {**self.early, "taken": "before the fence"}

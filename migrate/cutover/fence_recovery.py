@@ -46,7 +46,7 @@ def unfence_source(journal: Journal, log: Log) -> str:
 def _unfence(journal: Journal, source: ClusterClient, log: Log) -> None:
     from pyetcd.remote_cluster.identity import ClusterIdentity  # imported lazily, because most commands find no fence
 
-    from .active_fence import ActiveFence
+    from .fence_removal import ActiveFence
 
     options = Options(endpoints=(), data_dir=journal.data_dir)
     active_fence = ActiveFence(options, source, journal, ErrorTracker(log))

@@ -13,11 +13,11 @@ from typing import Any
 from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..errors import MigrateError
-from ..replication import Replication
+from ..replication_direction import Replication
 from ..states import State
 from .fences import Fence
+from .forced_cutover import promote
 from .options import CutoverOptions
-from .promotion import promote
 
 QUIET_SECONDS = 12.0
 """How long kine must have had no write. A running kube-apiserver renews its identity lease every 10 seconds."""

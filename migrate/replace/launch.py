@@ -14,7 +14,7 @@ from pyetcd.durable_files import write_atomically
 
 from ..errors import MigrateError
 from .cluster_view import MemberAddress
-from .command_line import quote_command
+from .member_command import quote_command
 from .member_pairing import peer_host
 
 RESTART_DELAY_SECONDS = 5.0  # delay before restarting a member that failed

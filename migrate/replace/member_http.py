@@ -8,7 +8,7 @@ from email.utils import parsedate_to_datetime
 from typing import Any
 
 from pyetcd.grpc_client.https import GetResponse
-from pyetcd.remote_cluster.access import Access
+from pyetcd.remote_cluster.connection_settings import Access
 
 
 def clock_offset(url: str, access: Access) -> float | None:

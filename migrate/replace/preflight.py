@@ -18,8 +18,8 @@ from ..findings import BLOCKER, OK, WARNING, Finding
 from ..host_checks import DEFAULT_QUOTA, free_space
 from ..ui.formatting import size
 from .cluster_view import ClusterView, MemberAddress, MemberPair, MemberView
-from .command_line import oldest_release
 from .launch import is_local_host
+from .member_command import oldest_release
 from .member_http import clock_offset
 from .member_pairing import peer_host
 from .membership import Membership

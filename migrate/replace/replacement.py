@@ -13,9 +13,9 @@ from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, d
 
 from ..errors import MigrateError
 from .cluster_view import ClusterView, MemberPair
-from .command_line import Program, command_line
-from .completion import restart_prefix
+from .finalize import restart_prefix
 from .launch import Launcher
+from .member_command import Program, command_line
 from .member_pairing import correct_pairs
 from .membership import Membership
 from .state_file import ReplaceRecord

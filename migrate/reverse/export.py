@@ -26,16 +26,16 @@ from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supe
 
 from ..compare.diff import format_key
 from ..compare.hashes import HASH_KV, compare_hashes, equal_hashes
-from ..component_names import JOURNAL
 from ..errors import MigrateError
 from ..follow.compaction import follow_compaction
 from ..follow.lag import Lag
-from ..follow.session import FollowSession
+from ..follow.watch_session import FollowSession
 from ..journal import Journal
-from .client_writes import IN_DOUBT_SECONDS, Changes, write_merged
+from ..stall_labels import JOURNAL
 from .export_source import SourceMember, check_same_prefix, prefix_range
 from .leases import ReverseLeases
 from .reconcile import reconcile
+from .target_writer import IN_DOUBT_SECONDS, Changes, write_merged
 from .transaction_pipeline import LockstepWriter
 
 DELETE = 1

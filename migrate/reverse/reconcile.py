@@ -10,8 +10,8 @@ from pyetcd.remote_cluster.client import ClusterClient
 
 from ..compare.diff import PAGE
 from ..mirror_interface import ReplicationSource
-from .client_writes import write
 from .leases import ReverseLeases
+from .target_writer import write
 
 
 def reconcile(

@@ -25,13 +25,13 @@ from pyetcd.remote_cluster.errors import Unanswered
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..compare.hashes import compare_hashes, same_history
-from ..component_names import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
 from ..mirror_interface import FencedMember
-from .client_writes import IN_DOUBT_SECONDS, Changes, write_merged
+from ..stall_labels import JOURNAL
 from .leases import ReverseLeases, primary_lease_id
 from .reconcile import reconcile
+from .target_writer import IN_DOUBT_SECONDS, Changes, write_merged
 from .transaction_pipeline import LockstepWriter
 
 BATCH = 200  # revisions read at a time

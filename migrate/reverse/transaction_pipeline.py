@@ -26,8 +26,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RETRYABLE_CODES, TXN, ClusterClient, details
 from pyetcd.remote_cluster.errors import Unanswered
 
-from .client_writes import MAX_BYTES, MAX_OPS, RESPONSE_TIMEOUT_SECONDS, Changes, as_operations, identity_guards, write
 from .leases import ReverseLeases
+from .target_writer import MAX_BYTES, MAX_OPS, RESPONSE_TIMEOUT_SECONDS, Changes, as_operations, identity_guards, write
 
 MAX_IN_FLIGHT = 64  # maximum number of transactions in flight
 Guards = list[rpc.Compare]

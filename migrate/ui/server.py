@@ -31,7 +31,7 @@ from pyetcd.webui.server import JSON, PageHandler, PageServer
 from ..errors import MigrateError
 from .access_token import load_or_create_token
 from .actions import Actions
-from .feed import Feed
+from .status_feed import Feed
 
 MAX_STREAMS = 24
 BODY_BYTES = 4096

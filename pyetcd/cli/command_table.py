@@ -7,7 +7,7 @@ SUB_COMMANDS = {
     "backup": "pyetcd.cli.backup",
     "migrate": "pyetcd.cli.migrate.command",
     "snapshot": "pyetcd.cli.snapshot",
-    "check": "pyetcd.cli.check",
+    "check": "pyetcd.cli.check_data_dir",
     "top": "pyetcd.cli.top",
     "conformance": "pyetcd.conformance.cli",
     "compat": "pyetcd.compat.cli",

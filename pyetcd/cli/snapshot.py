@@ -17,8 +17,8 @@ from pyetcd.go_compat.flag_values import ValueSyntaxError, parse_bool, parse_uin
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.urls import parse_url, parse_urls
+from pyetcd.server.datadir.offline_reader import CannotReadMember
 from pyetcd.server.datadir.restore import Restore, RestoreError, restore
-from pyetcd.server.datadir.stopped_member import CannotReadMember
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.bbolt.snapshot_file import SnapshotStatus, check_digest, has_digest, read_status
 

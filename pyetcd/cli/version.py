@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyetcd.cli.git_commit import find_commit
+from pyetcd.cli.build_info import find_commit
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.emulated_versions import RELEASES
 from pyetcd.operations.config.flags import FLAGS

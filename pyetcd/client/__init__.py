@@ -43,7 +43,7 @@ from pyetcd.errors import (
 )
 
 from .aio.client import AsyncClient, AsyncTxn
-from .aio.resources import (
+from .aio.context_managers import (
     AsyncLease,
     AsyncLiveMapping,
     AsyncLock,
@@ -72,9 +72,9 @@ from .core.transactions import (
     value,
     version,
 )
-from .core.unused_locks import LockNotAcquiredWarning
+from .core.unacquired_lock_warning import LockNotAcquiredWarning
 from .sync.client import Client, Txn
-from .sync.resources import Lease, LiveMapping, Lock, Observation, Office, Registration, Watch
+from .sync.context_managers import Lease, LiveMapping, Lock, Observation, Office, Registration, Watch
 
 # Each alias is the same class object as the original, so ``except``, ``isinstance`` and ``__name__`` are unaffected.
 Leadership = Office

@@ -30,7 +30,7 @@ from pyetcd.transport.http2.frames import (
     unpadded,
     window_frame,
 )
-from pyetcd.transport.http2.messages import GrpcStatusError, MessageReader
+from pyetcd.transport.http2.grpc_framing import GrpcStatusError, MessageReader
 
 STREAM = 1
 CODES = {code.value[0]: code for code in grpc.StatusCode}

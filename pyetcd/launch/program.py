@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Self
 
-from pyetcd.launch.command import words_of
-from pyetcd.launch.folder import TemporaryFolder
 from pyetcd.launch.proxies import exceptions
+from pyetcd.launch.split_command import words_of
+from pyetcd.launch.temp_directory import TemporaryFolder
 
 READY_SECONDS = 30.0
 STOP_SECONDS = 60.0

@@ -13,16 +13,16 @@ from math import inf
 from typing import Any, Final, Protocol
 
 from pyetcd.consensus.raft.conf_change import decode_conf_change
-from pyetcd.consensus.raft.records import Entry, EntryType
+from pyetcd.consensus.raft.wal_records import Entry, EntryType
 from pyetcd.errors import DiskFailure, EtcdError, NoSpace
 from pyetcd.log_interface import LineLog
-from pyetcd.member.consensus import Consensus
 from pyetcd.member.dependencies import State
+from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.lifecycle import Availability, Event
 from pyetcd.member.membership_logging import log_applied, log_requested
 from pyetcd.member.pending_proposals import Answer, Pending
+from pyetcd.member.raft_state import Consensus
 from pyetcd.member.response_header import ResponseHeaders
-from pyetcd.member.timings import RequestTimings
 from pyetcd.pb import raft_pb2
 from pyetcd.state.apply import entry_codec
 from pyetcd.state.apply.result import ApplyResult, SlicedWork

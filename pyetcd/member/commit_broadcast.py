@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from pyetcd.consensus.raft.records import Entry
+from pyetcd.consensus.raft.wal_records import Entry
 from pyetcd.event_loop import EventLoop
 from pyetcd.member.proposal import Proposal
 

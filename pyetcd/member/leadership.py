@@ -26,13 +26,13 @@ from typing import Any, Final, Protocol
 from pyetcd.errors import ApplyWaitTimeout, EtcdError, NotPrimaryLessor, Timeout
 from pyetcd.event_loop import WaitingCall
 from pyetcd.log_interface import LineLog
-from pyetcd.member.consensus import Consensus
 from pyetcd.member.dependencies import Limits, Loop
 from pyetcd.member.election_logging import ElectionLog
 from pyetcd.member.lease_revoker import LeaseRevoker
 from pyetcd.member.linearizable_reads import Action, QuorumCheck
 from pyetcd.member.pending_proposals import Pending
 from pyetcd.member.proposal import Done
+from pyetcd.member.raft_state import Consensus
 from pyetcd.state.lease.lessor import Lessor
 
 CONFIRMATION_SPAN: Final = 0.5

@@ -21,24 +21,24 @@ from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLa
 from pyetcd.event_loop import WaitingCall, for_call
 from pyetcd.member.applier import Applier
 from pyetcd.member.commit_broadcast import CommitBroadcaster
-from pyetcd.member.consensus import Consensus, Successor
 from pyetcd.member.dependencies import Events, Limits, Loop, State, Wal
+from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.leadership import Leadership
 from pyetcd.member.lifecycle import Availability, Event
 from pyetcd.member.linearizable_reads import Reads
-from pyetcd.member.peers import NoPeers, PeerAccess
+from pyetcd.member.peer_interface import NoPeers, PeerAccess
 from pyetcd.member.pending_proposals import Pending
 from pyetcd.member.proposal import Done, LeaderProposal, Proposal
 from pyetcd.member.proposal_pacing import ProposalPacer
+from pyetcd.member.raft_state import Consensus, Successor
 from pyetcd.member.rejection_counters import RejectionCounters
 from pyetcd.member.timeout_errors import TimeoutErrors
-from pyetcd.member.timings import RequestTimings
 from pyetcd.pb import raft_pb2
 from pyetcd.state.apply import entry_codec
 from pyetcd.state.auth.caller import Caller
 from pyetcd.state.auth.store import ROOT
 from pyetcd.state.cluster.alarms import NOSPACE, activation
-from pyetcd.transport.http2.call import Call
+from pyetcd.transport.http2.call_interface import Call
 
 MIRROR: Final = "mirror"  # has no size limit, because another cluster has already accepted these requests
 

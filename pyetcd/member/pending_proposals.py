@@ -6,10 +6,10 @@ from collections import deque
 from collections.abc import Callable
 
 from pyetcd.errors import DeadlineExceeded, EtcdError, LeaderFailed, NoLeader, NotPrimaryLessor, Timeout
-from pyetcd.member.consensus import Consensus
 from pyetcd.member.dependencies import Loop
+from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.proposal import LeaderProposal, Proposal, Result
-from pyetcd.member.timings import RequestTimings
+from pyetcd.member.raft_state import Consensus
 
 Answer = tuple[Proposal, Result]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.member.peers import NoPeers
+from pyetcd.member.peer_interface import NoPeers
 
 
 class SingleNodePeers(NoPeers):

@@ -5,7 +5,7 @@
 # Protobuf Python Version: 7.35.1
 """Generated protocol buffer code."""
 from google.protobuf import descriptor as _descriptor
-from .pool import POOL, define_types
+from .descriptor_pool import POOL, define_types
 from google.protobuf.internal import builder as _builder
 # @@protoc_insertion_point(imports)
 

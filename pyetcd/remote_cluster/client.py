@@ -16,8 +16,8 @@ from pyetcd.grpc_client.https import GetResponse
 from pyetcd.pb import rpc_pb2 as rpc
 
 from . import kine
-from .access import Access as Access  # Callers import it together with the client.
-from .access import read_endpoints
+from .connection_settings import Access as Access  # Callers import it together with the client.
+from .connection_settings import read_endpoints
 from .endpoint_check import AnyCluster, IdentityCheck
 from .errors import SourceLost, WrongCluster
 
@@ -52,7 +52,7 @@ class ClusterClient:
 
     ``endpoints`` have the same form as on the command line, with or without a scheme.
 
-    The function ``connect`` in initial_endpoint.py sets the attributes ``is_kine`` and ``has_quorum``. If ``is_kine``
+    The function ``connect`` in endpoint_selection.py sets the attributes ``is_kine`` and ``has_quorum``. If ``is_kine``
     is true, Range requests are adapted to kine, an etcd-compatible server that is backed by an SQL database. If
     ``has_quorum`` is false, Range requests read the member's local data.
     """

@@ -27,9 +27,9 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .client import TXN, ClusterClient
+from .cluster_fingerprint import MAX_CHANGES, KnownChanges, LastChanges, has_change, last_changed
 from .endpoint_check import EXPIRING_RPCS, READS
 from .errors import SourceError, SourceLost, UnverifiedCluster, WrongCluster
-from .fingerprints import MAX_CHANGES, KnownChanges, LastChanges, has_change, last_changed
 from .unexpected_writes import ForeignWrites
 
 CHECK_VALID_SECONDS = 0.2

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pyetcd.consensus.raft.engine import Engine
-from pyetcd.consensus.raft.records import HardState
+from pyetcd.consensus.raft.wal_records import HardState
 from pyetcd.errors import ConfigError, DiskFailure
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.operations.config.config import Config
@@ -19,11 +19,11 @@ from pyetcd.operations.config.initial_cluster import bootstrap_ids, format_id, p
 from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import metadata_pb2 as metadata
-from pyetcd.server.datadir.contents import classify_directory, missing_wal_message
+from pyetcd.server.datadir.classify import classify_directory, missing_wal_message
 from pyetcd.server.joining.concurrent_lookups import Lookups
 from pyetcd.server.joining.discovery import with_discovered_cluster
 from pyetcd.server.memory_storage import MemoryStorage
-from pyetcd.server.peers.engine_selection import first_engine, next_engine
+from pyetcd.server.peers.raft_engine_selection import first_engine, next_engine
 from pyetcd.server.server_loop import ServerLoop
 from pyetcd.server.startup_log import starting_fields
 from pyetcd.server.storage import DiskStorage, Storage
@@ -33,7 +33,7 @@ from pyetcd.state.cluster.membership import MemberInfo, Membership
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.record import lease_of
+from pyetcd.state.mvcc.key_value_codec import lease_of
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.directory import DataDirectory, DirectoryInUse
 from pyetcd.storage.directory_handle import readable

@@ -19,5 +19,5 @@ class Layer(IntEnum):
     ACCESS_LOG = auto()  # the caller is known from this point (capture/access_log.py)
     RECORDING = auto()  # the request and its response are recorded (capture/recorder.py)
     MIRROR = auto()  # another cluster may be the primary (mirror/member.py)
-    OBSERVERS = auto()  # the request is timed, logged and traced from this point (services.py)
+    OBSERVERS = auto()  # the request is timed, logged and traced from this point (grpc_services.py)
     RENEWALS = auto()  # a test records which leases a stream renews (testing/faults/renewals.py)

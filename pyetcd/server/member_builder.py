@@ -19,8 +19,8 @@ from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.authentication import open_auth
 from pyetcd.server.bootstrap import LoadedState, StartError
+from pyetcd.server.grpc_services import Services, build_services
 from pyetcd.server.server_loop import ServerLoop
-from pyetcd.server.services import Services, build_services
 from pyetcd.server.startup_log import compaction_fields
 from pyetcd.server.status import MemberStatus
 from pyetcd.server.storage_usage import StorageUsage
@@ -29,7 +29,7 @@ from pyetcd.state.apply.state_machine import StateMachine
 from pyetcd.state.auth.jwt_keys import BadTokenOptions
 from pyetcd.state.mvcc.compaction import Compaction
 from pyetcd.state.watch.hub import WatchHub
-from pyetcd.transport.http2.call import Call
+from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.limits import UNLIMITED_STREAMS, ConnectionSettings
 from pyetcd.transport.tls.identity import peer_common_name
 

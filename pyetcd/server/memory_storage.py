@@ -6,12 +6,12 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from pyetcd.consensus.raft.ready import Ready
-from pyetcd.consensus.raft.records import ConfState
+from pyetcd.consensus.raft.wal_records import ConfState
 from pyetcd.histogram import Histogram
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.storage.bbolt_size import COUNTED, PageAccount, share
-from pyetcd.storage.worker import Done, Job
+from pyetcd.storage.worker_thread import Done, Job
 
 Rows = list[tuple[bytes, bytes]]
 

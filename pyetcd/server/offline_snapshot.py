@@ -19,12 +19,12 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from pyetcd.consensus.raft.conf_change import decode_conf_change
-from pyetcd.consensus.raft.records import Entry, EntryType
+from pyetcd.consensus.raft.wal_records import Entry, EntryType
 from pyetcd.errors import EtcdError
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.server.bootstrap import attachments, identity, initialize
+from pyetcd.server.datadir.offline_reader import CannotReadMember, copy_member
 from pyetcd.server.datadir.state_at_revision import check_not_exists, publish_snapshot
-from pyetcd.server.datadir.stopped_member import CannotReadMember, copy_member
 from pyetcd.state.apply import entry_codec
 from pyetcd.state.apply.result import SlicedWork
 from pyetcd.state.apply.state_machine import StateMachine

@@ -14,7 +14,7 @@ from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.bootstrap import LoadedState, first_members, initialize, load_state
 from pyetcd.server.datadir.state_at_revision import PastState
 from pyetcd.server.memory_storage import MemoryState, MemoryStorage
-from pyetcd.server.peers.engine_selection import first_engine
+from pyetcd.server.peers.raft_engine_selection import first_engine
 from pyetcd.server.server import Load, Server
 from pyetcd.server.server_loop import ServerLoop
 from pyetcd.state.lease.lease import MAX_TTL, Lease, from_record

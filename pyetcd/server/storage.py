@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
-from pyetcd.consensus.raft.records import ConfState
+from pyetcd.consensus.raft.wal_records import ConfState
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.histogram import Histogram
 from pyetcd.member.dependencies import Wal
@@ -21,7 +21,7 @@ from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import SLOW_SYNC_SECONDS, WriteAheadLog
 from pyetcd.storage.wal_reader import WalContents
-from pyetcd.storage.worker import ThreadWorker, Worker
+from pyetcd.storage.worker_thread import ThreadWorker, Worker
 
 DEFAULT_SNAPSHOT_COUNT = 10_000
 

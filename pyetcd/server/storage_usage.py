@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.storage import StateBackend
-from pyetcd.storage.worker import Worker
+from pyetcd.storage.worker_thread import Worker
 
 
 class StorageUsage:

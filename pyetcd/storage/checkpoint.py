@@ -20,13 +20,13 @@ from collections.abc import Callable
 from time import perf_counter
 from typing import Final, Protocol
 
-from pyetcd.consensus.raft.records import ConfState
+from pyetcd.consensus.raft.wal_records import ConfState
 from pyetcd.histogram import Histogram
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.snap_files import encode_snap, purge_snaps, write_encoded
 from pyetcd.storage.wal import WriteAheadLog
 from pyetcd.storage.wal_reader import SnapshotRecord
-from pyetcd.storage.worker import Worker
+from pyetcd.storage.worker_thread import Worker
 
 ENTRIES: Final = 50_000
 WAL_BYTES: Final = 32 << 20

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.worker import Done, Worker
+from pyetcd.storage.worker_thread import Done, Worker
 
 _MAX_PENDING_BYTES: Final = 4 << 20
 """The maximum number of bytes that may wait to be written to disk before the sender is paused."""

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.consensus.raft.records import decode_hard_state
+from pyetcd.consensus.raft.wal_records import decode_hard_state
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.segment_reader import read_from_offset
 from pyetcd.storage.segment_writer import repair

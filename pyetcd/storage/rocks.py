@@ -31,7 +31,7 @@ from pyetcd.histogram import Histogram
 from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, scan_columns, take_batch
 from pyetcd.storage.bbolt_size import COUNTED, SHARES, SMALL, PageAccount, share, shares
 from pyetcd.storage.directory_handle import readable
-from pyetcd.storage.linked_files import LinkedDirectory, link_tables
+from pyetcd.storage.rocks_links import LinkedDirectory, link_tables
 from pyetcd.storage.rocks_options import options
 from pyetcd.storage.rocks_reader import RocksReader, Row
 from pyetcd.storage.staged_batch import RocksEarlyBatch

@@ -15,7 +15,7 @@ from typing import Final
 
 from google_crc32c import extend
 
-from pyetcd.consensus.raft.records import ConfState, decode_conf_state, encode_conf_state
+from pyetcd.consensus.raft.wal_records import ConfState, decode_conf_state, encode_conf_state
 from pyetcd.pb.varint import fields, varint
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord

@@ -22,7 +22,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyetcd.consensus.raft.ready import Ready
-from pyetcd.consensus.raft.records import Entry, HardState, encode_conf_state, encode_hard_state
+from pyetcd.consensus.raft.wal_records import Entry, HardState, encode_conf_state, encode_hard_state
 from pyetcd.errors import DiskFailure
 from pyetcd.histogram import Histogram
 from pyetcd.pb.varint import varint
@@ -40,7 +40,7 @@ from pyetcd.storage.wal_reader import (
     read_wal,
     segment_name,
 )
-from pyetcd.storage.worker import Done, Job, Worker
+from pyetcd.storage.worker_thread import Done, Job, Worker
 
 _PREPARE_AT: Final = 0.5  # the fraction of a segment after which the next segment is preallocated
 _INLINE_BYTES: Final = 65536

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 import google_crc32c
 
-from pyetcd.consensus.raft.records import Entry, HardState, encode_entry, encode_hard_state
+from pyetcd.consensus.raft.wal_records import Entry, HardState, encode_entry, encode_hard_state
 from pyetcd.pb.varint import LOW14, VARINTS, checked_varint, fields, varint
 from pyetcd.storage.segment_reader import Bytes
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
 
-from pyetcd.consensus.raft.records import (
+from pyetcd.consensus.raft.wal_records import (
     ConfState,
     Entry,
     HardState,

@@ -11,8 +11,8 @@ from pyetcd.errors import ConfigError, sentence
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady
 from pyetcd.operations.config.command_line import UsageError
-from pyetcd.testing.control import Control, ControlRequest
-from pyetcd.testing.etcd import Etcd
+from pyetcd.testing.control_api import Control, ControlRequest
+from pyetcd.testing.in_process_server import Etcd
 from pyetcd.testing.settings import cross_site_protection_flags
 
 COMMAND = "python -m pyetcd.testing"

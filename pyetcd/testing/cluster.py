@@ -6,11 +6,11 @@ import time
 from collections.abc import Sequence
 from typing import Self
 
-from pyetcd.launch.folder import TemporaryFolder
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import READY_SECONDS, NotReady
-from pyetcd.testing.base import AnyEtcd
-from pyetcd.testing.etcd import Etcd
+from pyetcd.launch.temp_directory import TemporaryFolder
+from pyetcd.testing.base_server import AnyEtcd
+from pyetcd.testing.in_process_server import Etcd
 from pyetcd.testing.settings import peer_flags
 
 POLL_SECONDS = 0.005

@@ -7,7 +7,7 @@ from typing import Any, NoReturn, Self
 from urllib.parse import urlsplit
 from uuid import uuid4
 
-from pyetcd.testing.base import AnyEtcd
+from pyetcd.testing.base_server import AnyEtcd
 
 
 class ExistingEtcd(AnyEtcd):

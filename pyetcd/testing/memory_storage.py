@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pyetcd.consensus.raft.ready import Ready
-from pyetcd.consensus.raft.records import ConfState, Entry, HardState
+from pyetcd.consensus.raft.wal_records import ConfState, Entry, HardState
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.bootstrap import LoadedState, first_members, initialize, load_state
 from pyetcd.server.memory_storage import MemoryState, MemoryStorage, MemoryWal, NoCheckpoints
-from pyetcd.server.peers.engine_selection import first_engine, next_engine
+from pyetcd.server.peers.raft_engine_selection import first_engine, next_engine
 from pyetcd.server.server_loop import ServerLoop
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.worker import Done
+from pyetcd.storage.worker_thread import Done
 
 
 class RetainedWal(MemoryWal):

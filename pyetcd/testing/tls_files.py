@@ -6,7 +6,7 @@ from functools import cache
 from typing import NamedTuple
 
 from pyetcd.launch.certificates import Authority, SignedPair
-from pyetcd.launch.folder import TemporaryFolder
+from pyetcd.launch.temp_directory import TemporaryFolder
 
 CLIENT_AUTH = "--client-cert-auth"
 CLIENT_NAME = "root"

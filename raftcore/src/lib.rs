@@ -258,7 +258,7 @@ fn handed_out(py: Python<'_>, batch: Batch) -> Work<'_> {
     )
 }
 
-/// Must equal `REQUIRED_VERSION` in pyetcd/consensus/raft/extension.py, which rejects stale builds at import.
+/// Must equal `REQUIRED_VERSION` in pyetcd/consensus/raft/rust_extension_check.py, which rejects stale builds.
 const VERSION: u32 = 5;
 
 #[pymodule]

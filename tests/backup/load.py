@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 import grpc
-from pyetcd.backup.times import now
+from pyetcd.backup.time_format import now
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.backup_pb2 import SourceHash

@@ -10,9 +10,9 @@ from pyetcd.backup.file_names import BaseSnapshot
 from pyetcd.backup.recording.buffer import ChangeBuffer
 from pyetcd.backup.recording.manifest_updater import ManifestUpdater
 from pyetcd.backup.recording.writer import Writer
+from pyetcd.backup.storage.cluster_ownership import lock_archive
 from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.storage.encrypted import with_decryption
-from pyetcd.backup.storage.ownership import lock_archive
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -20,7 +20,7 @@ from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import SCHEDULED
-from pyetcd.state.mvcc.record import encode_tombstone
+from pyetcd.state.mvcc.key_value_codec import encode_tombstone
 from pyetcd.state.mvcc.revision import main_key, pack, to_key
 
 CLUSTER = 0xCDF8

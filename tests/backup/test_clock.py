@@ -5,11 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from pyetcd.backup import times
+from pyetcd.backup import time_format
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import NotRestorable
 from pyetcd.backup.gaps import GapKind, find_gaps
-from pyetcd.backup.recording.clock import BACKWARD_HOLD_MILLISECONDS, FORWARD_HOLD_MILLISECONDS, RecordingClock
+from pyetcd.backup.recording.timestamp_clock import (
+    BACKWARD_HOLD_MILLISECONDS,
+    FORWARD_HOLD_MILLISECONDS,
+    RecordingClock,
+)
 from pyetcd.backup.time_to_revision import revision_at
 
 from tests.backup.recorded import NOON, Recording, Source
@@ -26,8 +30,8 @@ class Machine:
 @pytest.fixture
 def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
     made = Machine()
-    monkeypatch.setattr(times, "now", lambda: NOON + made.elapsed + made.error)
-    monkeypatch.setattr(times, "monotonic_now", lambda: made.elapsed)
+    monkeypatch.setattr(time_format, "now", lambda: NOON + made.elapsed + made.error)
+    monkeypatch.setattr(time_format, "monotonic_now", lambda: made.elapsed)
     return made
 
 

@@ -15,7 +15,7 @@ from pyetcd.backup.archive import Archive
 from pyetcd.backup.change_files import FILE_HEADER, iter_frames
 from pyetcd.backup.errors import BackupError, CorruptArchive
 from pyetcd.backup.gaps import GapKind, find_gaps
-from pyetcd.backup.history import HistoryQuery, HistoryReader
+from pyetcd.backup.key_history import HistoryQuery, HistoryReader
 from pyetcd.backup.recording import merge
 from pyetcd.backup.recording.resume import repair_end
 from pyetcd.backup.restore_point import open_with_fallback

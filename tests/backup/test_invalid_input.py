@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.errors import ArchiveInUse, ArchiveMismatch
+from pyetcd.backup.storage.cluster_ownership import lock_archive, read_cluster_id
 from pyetcd.backup.storage.directory import DirectoryStorage
-from pyetcd.backup.storage.ownership import lock_archive, read_cluster_id
 
 from pyetcd.cli.main import main
 from pyetcd.server.datadir import state_at_revision

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import CorruptArchive
-from pyetcd.backup.history import HistoryQuery, HistoryReader, KeyChange
+from pyetcd.backup.key_history import HistoryQuery, HistoryReader, KeyChange
 from pyetcd.backup.key_index import KeyIndex, KeySelector, encode_index
 from pyetcd.backup.recording import indexing, merge
 

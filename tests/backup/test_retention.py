@@ -11,7 +11,7 @@ from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import CorruptArchive
 from pyetcd.backup.file_names import BaseSnapshot
 from pyetcd.backup.gaps import find_gaps
-from pyetcd.backup.recording import maintenance, retention
+from pyetcd.backup.recording import archive_maintenance, retention
 from pyetcd.backup.recording.retention import apply_retention
 from pyetcd.backup.recording.retention_cutoff import RetentionCutoff
 from pyetcd.backup.restore_point import open_restore_point
@@ -76,12 +76,14 @@ def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monke
     recorder = Mock(
         errors=ErrorTracker(PlainLog()), manifest_updater=recording.manifest_updater, writer=recording.writer
     )
-    work = maintenance.create_maintenance_thread(storage, 60 * SECOND, BaseMaker(str(storage)), key_rows, recorder)
-    monkeypatch.setattr(maintenance, "merge_small_files", lambda storage: None)
+    work = archive_maintenance.create_maintenance_thread(
+        storage, 60 * SECOND, BaseMaker(str(storage)), key_rows, recorder
+    )
+    monkeypatch.setattr(archive_maintenance, "merge_small_files", lambda storage: None)
 
     def begin_of_the_archive(present: int, steady: int) -> int:
-        monkeypatch.setattr(maintenance, "now", lambda: present * SECOND + NOON)
-        monkeypatch.setattr(maintenance, "monotonic_now", lambda: steady * SECOND)
+        monkeypatch.setattr(archive_maintenance, "now", lambda: present * SECOND + NOON)
+        monkeypatch.setattr(archive_maintenance, "monotonic_now", lambda: steady * SECOND)
         work.turn()
         return (Archive(storage).timeline.restorable_ranges()[0].since - NOON) // SECOND
 

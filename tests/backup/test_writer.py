@@ -9,7 +9,7 @@ from random import Random
 import pytest
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.gaps import find_gaps
-from pyetcd.backup.history import HistoryQuery, HistoryReader
+from pyetcd.backup.key_history import HistoryQuery, HistoryReader
 from pyetcd.backup.recording import buffer as drafts
 from pyetcd.backup.recording.merge import COUNT, merge_small_files
 from pyetcd.backup.restore_point import open_restore_point

@@ -25,7 +25,7 @@ from tests.bench.tools import LOAD_CPU, benchmark, load
 from tests.clusters.cluster import Cluster, eventually
 from tests.doc_pages import rewrite
 from tests.upstream_tools import ROOT, TOOLS_DIRECTORY
-from tools import compiled
+from tools import build_mypyc
 
 KINDS = {"official": "ooo", "ours": "ppp", table.COMPILED: "ppp"}
 SERVER_CPU = 0
@@ -176,7 +176,7 @@ def note(results: Results, name: str, side: str, sample: Mapping[str, float | No
 
 
 def new_cluster(side: str, folder: Path) -> Cluster:
-    command = (str(compiled.SERVER),) if side == table.COMPILED else ()
+    command = (str(build_mypyc.SERVER),) if side == table.COMPILED else ()
     return Cluster(KINDS[side], folder, cpu=SERVER_CPU, pyetcd=command)
 
 
@@ -238,7 +238,7 @@ def main() -> int:
     parser.add_argument("--write", type=Path, default=ROOT / "docs" / "concepts/benchmarks.md")
     options = parser.parse_args()
     runs, scale = (1, 10) if options.quick else (options.runs, 1)
-    sides = (*table.SIDES, table.COMPILED) if compiled.is_current() else table.SIDES
+    sides = (*table.SIDES, table.COMPILED) if build_mypyc.is_current() else table.SIDES
     results: Results = {}
     for turn in range(runs):
         for side in sorted(sides, reverse=bool(turn % 2)):

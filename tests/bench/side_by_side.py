@@ -30,7 +30,7 @@ from tests.bench.tools import Load, LoadFailed, h2load_program
 from tests.doc_pages import rewrite
 from tests.servers import UPSTREAM_ETCD, NotReady, Server, command_under_test
 from tests.upstream_tools import ROOT, TOOLS_DIRECTORY
-from tools import compiled
+from tools import build_mypyc
 
 SERVER_CPU = 0
 RESULTS_DIRECTORY = ROOT / "build" / "bench"
@@ -222,10 +222,10 @@ def main() -> int:
         help=f"Run only these groups: {', '.join(names)}.",
     )
     sides = [*table.SIDES, table.COMPILED]
-    parser.add_argument("--sides", nargs="+", choices=sides, default=sides if compiled.is_current() else sides[:2])
+    parser.add_argument("--sides", nargs="+", choices=sides, default=sides if build_mypyc.is_current() else sides[:2])
     parser.add_argument("--official", default=shlex.join(UPSTREAM_ETCD), help="Command that starts upstream etcd.")
     parser.add_argument("--ours", default=shlex.join(command_under_test()), help="Command that starts pyetcd.")
-    parser.add_argument("--compiled", default=str(compiled.SERVER), help="Command that starts the mypyc build.")
+    parser.add_argument("--compiled", default=str(build_mypyc.SERVER), help="Command that starts the mypyc build.")
     parser.add_argument("--runs", type=int, default=5)
     parser.add_argument(
         "--calm", type=float, default=0, help="Before each run, wait up to this many seconds for an idle machine."

@@ -12,17 +12,17 @@ from typing import Any
 
 import pytest
 
-from pyetcd.consensus.raft.records import Entry, encode_entry
+from pyetcd.consensus.raft.wal_records import Entry, encode_entry
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb import varint, varint_overflow
-from pyetcd.state.lease.queue import DueQueue
-from pyetcd.state.mvcc import record
+from pyetcd.state.lease.expiry_queue import DueQueue
+from pyetcd.state.mvcc import key_value_codec
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.history import History
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
-from pyetcd.state.mvcc.ordering import sort_steps
-from pyetcd.state.mvcc.query import ORDER_ASCEND, TARGET_CREATE, Query
 from pyetcd.state.mvcc.range import range_at, range_steps
+from pyetcd.state.mvcc.range_sorting import sort_steps
+from pyetcd.state.mvcc.range_types import ORDER_ASCEND, TARGET_CREATE, Query
 from pyetcd.state.mvcc.rebuild_index import revisions
 from pyetcd.state.mvcc.revision import from_key, main_key
 from pyetcd.state.mvcc.sorted_keys import SortedKeys
@@ -65,24 +65,26 @@ def encode_varint() -> tuple[Implementation, Implementation]:
 
 
 def encode_next_key_version() -> tuple[Implementation, Implementation]:
-    framed = record.frame(encode_kv(KEY, 5, 900_000, 12, VALUE))
+    framed = key_value_codec.frame(encode_kv(KEY, 5, 900_000, 12, VALUE))
 
     def plain() -> bytes:
-        kv = record.decode(framed)
+        kv = key_value_codec.decode(framed)
         return encode_kv(kv.key, kv.create_revision, 900_001, kv.version + 1, VALUE)
 
-    return lambda: record.encode_next_version(framed, len(KEY), 900_001, VALUE, 0), plain
+    return lambda: key_value_codec.encode_next_version(framed, len(KEY), 900_001, VALUE, 0), plain
 
 
 def encode_first_key_version() -> tuple[Implementation, Implementation]:
     return (
-        lambda: record.encode_first_version(KEY, 900_000, VALUE, 0),
+        lambda: key_value_codec.encode_first_version(KEY, 900_000, VALUE, 0),
         lambda: encode_kv(KEY, 900_000, 900_000, 1, VALUE),
     )
 
 
 def encode_2000_tombstones() -> tuple[Implementation, Implementation]:
-    return lambda: record.encode_tombstones(KEYS), lambda: [record.encode_tombstone(key) for key in KEYS]
+    return lambda: key_value_codec.encode_tombstones(KEYS), lambda: [
+        key_value_codec.encode_tombstone(key) for key in KEYS
+    ]
 
 
 def range_by_general_path(store: Store, q: Query) -> bytes:

@@ -13,15 +13,15 @@ import pytest
 from hpack import Encoder
 
 from pyetcd.pb import kv_pb2
-from pyetcd.state.mvcc import record
+from pyetcd.state.mvcc import key_value_codec
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
-from pyetcd.state.mvcc.query import Query
+from pyetcd.state.mvcc.range_types import Query
 from pyetcd.state.mvcc.store import Store
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.state.watch.stream import WatchStream
-from pyetcd.transport.http2.call import Call
+from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.connection import Connection
-from pyetcd.transport.http2.method import Kind, Metadata, Method
+from pyetcd.transport.http2.grpc_method import Kind, Metadata, Method
 from tests.state.mvcc.encoding import encode_kv
 
 Benchmark = Callable[..., Any]  # the fixture of pytest-benchmark
@@ -52,7 +52,7 @@ def test_speed_of_encoding_a_key_value(benchmark: Benchmark) -> None:
 def test_speed_of_put_on_an_existing_key(benchmark: Benchmark, store: Store) -> None:
     numbers = itertools.cycle(range(KEYS))
     change = benchmark(lambda: store.put(name(next(numbers)), VALUE))
-    assert record.mod_of(change.kv) == store.revision
+    assert key_value_codec.mod_of(change.kv) == store.revision
 
 
 def test_speed_of_reading_one_key_from_the_store(benchmark: Benchmark, store: Store) -> None:

@@ -23,7 +23,7 @@ from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
-from pyetcd.transport.http2.method import Metadata
+from pyetcd.transport.http2.grpc_method import Metadata
 from tests.member.stepped import World
 
 KEY = b"/registry/pods/default/00000001"

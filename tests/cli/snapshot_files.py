@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pyetcd.cli.snapshot import main
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.state.mvcc.record import encode_first_version, encode_tombstone
+from pyetcd.state.mvcc.key_value_codec import encode_first_version, encode_tombstone
 from pyetcd.state.mvcc.revision import main_key, pack, to_key
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.writer import Image

@@ -15,7 +15,7 @@ import pytest
 from pyetcd.cli import main as command
 from pyetcd.cli.serve import run_server
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.server.process.operating_system import notify_ready
+from pyetcd.server.process.os_setup import notify_ready
 
 SILENT = Logger(LogOutput([]))
 

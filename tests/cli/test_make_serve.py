@@ -14,7 +14,7 @@ import pytest
 
 from pyetcd.testing import Etcd
 from tests.servers import free_ports
-from tools.serve import first_put
+from tools.run_server import first_put
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def test_ready_server_prints_url_data_directory_and_next_steps(tmp_path: Path, e
         f"--advertise-client-urls=http://127.0.0.1:{client}",
         f"--listen-peer-urls=http://127.0.0.1:{peer}",
     ]
-    argv = [sys.executable, "-m", "tools.serve", *flags]
+    argv = [sys.executable, "-m", "tools.run_server", *flags]
     server = subprocess.Popen(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env={"PATH": etcdctl})
     assert server.stdout is not None
     try:

@@ -13,7 +13,7 @@ import pytest
 
 from pyetcd.cli.snapshot import FAILED, main
 from pyetcd.consensus.raft.conf_change import bootstrap_entries
-from pyetcd.consensus.raft.records import Entry, HardState
+from pyetcd.consensus.raft.wal_records import Entry, HardState
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.datadir.offline_wal import OfflineWal

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.cli.git_commit import COMMIT_FILE, find_commit
+from pyetcd.cli.build_info import COMMIT_FILE, find_commit
 from pyetcd.cli.main import main
 from pyetcd.version import PYETCD_VERSION
 

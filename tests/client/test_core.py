@@ -10,13 +10,13 @@ import pytest
 
 from pyetcd import errors
 from pyetcd.api.rpc import errors as wire
-from pyetcd.client.core.arguments import seconds
+from pyetcd.client.core.argument_validation import seconds
 from pyetcd.client.core.auth import Login
 from pyetcd.client.core.failures import KNOWN, Unanswered
 from pyetcd.client.core.key_codec import KeyCodec, prefix_range_end
-from pyetcd.client.core.methods import GRANT, PUT
+from pyetcd.client.core.kv_operations import Store
+from pyetcd.client.core.rpc_methods import GRANT, PUT
 from pyetcd.client.core.session import Namespace, Session
-from pyetcd.client.core.store import Store
 from pyetcd.client.core.transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Task
 from pyetcd.client.sync.running import run
 from pyetcd.pb import rpc_pb2 as rpc

@@ -9,12 +9,12 @@ from random import Random
 
 import pytest
 
+from pyetcd.client.core.election_observer import LeaderWatch
 from pyetcd.client.core.key_codec import KeyCodec
-from pyetcd.client.core.leader_watch import LeaderWatch
 from pyetcd.client.core.leases import Grant
 from pyetcd.client.core.lock_queue import Candidate
-from pyetcd.client.core.methods import Message
 from pyetcd.client.core.prefix_cache import PrefixCache, ignore
+from pyetcd.client.core.rpc_methods import Message
 from pyetcd.client.core.service_registration import Instance, RegisteredKey
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transport import UNAVAILABLE, CallFailed, Stream, Target, Task

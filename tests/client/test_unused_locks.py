@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from pyetcd.client import AsyncClient, Client, LockNotAcquiredWarning, get, put
-from pyetcd.client.core import unused_locks
+from pyetcd.client.core import unacquired_lock_warning
 from pyetcd.testing import Etcd
 
 Warnings = list[warnings.WarningMessage]
@@ -91,7 +91,7 @@ def test_unacquired_lock_causes_a_warning_on_a_write_from_another_thread_only_af
     lock = client.lock("jobs")
     with ThreadPoolExecutor(1) as pool:
         for grace, count in ((math.inf, 0), (-1, 1)):
-            monkeypatch.setattr(unused_locks, "GRACE_SECONDS", grace)
+            monkeypatch.setattr(unacquired_lock_warning, "GRACE_SECONDS", grace)
             pool.submit(client.put, "a", "1").result()
             assert len(issued) == count
     assert not lock.locked()

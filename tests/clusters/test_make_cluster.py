@@ -14,13 +14,13 @@ import pytest
 from tests.clusters.cluster import eventually
 from tests.servers import HIDE_ENGINE, etcdctl, free_ports
 from tests.upstream_tools import ROOT
-from tools.cluster import Member
+from tools.run_cluster import Member
 
 NAMES = ("infra1", "infra2", "infra3")
 
 
 def words(members: list[Member], before: str = "pass") -> list[str]:
-    code = f"import sys; {before}; from tools.cluster import Member, main; sys.exit(main({members}))"
+    code = f"import sys; {before}; from tools.run_cluster import Member, main; sys.exit(main({members}))"
     return [sys.executable, "-c", code]
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import shlex
 
 import pytest
-from pyetcd.compat.client_list import select
-from pyetcd.compat.model import Client, Verdict
+from pyetcd.compat.client_discovery import select
+from pyetcd.compat.result_types import Client, Verdict
 from pyetcd.compat.runner import Commands, run_client
 
 from tests.servers import command_under_test

@@ -10,7 +10,7 @@ import pytest
 from pyetcd.compat.kubernetes import report, storage_suite
 from pyetcd.compat.kubernetes.error_log import ErrorLogReader, kinds
 from pyetcd.compat.kubernetes.etcd_backend import Store
-from pyetcd.compat.model import Cell, Row
+from pyetcd.compat.result_types import Cell, Row
 
 from tests.upstream_tools import require_tool
 

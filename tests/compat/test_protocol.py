@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from pyetcd.compat.client_directory import DirectoryClient
+from pyetcd.compat.client_config import DirectoryClient
 from pyetcd.compat.client_process import run_program
-from pyetcd.compat.model import NotRun, Row, Target, Transcript, Verdict, compare_transcripts
 from pyetcd.compat.report import Report, write_html, write_json
+from pyetcd.compat.result_types import NotRun, Row, Target, Transcript, Verdict, compare_transcripts
 from pyetcd.compat.runner import Commands, run_client
 
 
@@ -83,7 +83,7 @@ def test_interrupted_run_lets_the_client_program_clean_up(tmp_path: Path) -> Non
 
 
 def lines(*texts: str, failure: str = "") -> Transcript:
-    from pyetcd.compat.model import Line
+    from pyetcd.compat.result_types import Line
 
     return Transcript(tuple(Line(*text.split(": ", 1)) for text in texts), failure)
 

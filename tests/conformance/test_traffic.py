@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Iterator
 
 import pytest
 from pyetcd.conformance.stress.history import ObservedEvent, WatchHistory, WatchReport
-from pyetcd.conformance.stress.traffic import Load, Members, Watcher, read_log
 from pyetcd.conformance.stress.watch_checker import check_watch
+from pyetcd.conformance.stress.workload import Load, Members, Watcher, read_log
 
 from pyetcd.pb import rpc_pb2
 
@@ -72,7 +72,7 @@ def test_progress_notification_that_arrives_before_the_watch_is_created_is_ignor
 def test_events_after_a_premature_progress_notification_are_reported_as_late_and_not_as_lost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("pyetcd.conformance.stress.traffic.OWED_SECONDS", float("inf"))
+    monkeypatch.setattr("pyetcd.conformance.stress.workload.OWED_SECONDS", float("inf"))
     watched, put = (
         WatchHistory("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False),
         watch_response(6, LOAD.prefix + b"1"),

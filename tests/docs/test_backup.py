@@ -74,7 +74,7 @@ def test_deleted_keys_are_recovered_and_the_whole_cluster_is_restored(tmp_path: 
         assert Client(restored.endpoint).get_all().kvs == before
 
 
-@pytest.mark.all  # tests/backup/recovery covers the same commands.
+@pytest.mark.all  # tests/backup/partial_recovery covers the same commands.
 def test_dry_run_writes_nothing_and_a_real_run_recovers_the_deleted_keys(tmp_path: Path) -> None:
     with EtcdProcess(str(require_tool("etcd"))) as etcd:
         client = Client(etcd.endpoint)

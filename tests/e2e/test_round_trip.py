@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from pyetcd.cli.check import CONSISTENT
-from pyetcd.cli.check import main as check
+from pyetcd.cli.check_data_dir import CONSISTENT
+from pyetcd.cli.check_data_dir import main as check
 from tests.server.history import FLAGS, Client, fill, read_everything
 from tests.servers import ADVERTISED_PEER, UPSTREAM_ETCD, Server, command_under_test
 from tests.upstream_tools import require_tool

@@ -13,7 +13,7 @@ from pyetcd.go_compat.url_paths import BadTarget, clean, escaped_path, segments,
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.operations.request_telemetry.request_log import ApplyLines
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.transport.http2.method import Kind
+from pyetcd.transport.http2.grpc_method import Kind
 from tests.api.rpc.auth_setup import AuthCall, AuthWorld
 from tests.fuzz.target import Target
 

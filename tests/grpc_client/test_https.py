@@ -15,7 +15,7 @@ from pyetcd.testing import Etcd
 from tests.grpc_client.strict_ssl import strict  # noqa: F401  # pytest fixture
 from tests.repository.source_files import ROOT, modules
 
-OWN_AUTHORITY = {"compat/kubernetes/api.py", "pyetcd/launch/kube_apiserver.py"}
+OWN_AUTHORITY = {"compat/kubernetes/api_client.py", "pyetcd/launch/kube_apiserver.py"}
 """These modules connect to an API server that has just generated its own certificate."""
 
 

@@ -11,8 +11,8 @@ from typing import Any
 
 from pyetcd.consensus.raft.conf_change import bootstrap_entries
 from pyetcd.consensus.raft.ready import Ready
-from pyetcd.consensus.raft.records import Entry, HardState
 from pyetcd.consensus.raft.single_node_engine import SoloEngine
+from pyetcd.consensus.raft.wal_records import Entry, HardState
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.dependencies import Events, Limits, State

@@ -16,7 +16,7 @@ from pyetcd.consensus.raft import bootstrap_entries
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.dependencies import Events, Limits, State
 from pyetcd.member.member import Member
-from pyetcd.member.peers import Answered, NoPeers, Reply
+from pyetcd.member.peer_interface import Answered, NoPeers, Reply
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.peers.peer_requests import FINAL
 from pyetcd.state.mvcc.memory_backend import MemoryBackend

@@ -11,9 +11,9 @@ from pyetcd.errors import DamagedState, Timeout, TooManyRequests
 from pyetcd.member import applier
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.apply import incremental
+from pyetcd.state.apply import large_requests
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.state.mvcc.query import Query
+from pyetcd.state.mvcc.range_types import Query
 from tests.api.rpc.watch_member import WatchMember
 from tests.state.small_slices import ONE_KEY_A_TURN, small_slices
 
@@ -241,7 +241,7 @@ def test_error_during_a_large_entry_crashes_the_member(monkeypatch: pytest.Monke
     def damaged(*_: object) -> None:
         raise DamagedState("a table cannot be read")
 
-    monkeypatch.setattr(incremental, "detach", damaged)
+    monkeypatch.setattr(large_requests, "detach", damaged)
     results = busy.propose("txn", LONG["txn"])
     busy.world.settle()
     assert [type(error) for error in busy.world.crashes] == [DamagedState] and not results

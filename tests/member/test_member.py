@@ -7,11 +7,11 @@ import pytest
 from pyetcd.consensus.raft import SoloEngine
 from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType
 from pyetcd.consensus.raft.engine import Engine
-from pyetcd.consensus.raft.records import Entry, HardState
+from pyetcd.consensus.raft.wal_records import Entry, HardState
 from pyetcd.errors import DeadlineExceeded, DiskFailure, MemberExists, RequestTooLarge, Stopped, Timeout
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult, MembershipResult
-from pyetcd.state.cluster import changes
+from pyetcd.state.cluster import membership_changes
 from pyetcd.state.cluster.membership import MemberInfo
 from tests.member.stepped import World
 
@@ -153,7 +153,7 @@ def test_each_change_is_published_to_watchers_once_with_its_revision(world: Worl
 def test_only_accepted_membership_changes_reach_the_raft_engine(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     heard: list[ConfChange] = []
     monkeypatch.setattr(SoloEngine, "apply_conf_change", lambda engine, change: heard.append(change))
-    learner = changes.addition(MemberInfo(77, ("http://l:1",), is_learner=True))
+    learner = membership_changes.addition(MemberInfo(77, ("http://l:1",), is_learner=True))
     results: list[object] = []
     for _ in range(2):
         world.member.propose_conf_change(learner, results.append)

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyetcd.errors import DeadlineExceeded, Timeout
+from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.pending_proposals import Pending
 from pyetcd.member.proposal import LeaderProposal, Proposal
-from pyetcd.member.timings import RequestTimings
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.member.stepped import SteppedLoop
 

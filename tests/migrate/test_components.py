@@ -13,7 +13,7 @@ from pyetcd.migrate.follow import lag as lag_module
 from pyetcd.migrate.follow.lag import Lag
 from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.plan import make_plan
-from pyetcd.migrate.reverse.client_writes import MAX_OPS, as_operations, merge_transactions, split_operations
+from pyetcd.migrate.reverse.target_writer import MAX_OPS, as_operations, merge_transactions, split_operations
 from pyetcd.migrate.states import TRANSITIONS, State
 
 from pyetcd.cli.migrate.command import main
@@ -21,10 +21,10 @@ from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.key_value_codec import body_of
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
-from pyetcd.state.mvcc.query import Change
-from pyetcd.state.mvcc.record import body_of
-from pyetcd.state.mvcc.replay import replay_revision
+from pyetcd.state.mvcc.range_types import Change
+from pyetcd.state.mvcc.replicated_txns import replay_revision
 from pyetcd.state.mvcc.store import Store
 
 keys = st.sampled_from([b"a", b"b", b"c", b"ab"])

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from pyetcd.migrate.cutover.forced_cutover import loss_report, state_condition
 from pyetcd.migrate.cutover.health import Health
-from pyetcd.migrate.cutover.promotion import loss_report, state_condition
 from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.states import State
 

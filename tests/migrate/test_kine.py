@@ -8,7 +8,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from pyetcd.compat.kubernetes.api import Api
+from pyetcd.compat.kubernetes.api_client import Api
 
 from pyetcd.launch.kube_apiserver import KubeAPIServer
 from pyetcd.launch.program import Program

@@ -10,8 +10,8 @@ import grpc
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from pyetcd.migrate.reverse.client_writes import Changes
 from pyetcd.migrate.reverse.leases import ReverseLeases
+from pyetcd.migrate.reverse.target_writer import Changes
 from pyetcd.migrate.reverse.transaction_pipeline import MAX_IN_FLIGHT, LockstepWriter, make_step, next_window
 
 from pyetcd.pb import kv_pb2 as kv

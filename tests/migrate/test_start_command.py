@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.cli.migrate.console import as_sentence
+from pyetcd.cli.migrate.terminal_output import as_sentence
 from pyetcd.remote_cluster.client import ClusterClient
 from tests.cli.test_startup_error import on_a_terminal
 from tests.docs.shell import url_flags

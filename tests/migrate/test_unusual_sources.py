@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.access import Access
 from pyetcd.remote_cluster.alarms import active_alarms
 from pyetcd.remote_cluster.client import ALARM, ClusterClient
+from pyetcd.remote_cluster.connection_settings import Access
 from tests.migrate.auth_client import add_user
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.source_clusters import GrpcProxy, three_member_cluster

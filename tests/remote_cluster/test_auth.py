@@ -10,9 +10,9 @@ import grpc
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.access import Access
 from pyetcd.remote_cluster.auth import AuthPoller, auth_status, has_root_role, is_auth_enabled, read_auth_status
 from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.connection_settings import Access
 from tests.backup.programs import source_program
 from tests.migrate.auth_client import User, add_user, ask
 from tests.migrate.migration_process import upstream_server

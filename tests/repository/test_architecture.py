@@ -18,10 +18,10 @@ from tests.repository.source_files import ROOT, TOOLS, modules
 
 LAYERS = {
     "errors": 0, "version": 0, "emulated_versions": 0, "go_compat": 0, "launch": 0, "log_interface": 0,
-    "lease_expiry_hooks": 0, "histogram": 0, "command_line": 0, "encryption": 0,
+    "lease_expiry_hooks": 0, "histogram": 0, "command_line": 0, "encryption_keys": 0,
     "pb": 1, "event_loop": 1, "cluster_version": 1, "durable_files": 1,
     "transport.tls": 2, "transport.http2": 3, "transport.net": 4,
-    "webui": 2, "traffic": 2, "grpc_client": 5, "client": 6, "remote_cluster": 6,
+    "webui": 2, "traffic_recording": 2, "grpc_client": 5, "client": 6, "remote_cluster": 6,
     "consensus.raft": 7, "consensus.rafthttp": 8,
     "state.mvcc": 9, "state.watch": 10, "state.lease": 10, "state.auth": 10, "state.cluster": 10, "state.apply": 11,
     "storage": 12,
@@ -46,10 +46,10 @@ FORBIDDEN_IN_CORE = {
 PROCESS_WIDE = {"signal", "gc", "resource"}  # These modules affect the entire process, which several servers may share.
 ALLOWED_IN_TOOLS = {
     "errors", "pb", "version", "launch", "grpc_client", "remote_cluster", "webui", "durable_files", "command_line",
-    "encryption",
+    "encryption_keys",
 }  # fmt: skip
 ALLOWED_IN_COMPAT = ALLOWED_IN_TOOLS | {
-    "traffic", "go_compat", "transport.tls", "transport.http2", "transport.net", "backup", "conformance",
+    "traffic_recording", "go_compat", "transport.tls", "transport.http2", "transport.net", "backup", "conformance",
 }  # fmt: skip
 """Recording needs a proxy, and replay restores snapshots and compares responses as the other tools do."""
 ALLOWED_IN_CLIENT = {"errors", "pb", "grpc_client", "lease_expiry_hooks"}  # The client must work without the server.
@@ -213,7 +213,7 @@ def test_forbidden_import_is_detected(module: str, source: str) -> None:
     ("module", "source"),
     [
         ("pyetcd.state.mvcc.store", "from .record import frame\nfrom pyetcd.errors import Compacted\nimport bisect"),
-        ("pyetcd.storage.worker", "import threading\nfrom ..mvcc.backend import Backend"),
+        ("pyetcd.storage.worker_thread", "import threading\nfrom ..mvcc.backend import Backend"),
         ("pyetcd.cli.main", "from pyetcd.conformance import runner\nimport time"),
         ("pyetcd.api.rpc.kv", "from .. import errors\nfrom ..pb import rpc_pb2"),
         ("pyetcd.compat.clients.etcd3", "from ..runner import run\nfrom pyetcd.pb import rpc_pb2"),

@@ -12,7 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from tests.upstream_tools import ROOT
-from tools import compiled
+from tools import build_mypyc
 
 OLD_PYTHON = "exit 1"
 THIS_PYTHON = f'exec "{sys.executable}" "$@"'
@@ -89,8 +89,8 @@ def test_make_builds_the_go_and_rust_components_only_with_supported_toolchain_ve
 def test_ctrl_c_during_the_first_mypyc_build_exits_without_a_traceback(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(compiled, "FOLDER", tmp_path / "compiled")
-    monkeypatch.setattr(compiled, "CHECKSUM_FILE", tmp_path / "compiled" / "made-of")
-    monkeypatch.setattr(compiled, "has_compiler", lambda: True)
-    monkeypatch.setattr(compiled, "build_compiled", Mock(side_effect=KeyboardInterrupt))
-    assert compiled.main() == 130
+    monkeypatch.setattr(build_mypyc, "FOLDER", tmp_path / "compiled")
+    monkeypatch.setattr(build_mypyc, "CHECKSUM_FILE", tmp_path / "compiled" / "made-of")
+    monkeypatch.setattr(build_mypyc, "has_compiler", lambda: True)
+    monkeypatch.setattr(build_mypyc, "build_compiled", Mock(side_effect=KeyboardInterrupt))
+    assert build_mypyc.main() == 130

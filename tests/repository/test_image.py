@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 from docker.utils.build import exclude_paths
 
+from pyetcd.cli.build_info import find_commit
 from pyetcd.cli.command_table import SUB_COMMANDS
-from pyetcd.cli.git_commit import find_commit
 from pyetcd.client import Client
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port

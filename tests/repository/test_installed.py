@@ -45,7 +45,7 @@ def test_installed_package_has_a_working_client_and_conformance_suite_and_migrat
     if kind == "git" and not (ROOT / ".git").exists():
         pytest.skip("not a git checkout")
     install(python, "--no-deps", "--force-reinstall", sources[kind])
-    command = [str(python), "-P", str(ROOT / "tools" / "installed.py")]
+    command = [str(python), "-P", str(ROOT / "tools" / "smoke_test.py")]
     # Write bytecode, because otherwise each of a dozen processes would recompile every module.
     environment = {**os.environ, "PYTHONDONTWRITEBYTECODE": ""}
     done = subprocess.run(

@@ -109,7 +109,7 @@ def test_release_workflow_commands_produce_notes_and_checksums(tmp_path: Path) -
     for name in ("pyproject.toml", "setup.py", "MANIFEST.in", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, tmp_path)
     (tmp_path / "pyetcd" / "cli").mkdir(parents=True)
-    for name in ("pyetcd/__init__.py", "pyetcd/cli/__init__.py", "pyetcd/cli/git_commit.py"):
+    for name in ("pyetcd/__init__.py", "pyetcd/cli/__init__.py", "pyetcd/cli/build_info.py"):
         shutil.copy(ROOT / name, tmp_path / name)
     shutil.copytree(ROOT / "twisted", tmp_path / "twisted", ignore=shutil.ignore_patterns("__pycache__"))
     version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]

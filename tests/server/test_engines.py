@@ -11,12 +11,12 @@ import pytest
 
 from pyetcd.consensus.raft.conf_change import ConfChange, encode_conf_change
 from pyetcd.consensus.raft.engine import Engine
-from pyetcd.consensus.raft.records import Entry, EntryType, HardState
+from pyetcd.consensus.raft.wal_records import Entry, EntryType, HardState
 from pyetcd.errors import ConfigError
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.peers.engine_selection import next_engine
-from pyetcd.state.cluster.changes import addition, promotion, removal
+from pyetcd.server.peers.raft_engine_selection import next_engine
 from pyetcd.state.cluster.membership import MemberInfo, Membership
+from pyetcd.state.cluster.membership_changes import addition, promotion, removal
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from tests.clusters.raw_requests import OK, call
 from tests.servers import ADVERTISED_PEER, WITHOUT_ENGINE, Server, free_ports

@@ -16,7 +16,7 @@ from pyetcd.transport.net.reactor.reactor import LoopReactor
 from tests.server.many_servers import new_server
 from tests.transport.net.on_reactor import run
 
-METRICS = "pyetcd.server.ports.member_metrics"
+METRICS = "pyetcd.server.ports.metrics_endpoint"
 
 
 class Watch(MetaPathFinder):

@@ -16,7 +16,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.bootstrap import StartError
 from pyetcd.server.ports.listeners import ListenError
 from pyetcd.server.server import Server
-from pyetcd.transport.http2.method import Metadata
+from pyetcd.transport.http2.grpc_method import Metadata
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.server.many_servers import new_server, open_files

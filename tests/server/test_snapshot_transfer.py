@@ -28,7 +28,7 @@ from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.sst_transfer import FORMAT, SentTables, TableDirectory
-from pyetcd.storage.worker import SteppedWorker
+from pyetcd.storage.worker_thread import SteppedWorker
 
 KEYS = 3000
 VALUE = b"v" * 300

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from pyetcd.state.cluster import changes
+from pyetcd.state.cluster import membership_changes
 from pyetcd.state.cluster.membership import MemberInfo
 from tests.datadriven import Command
 from tests.simulation.node import Node
@@ -13,24 +13,24 @@ from tests.simulation.node import Node
 def _add(node: Node, step: Command) -> None:
     id, *learner = step.words
     new = MemberInfo(int(id), (f"http://{id}",), is_learner=bool(learner))
-    node.member.peers.welcome(partial(_propose, node, changes.addition(new)))
+    node.member.peers.welcome(partial(_propose, node, membership_changes.addition(new)))
 
 
 def _remove(node: Node, step: Command) -> None:
     """Remove a member, unless the cluster has only one voter."""
     if len(node.member.membership.conf_state().voters) > 1:
-        _propose(node, changes.removal(int(step.words[0])))
+        _propose(node, membership_changes.removal(int(step.words[0])))
 
 
 def _promote(node: Node, step: Command) -> None:
-    _propose(node, changes.promotion(int(step.words[0])))
+    _propose(node, membership_changes.promotion(int(step.words[0])))
 
 
 def _transfer_leadership(node: Node, step: Command) -> None:
     node.member.transfer_leader(int(step.words[0]))
 
 
-def _propose(node: Node, change: changes.ConfChange) -> None:
+def _propose(node: Node, change: membership_changes.ConfChange) -> None:
     """Propose a membership change and ignore the result."""
     node.member.propose_conf_change(change, lambda result: None)
 

@@ -19,7 +19,7 @@ from pyetcd.errors import (
 )
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.auth.store import ROOT
-from pyetcd.transport.http2.method import Code, Kind
+from pyetcd.transport.http2.grpc_method import Code, Kind
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.model import DeleteRange, Event, Op, Range
 from tests.simulation.history import History

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.apply.incremental import AT_ONCE
+from pyetcd.state.apply.large_requests import AT_ONCE
 from tests.datadriven import Command
 from tests.model import Compare, DeleteRange, Put, Range, Txn
 from tests.simulation.client import Client

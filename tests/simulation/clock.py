@@ -125,7 +125,7 @@ class Loop(Thread):
 
 
 class Worker(Thread):
-    """Implements pyetcd.storage.worker.Worker. Jobs run in order, and each job lasts as long as its disk operations."""
+    """Implements the storage layer's Worker. Jobs run in order, and each job lasts as long as its disk operations."""
 
     def __init__(self, loop: Loop) -> None:
         super().__init__(loop.clock)

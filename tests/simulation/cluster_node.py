@@ -11,7 +11,7 @@ from pyetcd.consensus.rafthttp.append_reorder import EarlyAppends
 from pyetcd.log_interface import NO_LOG
 from pyetcd.member.single_node import SingleNodePeers
 from pyetcd.pb import raft_pb2 as raftpb
-from pyetcd.server.peers.engine_selection import multi_node_engine
+from pyetcd.server.peers.raft_engine_selection import multi_node_engine
 from pyetcd.server.peers.snapshot_installer import SnapshotInstaller
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.mvcc.index import Index
@@ -19,7 +19,7 @@ from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.rebuild_index import load
 from pyetcd.storage.snap_files import write_snap
 from pyetcd.storage.wal_reader import SnapshotRecord
-from pyetcd.storage.worker import Done
+from pyetcd.storage.worker_thread import Done
 from tests.simulation.network import Network
 from tests.simulation.node import Node
 from tests.simulation.other_members import SimulatedPeers

@@ -19,7 +19,7 @@ from pyetcd.consensus.raft import Ready
 from pyetcd.consensus.raft.cluster_engine import ClusterEngine
 from pyetcd.consensus.raft.engine import Role
 from pyetcd.consensus.raft.in_flight_requests import SharedReads
-from pyetcd.consensus.raft.records import decode_entry
+from pyetcd.consensus.raft.wal_records import decode_entry
 from pyetcd.member.leadership import Leadership
 from pyetcd.member.linearizable_reads import Reads
 from pyetcd.member.member import Member

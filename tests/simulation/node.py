@@ -31,7 +31,7 @@ from pyetcd.operations.config.settings import Settings
 from pyetcd.pb import membership_pb2 as membership
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.bootstrap import initialize
-from pyetcd.server.peers.engine_selection import first_engine, next_engine
+from pyetcd.server.peers.raft_engine_selection import first_engine, next_engine
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
@@ -40,7 +40,7 @@ from pyetcd.storage.checkpoint import Checkpointer
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.wal import WriteAheadLog, create_wal
 from pyetcd.storage.wal_reader import WalContents, read_wal
-from pyetcd.transport.http2.method import Method
+from pyetcd.transport.http2.grpc_method import Method
 from tests.simulation.clock import Clock, Killed, Worker
 from tests.simulation.history import History
 from tests.simulation.machine import CLUSTER_ID, load_machine

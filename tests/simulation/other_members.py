@@ -11,7 +11,7 @@ from pyetcd.api.http.peer_port import PeerHandlers
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.errors import EtcdError, Timeout
 from pyetcd.member.applier import CONSISTENT_INDEX
-from pyetcd.member.peers import Answered, Reply
+from pyetcd.member.peer_interface import Answered, Reply
 from pyetcd.pb import raft_pb2 as raftpb
 from pyetcd.server.peers.peer_requests import FINAL
 from pyetcd.state.mvcc.backend import Bucket
@@ -27,7 +27,7 @@ RESPONSE_SECONDS = 0.5
 
 
 class SimulatedPeers:
-    """Implements pyetcd.member.peers.PeerAccess over the simulated network."""
+    """Implements pyetcd.member.peer_interface.PeerAccess over the simulated network."""
 
     def __init__(self, node: ClusterNode, nodes: Mapping[int, Node], network: Network) -> None:
         self.node = node

@@ -11,20 +11,20 @@ from types import ModuleType
 from unittest.mock import patch
 
 from pyetcd.member import applier
-from pyetcd.state.apply import incremental, incremental_txn, txn
+from pyetcd.state.apply import large_requests, large_txn, txn
 from pyetcd.state.mvcc import (
     bulk_delete,
     compaction,
     hashes,
     history,
-    ordering,
+    key_tree,
     pending_revision,
     range,
+    range_sorting,
     rebuild_index,
-    replay,
-    rope,
+    replicated_txns,
+    response_chunks,
     sorted_keys,
-    tree,
     watch_history,
 )
 from pyetcd.state.watch import incremental_delivery
@@ -32,30 +32,30 @@ from pyetcd.state.watch import incremental_delivery
 Sizes = Mapping[ModuleType, Mapping[str, int]]
 
 STORE_SIZES: Sizes = {
-    tree: {"FULL": 6, "LOADED": 4, "SPARSE": 2},
+    key_tree: {"FULL": 6, "LOADED": 4, "SPARSE": 2},
     sorted_keys: {"FULL": 4, "MANY": 2},
     history: {"LONG": 3},
-    rope: {"PIECE": 40},
+    response_chunks: {"PIECE": 40},
     range: {"PIECE": 3, "SLICE": 2, "IDLE": 1},
-    ordering: {"RUN": 2, "LIKE_GO": 0},  # the model keeps ties in key order
+    range_sorting: {"RUN": 2, "LIKE_GO": 0},  # the model keeps ties in key order
     watch_history: {"BATCH": 3},
     hashes: {"BATCH": 3},
     rebuild_index: {"BATCH": 5},
     compaction: {"INDEX_SLICE": 2, "TRIM_SLICE": 2},
 }
 ONE_KEY_AT_A_TIME: Sizes = {
-    incremental: {"AT_ONCE": 0, "DETACHED": 2, "SHOWN": 2},
-    incremental_txn: {"NOTED": 1},
+    large_requests: {"AT_ONCE": 0, "DETACHED": 2, "SHOWN": 2},
+    large_txn: {"NOTED": 1},
     txn: {"AT_ONCE": 0, "COMPARED": 0, "OPERATIONS": 1},
     bulk_delete: {"SLICE": 1, "SORTED": 1},
     pending_revision: {"LEAVES": 1},
 }
 ONE_KEY_A_TURN: Sizes = {
     bulk_delete: {"SLICE": 2, "SORTED": 2},
-    incremental: {"AT_ONCE": 1, "DETACHED": 2},
+    large_requests: {"AT_ONCE": 1, "DETACHED": 2},
     txn: {"AT_ONCE": 1},
-    tree: {"FULL": 2, "LOADED": 1, "SPARSE": 1},
-    replay: {"SLICE": 2},
+    key_tree: {"FULL": 2, "LOADED": 1, "SPARSE": 1},
+    replicated_txns: {"SLICE": 2},
     incremental_delivery: {"SLICE_WORK": 2},
     applier: {"SLICES": 1},
 }

@@ -19,7 +19,7 @@ from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import WriteAheadLog, create_wal
-from pyetcd.storage.worker import ThreadWorker
+from pyetcd.storage.worker_thread import ThreadWorker
 
 ME = 7
 SEGMENT = 256 << 10

@@ -10,7 +10,7 @@ from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.wal import WriteAheadLog, create_wal
 from pyetcd.storage.wal_reader import WalContents
-from pyetcd.storage.worker import SteppedWorker
+from pyetcd.storage.worker_thread import SteppedWorker
 
 METADATA = bytes.fromhex("08cdd2918bd2b881cf8e0110b298eaf1948386fccd01")
 

@@ -16,7 +16,7 @@ from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal_reader import list_segments
-from pyetcd.storage.worker import SteppedWorker
+from pyetcd.storage.worker_thread import SteppedWorker
 from tests.plugins.cleanup import after_test
 from tests.storage.stepped import SteppedLog
 

@@ -13,7 +13,7 @@ import pytest
 from pyetcd.errors import DamagedState, DiskFailure, EtcdError
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.hashes import hash_buckets
-from pyetcd.state.mvcc.query import Query
+from pyetcd.state.mvcc.range_types import Query
 from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.rocks import RocksBackend

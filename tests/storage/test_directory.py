@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.consensus.raft.records import Entry, HardState
+from pyetcd.consensus.raft.wal_records import Entry, HardState
 from pyetcd.errors import DiskFailure
 from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.storage import directory as directory_module

@@ -5,7 +5,7 @@ import pytest
 from pyetcd.state.mvcc import range as ranges
 from pyetcd.state.mvcc.backend import BATCH_BYTES, Bucket
 from pyetcd.state.mvcc.hashes import HashCache, hash_steps
-from pyetcd.state.mvcc.query import Query
+from pyetcd.state.mvcc.range_types import Query
 from pyetcd.state.mvcc.store import Store
 from pyetcd.state.mvcc.watch_history import PART_BYTES
 from pyetcd.storage.rocks import RocksBackend

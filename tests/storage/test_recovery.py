@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from pyetcd.consensus.raft import Entry, EntryType, HardState
-from pyetcd.consensus.raft.records import raise_term
+from pyetcd.consensus.raft.wal_records import raise_term
 from pyetcd.server.datadir.check.report import Part
 from pyetcd.server.datadir.check.wal import check_position, check_wal
 from pyetcd.server.datadir.etcd_directory import read_tail

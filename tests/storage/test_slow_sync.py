@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.consensus.raft.records import Entry, HardState
+from pyetcd.consensus.raft.wal_records import Entry, HardState
 from tests.storage.stepped import SteppedLog
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.consensus.raft import ConfState, Entry, HardState, Ready, SoloEngine
-from pyetcd.consensus.raft.records import EntryType, decode_entry, decode_hard_state
+from pyetcd.consensus.raft.wal_records import EntryType, decode_entry, decode_hard_state
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.segment_writer import WalLocked
 from pyetcd.storage.snap_files import decode_snap, purge_snaps, write_snap

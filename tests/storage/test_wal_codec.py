@@ -11,7 +11,7 @@ from google_crc32c import extend
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyetcd.consensus.raft.records import Entry, HardState, decode_entry, encode_entry, encode_hard_state
+from pyetcd.consensus.raft.wal_records import Entry, HardState, decode_entry, encode_entry, encode_hard_state
 from pyetcd.pb import wal_pb2
 from pyetcd.storage.wal_codec import (
     BadRecord,

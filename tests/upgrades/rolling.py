@@ -17,7 +17,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from pyetcd.conformance.stress.command import Run, find_violations, run_workload
-from pyetcd.conformance.stress.traffic import Load
+from pyetcd.conformance.stress.workload import Load
 
 from tests.clusters.cluster import Cluster, eventually
 from tests.servers import command_under_test

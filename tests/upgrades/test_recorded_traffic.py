@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.traffic.reader import Recording
-from pyetcd.traffic.records import FinalHash, Poll, Revision, StreamMessage, UnaryCall
+from pyetcd.traffic_recording.reader import Recording
+from pyetcd.traffic_recording.records import FinalHash, Poll, Revision, StreamMessage, UnaryCall
 from tests.unpacking import unpack
 from tests.upgrades.record_archive import key_of
 from tests.upgrades.record_traffic import RECORDINGS

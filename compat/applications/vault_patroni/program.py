@@ -22,8 +22,8 @@ from itertools import takewhile
 from pathlib import Path
 
 from pyetcd.compat.kubernetes.processes import ScenarioFailed
-from pyetcd.compat.model import BROKEN
-from pyetcd.launch.command import words_of
+from pyetcd.compat.result_types import BROKEN
+from pyetcd.launch.split_command import words_of
 
 from .cluster import Cluster, MigratingCluster
 from .locks import is_kept, read_lock

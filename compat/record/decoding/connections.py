@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 
-from pyetcd.traffic.block_encoder import CallLog
+from pyetcd.traffic_recording.block_encoder import CallLog
 from pyetcd.transport.http2.frames import PREFACE
 
-from ..messages import Warnings
+from ..console_output import Warnings
 from ..traffic_tap import CONNECTED, DISCONNECTED, EVENT, FROM_MEMBER, STOPPED
 from .http1 import NOT_HTTP, Http1Connection
 from .http2 import Http2Connection

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from google.protobuf import json_format
 from pyetcd.pb.gateway_paths import GATEWAY_PATHS
-from pyetcd.traffic.records import NO_STATUS
+from pyetcd.traffic_recording.records import NO_STATUS
 
 from .rpc_recorder import MAX_MESSAGE_BYTES, TOO_LARGE, Headers, Peer, RpcRecorder, Sink, Undecodable, text
 

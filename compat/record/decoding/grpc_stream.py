@@ -5,7 +5,7 @@ from __future__ import annotations
 import zlib
 from urllib.parse import unquote
 
-from pyetcd.traffic.records import NO_STATUS
+from pyetcd.traffic_recording.records import NO_STATUS
 from pyetcd.transport.http2.frames import PREFIX, read_prefix
 
 from .rpc_recorder import MAX_MESSAGE_BYTES, TOO_LARGE, Headers, RpcRecorder, Undecodable

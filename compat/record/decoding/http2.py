@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd.traffic.records import Origin
+from pyetcd.traffic_recording.records import Origin
 from pyetcd.transport.http2 import frames
 from pyetcd.transport.http2.headers import Field, HeaderDecoder
 

@@ -10,11 +10,11 @@ from typing import Final, NamedTuple
 
 from google.protobuf.message import DecodeError
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.traffic.block_encoder import CallLog
-from pyetcd.traffic.methods import METHODS
-from pyetcd.traffic.records import NO_STATUS, Origin
+from pyetcd.traffic_recording.block_encoder import CallLog
+from pyetcd.traffic_recording.recorded_rpcs import METHODS
+from pyetcd.traffic_recording.records import NO_STATUS, Origin
 
-from ..messages import Warnings
+from ..console_output import Warnings
 
 AUTHENTICATE: Final = "/etcdserverpb.Auth/Authenticate"
 MAX_MESSAGE_BYTES: Final = 32 << 20

@@ -10,7 +10,7 @@ from typing import Protocol
 
 from pyetcd.conformance.case_format.schema import RPCS
 
-from ...recordings.decoded_call import DecodedCall
+from ...traffic_analysis.decoded_call import DecodedCall
 from .. import outcomes
 from .steps import Phase, Place, Skipped, Undecided, after
 

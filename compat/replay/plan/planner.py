@@ -10,10 +10,10 @@ from typing import Protocol
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
-from pyetcd.traffic.records import CallRecord, ChangeRecord, Origin, Poll, StreamMessage, UnaryCall, Undecoded
+from pyetcd.traffic_recording.records import CallRecord, ChangeRecord, Origin, Poll, StreamMessage, UnaryCall, Undecoded
 
-from ...recordings.decoded_call import DecodedCall
-from ...recordings.stream_assembly import WatchRecord, assemble
+from ...traffic_analysis.decoded_call import DecodedCall
+from ...traffic_analysis.stream_assembly import WatchRecord, assemble
 from ..verdict_counts import Results
 from .ordering import place_request
 from .steps import Compaction, Delivery, Place, Skipped, Step, after

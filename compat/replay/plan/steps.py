@@ -8,7 +8,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import NamedTuple
 
-from pyetcd.traffic.records import FinalHash, Origin, UnaryCall
+from pyetcd.traffic_recording.records import FinalHash, Origin, UnaryCall
 
 MOMENT = 1e-6
 """The number of seconds that separates two steps whose order is forced."""

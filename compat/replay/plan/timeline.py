@@ -9,10 +9,10 @@ from typing import Any
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
-from pyetcd.traffic.records import ChangeRecord, End, FinalHash, Poll, Revision, StreamMessage, UnaryCall
+from pyetcd.traffic_recording.records import ChangeRecord, End, FinalHash, Poll, Revision, StreamMessage, UnaryCall
 
-from ...recordings.decoded_call import DecodedCall, decode
-from ...recordings.stream_assembly import Assembled, WatchRecord
+from ...traffic_analysis.decoded_call import DecodedCall, decode
+from ...traffic_analysis.stream_assembly import Assembled, WatchRecord
 from .. import outcomes
 from .ordering import order_compactions
 from .steps import Compaction, LeasesEnded, Place, Step, after

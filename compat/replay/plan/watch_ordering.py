@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.traffic.records import Origin, StreamMessage, UnaryCall
+from pyetcd.traffic_recording.records import Origin, StreamMessage, UnaryCall
 
-from ...recordings.decoded_call import decode
+from ...traffic_analysis.decoded_call import decode
 from .. import outcomes
 from .ordering import AFTER_LAST_REVISION, MALFORMED, NO_OUTCOME, UNKNOWN_USER, History
 from .steps import CloseStream, CreateWatcher, Delivery, EndWatcher, Progress, Skipped, Step, WatchAction, after

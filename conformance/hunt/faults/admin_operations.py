@@ -12,7 +12,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from ..consistency import check_revisions
 from ..sandbox.node import Node
 from .snapshots import write_past_log_retention
-from .target import FaultTarget
+from .target_member import FaultTarget
 
 PASSWORD, KEY = "hunt", b"guarded"
 

@@ -10,7 +10,7 @@ from pyetcd.pb import rpc_pb2
 
 from ..background_load import flood
 from ..consistency import check_revisions
-from .target import FaultTarget
+from .target_member import FaultTarget
 
 BATCH = 1000  # the number of revisions that etcd compacts in one batch
 

@@ -16,7 +16,7 @@ from ..guarantees import LINEARIZABLE, Violated
 from ..sandbox.network import Machine
 from ..sandbox.node import Node
 from .partitions import both_ways, cut
-from .target import FaultTarget, paused, send_in_background
+from .target_member import FaultTarget, paused, send_in_background
 
 ARRIVAL_SECONDS = 0.1
 READ_INDEX_RETRY_SECONDS = 0.55

@@ -11,7 +11,7 @@ from ..leases.checker import step_down_seconds
 from ..leases.client_scenarios import LONG_TTL, RENEW_SECONDS
 from ..sandbox.disk_stall import stalled_syncs
 from ..sandbox.node import Node
-from .target import FaultTarget, send_in_background
+from .target_member import FaultTarget, send_in_background
 
 LARGE_VALUE = bytes(100_000)
 ARRIVAL_SECONDS = 0.2

@@ -15,7 +15,7 @@ from pyetcd.pb import rpc_pb2
 from ..leases.checker import step_down_seconds
 from ..leases.client_scenarios import SHORT_TTL
 from ..sandbox.node import Node
-from .target import FaultTarget, paused, send_in_background
+from .target_member import FaultTarget, paused, send_in_background
 
 POLL_SECONDS, ARRIVAL_SECONDS = 0.03, 0.1
 STEP_DOWN_TIMEOUTS, EXPIRY_TIMEOUTS = 5, 8

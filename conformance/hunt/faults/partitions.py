@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 from ..sandbox.network import Machine
 from ..sandbox.node import Node
-from .target import FaultTarget
+from .target_member import FaultTarget
 
 Links = list[tuple[Node, Node]]
 """Directed links, as (sender, receiver)."""

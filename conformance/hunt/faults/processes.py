@@ -11,7 +11,7 @@ import grpc
 
 from ..sandbox.disk import PoweredDisk
 from ..sandbox.node import Node
-from .target import FaultTarget, paused, send_in_background
+from .target_member import FaultTarget, paused, send_in_background
 
 MEGABYTES = 10  # more data than is written between two database checkpoints
 

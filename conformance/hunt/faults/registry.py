@@ -17,7 +17,7 @@ from . import (
     slow_readers,
     snapshots,
 )
-from .target import FaultTarget
+from .target_member import FaultTarget
 
 NONE = "none"
 LINKS = (Requirement.MEMBERS, Requirement.NETWORK)

@@ -17,7 +17,7 @@ from pyetcd.pb import rpc_pb2
 from ...wire.client import close_channel
 from ..guarantees import RELIABLE, Violated
 from ..sandbox.node import Node
-from .target import FaultTarget
+from .target_member import FaultTarget
 
 KEY, VALUE = b"for-slow-readers", bytes(4000)
 WATCHERS, UNREAD_PUTS, READS_PER_PUT = 300, 20, 30

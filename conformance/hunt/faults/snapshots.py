@@ -10,7 +10,7 @@ from ..background_load import flood
 from ..sandbox.node import Node
 from .partitions import both_ways, cut
 from .slow_readers import narrow_channel
-from .target import FaultTarget, send_in_background
+from .target_member import FaultTarget, send_in_background
 
 FAR_FUTURE = 1 << 40
 SNAPSHOT_SECONDS = 6.0  # the wait for reconnection and a snapshot, if the member cannot be queried

@@ -8,7 +8,7 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import NamedTuple
 
-from pyetcd.launch.folder import TemporaryFolder
+from pyetcd.launch.temp_directory import TemporaryFolder
 
 from ...targets.target import uninterrupted
 from .disk import Disk, PoweredDisk

@@ -30,7 +30,7 @@ from pyetcd.api.http.response_writer import (
     method_not_allowed,
 )
 from pyetcd.api.http.router import HTTPRouter, version_handler
-from pyetcd.api.http.site import GatewayFactory
+from pyetcd.api.http.twisted_site import GatewayFactory
 from pyetcd.api.rpc.authorization import caller_with
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.learner_promotion import count_rejection, promote, reason

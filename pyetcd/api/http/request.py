@@ -11,7 +11,7 @@ from twisted.web import http
 from twisted.web.http_headers import Headers
 
 from pyetcd.api.http import response_writer
-from pyetcd.api.http.channel import GatewayChannel
+from pyetcd.api.http.http1_connection import GatewayChannel
 from pyetcd.api.http.response_writer import HANG_UP, REASONS, Response
 from pyetcd.api.http.write_buffer import WriteBuffer
 from pyetcd.go_compat.url_paths import BadTarget

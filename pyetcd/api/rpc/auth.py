@@ -20,8 +20,8 @@ from pyetcd.errors import AuthFailed, EtcdError
 from pyetcd.pb import raft_internal_pb2 as internal
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Kind, Method
 
 if TYPE_CHECKING:
     from pyetcd.api.rpc.authorization import Guard

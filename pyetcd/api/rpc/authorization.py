@@ -18,7 +18,7 @@ from pyetcd.state.auth.store import ROOT, AuthStore
 if TYPE_CHECKING:
     from pyetcd.member.member import Member
     from pyetcd.member.proposal import Done
-    from pyetcd.transport.http2.call import Call
+    from pyetcd.transport.http2.call_interface import Call
 
 TOKEN_HEADERS: Final = (b"token", b"authorization")
 """The headers that can carry an auth token. The first header that is present is used, even if it is empty."""

@@ -28,11 +28,11 @@ from pyetcd.member.proposal import Done, Result
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.result import MembershipResult
-from pyetcd.state.cluster import changes
+from pyetcd.state.cluster import membership_changes
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.cluster.quorum import check_addition, check_removal
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Kind, Method
 
 # Tags of response fields.
 MEMBER: Final = b"\x12"
@@ -107,11 +107,11 @@ class ClusterService:
         Raft extension is missing. As in etcd, other invalid additions are proposed and then rejected when they are
         applied.
         """
-        change = changes.addition(new)
+        change = membership_changes.addition(new)
         try:
             if self.strict:
                 check_addition(self.membership, new, self._active_for)
-            changes.check(self.membership, change)
+            membership_changes.check(self.membership, change)
         except (SingleVoterOnly, NotEnoughStarted, UnhealthyCluster) as error:
             self._log_rejection("add", new.id, error)
             fail(call, error)
@@ -130,7 +130,7 @@ class ClusterService:
             self._log_rejection("remove", r.ID, error)
             fail(call, error)
         else:
-            self._propose(call, changes.removal(r.ID))
+            self._propose(call, membership_changes.removal(r.ID))
 
     def _log_rejection(self, action: str, member: int, error: EtcdError) -> None:
         """Log a membership change that was rejected to protect the quorum, with etcd's message."""
@@ -158,7 +158,7 @@ class ClusterService:
             return
         is_peer = self.member.id != r.ID and r.ID in self.membership.members
         if not is_peer or check_or_fail(call, self.new_member, r.peerURLs, False):
-            self._propose(call, changes.update(r.ID, tuple(r.peerURLs)))
+            self._propose(call, membership_changes.update(r.ID, tuple(r.peerURLs)))
 
     def member_promote(self, call: Call, body: bytes) -> None:
         r = decode(call, rpc.MemberPromoteRequest, body)

@@ -8,10 +8,10 @@ from google.protobuf.message import DecodeError, Message
 
 from pyetcd.pb.invalid_strings import is_invalid_string
 from pyetcd.pb.varint_overflow import overflows
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 
 if TYPE_CHECKING:
-    from pyetcd.transport.http2.call import Call
+    from pyetcd.transport.http2.call_interface import Call
 
 M = TypeVar("M", bound=Message)
 UNARY: Final = "grpc: error unmarshalling request: "

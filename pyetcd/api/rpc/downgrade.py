@@ -26,8 +26,8 @@ from pyetcd.member.proposal import Result
 from pyetcd.pb import membership_pb2 as membership
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Kind, Method
 
 VALIDATE: Final = 0
 ENABLE: Final = 1

@@ -13,10 +13,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from pyetcd import errors as e
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 
 if TYPE_CHECKING:
-    from pyetcd.transport.http2.call import Call
+    from pyetcd.transport.http2.call_interface import Call
 
 PREFIX: Final = "etcdserver: "
 

@@ -6,8 +6,8 @@ from typing import Final
 
 from pyetcd.api.rpc.decode import STREAM, decode
 from pyetcd.pb import health_pb2 as health
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Code, Kind, Method
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Code, Kind, Method
 
 SERVING: Final = health.HealthCheckResponse.SERVING
 NOT_SERVING: Final = health.HealthCheckResponse.NOT_SERVING

@@ -18,10 +18,10 @@ from pyetcd.api.rpc.request_validation import check_delete, check_put, check_ran
 from pyetcd.errors import Compacted, EtcdError, NoLeader
 from pyetcd.event_loop import for_call, run_in_slices
 from pyetcd.member.compactor import Compactor
+from pyetcd.member.latency_metrics import SAMPLE, TRACE_THRESHOLD
 from pyetcd.member.lifecycle import Phase
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
-from pyetcd.member.timings import SAMPLE, TRACE_THRESHOLD
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.nesting_limit import parse_txn
 from pyetcd.pb.varint_overflow import overflows
@@ -29,10 +29,10 @@ from pyetcd.state.apply import compare_and_put, simple_put, txn
 from pyetcd.state.apply.kv import query, range_tail
 from pyetcd.state.apply.result import ApplyResult, LongApplyResult
 from pyetcd.state.auth.caller import Caller
-from pyetcd.state.mvcc.query import RangeResult
-from pyetcd.transport.http2.call import Call
+from pyetcd.state.mvcc.range_types import RangeResult
+from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.call_observer import CallObserver
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.transport.http2.grpc_method import Kind, Method
 
 # A larger response is not joined into one buffer. It is sent in chunks as the client's flow control windows allow.
 ROPE_BYTES: Final = 64 * 1024

@@ -10,8 +10,8 @@ from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import LearnerRefuses
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Method, Start
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Method, Start
 
 LEARNER_METHODS: Final = (b"/etcdserverpb.Maintenance/Status", b"/etcdserverpb.Maintenance/Snapshot")
 RANGE: Final = b"/etcdserverpb.KV/Range"

@@ -22,10 +22,10 @@ from pyetcd.errors import (
 )
 from pyetcd.event_loop import WaitingCall, for_call
 from pyetcd.member.member import Member
-from pyetcd.member.peers import Reply
+from pyetcd.member.peer_interface import Reply
 from pyetcd.member.proposal import Done, Result
 from pyetcd.state.apply.result import MembershipResult
-from pyetcd.state.cluster import changes
+from pyetcd.state.cluster import membership_changes
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.cluster.quorum import check_promotion
 
@@ -84,7 +84,7 @@ def _promote_at_leader(
     except EtcdError as error:
         _end(member, done, error)
     else:
-        member.propose_conf_change(changes.promotion(id), for_call(call, partial(_end, member, done)))
+        member.propose_conf_change(membership_changes.promotion(id), for_call(call, partial(_end, member, done)))
 
 
 def _end(member: Member, done: Done, result: Result) -> None:

@@ -24,8 +24,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.pb.varint_overflow import overflows
 from pyetcd.state.lease.lease import NO_LEASE
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Code, Kind, Method
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Code, Kind, Method
 
 KNOWN_REQUESTS: Final = 4096
 """The size of the cache of decoded renewals. Clients renew the same leases repeatedly, often on new streams."""

@@ -7,7 +7,7 @@ from typing import Final
 
 from pyetcd.errors import EtcdError
 from pyetcd.member.member import Member
-from pyetcd.member.peers import Reply
+from pyetcd.member.peer_interface import Reply
 from pyetcd.pb import lease_pb2 as leases
 from pyetcd.pb import rpc_pb2 as rpc
 

@@ -22,8 +22,8 @@ from pyetcd.pb.varint import varint
 from pyetcd.state.apply.quota import DEFAULT_BYTES
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.hashes import HashResult, hash_buckets
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Code, Kind, Method
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Code, Kind, Method
 
 GET: Final = 0
 

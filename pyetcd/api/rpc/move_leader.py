@@ -12,8 +12,8 @@ from pyetcd.errors import BadLeaderTransferee, NotLeader
 from pyetcd.event_loop import for_call
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Kind, Method
 
 POLL_SECONDS: Final = 0.05
 

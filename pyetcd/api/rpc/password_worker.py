@@ -17,7 +17,7 @@ from pyetcd.state.auth.passwords import SALT_BYTES, allowed_cost, hash_password,
 if TYPE_CHECKING:
     from pyetcd.event_loop import WaitingCall
     from pyetcd.state.auth.tokens import RandomBytes
-    from pyetcd.storage.worker import Worker
+    from pyetcd.storage.worker_thread import Worker
 
 MAX_QUEUED_JOBS: Final = 4096
 """The maximum number of queued jobs, which bounds memory use. Further jobs are rejected.

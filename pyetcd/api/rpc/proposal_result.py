@@ -10,7 +10,7 @@ from pyetcd.state.apply.result import ApplyResult
 if TYPE_CHECKING:
     from pyetcd.member.member import Member
     from pyetcd.member.proposal import Result
-    from pyetcd.transport.http2.call import Call
+    from pyetcd.transport.http2.call_interface import Call
 
 
 def answer(member: Member, call: Call, result: Result) -> None:

@@ -12,7 +12,7 @@ from pyetcd.state.cluster.alarms import NOSPACE, activation
 
 if TYPE_CHECKING:
     from pyetcd.api.rpc.authorization import Guard
-    from pyetcd.transport.http2.call import Call
+    from pyetcd.transport.http2.call_interface import Call
 
 
 def fits_quota(guard: Guard, call: Call, field: str, r: Any) -> bool:

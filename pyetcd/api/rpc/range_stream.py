@@ -15,15 +15,15 @@ from pyetcd.event_loop import for_call
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.kv import query
-from pyetcd.state.mvcc.query import Query
-from pyetcd.state.mvcc.record import key_of
-from pyetcd.transport.http2.method import Code
+from pyetcd.state.mvcc.key_value_codec import key_of
+from pyetcd.state.mvcc.range_types import Query
+from pyetcd.transport.http2.grpc_method import Code
 
 if TYPE_CHECKING:
     from pyetcd.api.rpc.authorization import Guard
     from pyetcd.state.auth.caller import Caller
     from pyetcd.state.mvcc.store import Store
-    from pyetcd.transport.http2.call import Call
+    from pyetcd.transport.http2.call_interface import Call
 
 FIRST_CHUNK: Final = 10
 # The stream pauses while this many bytes are waiting for the client, which bounds its memory use.

@@ -7,13 +7,13 @@ from typing import Final
 
 from pyetcd.api.rpc.errors import status
 from pyetcd.errors import InvalidClientAPIVersion, NoLeader
-from pyetcd.transport.http2.method import Interceptor, Metadata, Method, Start
+from pyetcd.transport.http2.grpc_method import Interceptor, Metadata, Method, Start
 
 MAX_API_VERSIONS: Final = 50
 
 
 class ServiceRouter:
-    """Maps gRPC paths to service methods for all connections. Implements Router (transport/http2/method.py)."""
+    """Maps gRPC paths to service methods for all connections. Implements Router (transport/http2/grpc_method.py)."""
 
     def __init__(self, methods: Iterable[Method], has_leader: Callable[[], bool]) -> None:
         self.methods = {method.path: method for method in methods}

@@ -22,7 +22,7 @@ from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.writer import Image
 
 if TYPE_CHECKING:
-    from pyetcd.transport.http2.call import Call
+    from pyetcd.transport.http2.call_interface import Call
 
 BLOB_BYTES: Final = 32 * 1024
 # The stream pauses while this many bytes are waiting for the client, which bounds its memory use.

@@ -13,8 +13,8 @@ from typing import Any, Final
 from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import EtcdError
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Inbound, Kind, Method, Start
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Inbound, Kind, Method, Start
 
 MAX_BUFFERED_BYTES: Final = 1024 * 1024
 """The maximum number of request bytes that a stream buffers while it waits for its auth token to become known.

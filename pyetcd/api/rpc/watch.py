@@ -14,8 +14,8 @@ from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.watch.stream import WatchStream
 from pyetcd.state.watch.watcher import ResponseStream
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Code, Kind, Method
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Code, Kind, Method
 
 PROGRESS_INTERVAL: Final = 600.0
 """Seconds between periodic progress notifications (--watch-progress-notify-interval)."""

@@ -11,7 +11,7 @@ from types import FrameType
 from typing import NoReturn
 
 from pyetcd.cli.backup.flags import build_backup_parser
-from pyetcd.cli.backup.recover_flags import usage_problem
+from pyetcd.cli.backup.partial_recovery_flags import usage_problem
 from pyetcd.command_line.parser import CommandParser
 
 FAILED = 1
@@ -85,7 +85,7 @@ def _run(args: argparse.Namespace) -> int:
 def _list(args: argparse.Namespace) -> int:
     from pyetcd.backup.archive import Archive
     from pyetcd.backup.summary import as_dict, as_text
-    from pyetcd.cli.backup.archive import open_storage
+    from pyetcd.cli.backup.open_archive import open_storage
     from pyetcd.go_compat.sizes import human_bytes
 
     archive = Archive(open_storage(args))
@@ -106,7 +106,7 @@ def _restore(args: argparse.Namespace) -> int:
 
 
 def _recover(args: argparse.Namespace) -> int:
-    from pyetcd.cli.backup.recover import recover
+    from pyetcd.cli.backup.partial_recovery import recover
 
     return recover(args)
 

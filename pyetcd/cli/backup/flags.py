@@ -5,9 +5,9 @@ from __future__ import annotations
 import argparse
 import shutil
 
-from pyetcd.cli.backup.recover_flags import add_recover
+from pyetcd.cli.backup.partial_recovery_flags import add_recover
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.remote_cluster.access_flags import access_flags
+from pyetcd.remote_cluster.connection_flags import access_flags
 
 SPOOL_BYTES = 1 << 30
 SERVED = "http://127.0.0.1:2399"

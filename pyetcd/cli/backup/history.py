@@ -13,12 +13,12 @@ from collections import OrderedDict
 from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.errors import CorruptArchive
 from pyetcd.backup.gaps import Gap, GapKind, find_gaps
-from pyetcd.backup.history import FOREVER, HistoryQuery, HistoryReader, KeyChange
+from pyetcd.backup.key_history import FOREVER, HistoryQuery, HistoryReader, KeyChange
 from pyetcd.backup.key_index import KeySelector
+from pyetcd.backup.time_format import format_time, format_utc_time, now
 from pyetcd.backup.time_parser import parse_time
-from pyetcd.backup.times import format_time, format_utc_time, now
 from pyetcd.backup.value_format import HIDDEN, cut, difference, format_key, format_value, is_secret
-from pyetcd.cli.backup.archive import open_storage
+from pyetcd.cli.backup.open_archive import open_storage
 from pyetcd.server.datadir.state_at_revision import key_rows
 
 NOT_FOUND = 1

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.errors import BackupError
-from pyetcd.cli.backup.archive import open_storage
+from pyetcd.cli.backup.open_archive import open_storage
 from pyetcd.cli.backup.restore_point import ProgressLine, open_requested, to_server_state, warn
 from pyetcd.server.datadir.state_at_revision import check_not_exists, write_past
 

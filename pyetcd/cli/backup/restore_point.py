@@ -15,9 +15,9 @@ from pyetcd.backup.errors import BackupError, CorruptArchive, NotRestorable
 from pyetcd.backup.file_names import BaseSnapshot
 from pyetcd.backup.gaps import find_gaps
 from pyetcd.backup.restore_point import RestorePoint, open_with_fallback
+from pyetcd.backup.time_format import format_duration, format_time, format_utc_time, now
 from pyetcd.backup.time_parser import parse_time
 from pyetcd.backup.time_to_revision import ResolvedRevision, revision_at
-from pyetcd.backup.times import format_duration, format_time, format_utc_time, now
 from pyetcd.server.datadir.state_at_revision import PastState, read_revision_range
 
 LATEST = "latest"

@@ -12,24 +12,24 @@ from types import FrameType
 import grpc
 
 from pyetcd.backup.metrics_port import serve_metrics
+from pyetcd.backup.recording.archive_maintenance import create_maintenance_thread
 from pyetcd.backup.recording.cluster_id_guard import PinnedClient
-from pyetcd.backup.recording.maintenance import create_maintenance_thread
 from pyetcd.backup.recording.manifest_updater import ManifestUpdater
 from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.recording.restorability_check import Auditor
 from pyetcd.backup.storage.location import ArchiveLocation, Writable
-from pyetcd.backup.times import format_duration, parse_retention
-from pyetcd.cli.backup.archive import read_encryption_key
+from pyetcd.backup.time_format import format_duration, parse_retention
 from pyetcd.cli.backup.base_snapshot import BaseMaker
-from pyetcd.cli.backup.log import PlainLog
+from pyetcd.cli.backup.logger import PlainLog
+from pyetcd.cli.backup.open_archive import read_encryption_key
 from pyetcd.cli.backup.status import Status
 from pyetcd.cli.shutdown_signals import SHUTDOWN_SIGNALS
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.remote_cluster.access_flags import access_from_args, split_endpoints
 from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, details
+from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
+from pyetcd.remote_cluster.endpoint_selection import connect
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError, SourceLost
-from pyetcd.remote_cluster.initial_endpoint import connect
 from pyetcd.server.datadir.state_at_revision import describe_snapshot, key_rows
 
 

@@ -14,8 +14,8 @@ from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.compressed_snapshots import open_snapshot
 from pyetcd.backup.errors import BackupError
 from pyetcd.backup.kubernetes.api_server import IsolatedAPIServer
-from pyetcd.cli.backup.archive import is_snapshot_file, open_storage
 from pyetcd.cli.backup.kubernetes import APIServerMonitor
+from pyetcd.cli.backup.open_archive import is_snapshot_file, open_storage
 from pyetcd.cli.backup.restore_point import LATEST, open_requested, to_server_state
 from pyetcd.cli.backup.serve_subprocess import SERVING
 from pyetcd.cli.shutdown_signals import on_shutdown

@@ -12,8 +12,8 @@ from prometheus_client.registry import Collector
 
 from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.storage.spool import Spool
-from pyetcd.backup.times import format_time
-from pyetcd.cli.backup.log import PlainLog
+from pyetcd.backup.time_format import format_time
+from pyetcd.cli.backup.logger import PlainLog
 from pyetcd.go_compat.sizes import human_bytes
 
 LOG_INTERVAL_SECONDS = 600.0

@@ -15,8 +15,8 @@ from pyetcd.backup.ui.api import ArchiveAPI
 from pyetcd.backup.ui.key_history import ChangeFinder
 from pyetcd.backup.ui.server import BackupUIServer
 from pyetcd.backup.ui.view import ArchiveView
-from pyetcd.cli.backup.archive import open_storage
-from pyetcd.cli.backup.log import PlainLog
+from pyetcd.cli.backup.logger import PlainLog
+from pyetcd.cli.backup.open_archive import open_storage
 from pyetcd.pb.kv_pb2 import KeyValue
 from pyetcd.server.datadir.state_at_revision import key_at, key_rows
 from pyetcd.storage.bbolt.reader import BrokenFile

@@ -12,7 +12,7 @@ from pyetcd.cli.migrate.flags import build_migrate_parser
 from pyetcd.cli.migrate.replace_flags import build_replace_parser
 from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.remote_cluster.access_flags import access_from_args, split_endpoints
+from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
 
 FAILED = 1
 INTERRUPTED = 130  # The status that a shell reports after Ctrl-C.
@@ -62,7 +62,7 @@ def _run(given: argparse.Namespace, server_flags: list[str]) -> int:
         return export(given)
     if given.verb == "plan":
         return _plan(given, server_flags)
-    from pyetcd.cli.migrate.control import control
+    from pyetcd.cli.migrate.control_commands import control
 
     return control(given)
 

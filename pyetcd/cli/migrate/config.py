@@ -17,7 +17,7 @@ from pyetcd.operations.config.initial_cluster import parse_initial_cluster, veri
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.config.settings import FatalExit, Settings
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
-from pyetcd.server.datadir.contents import MIGRATED, DirKind, classify_directory
+from pyetcd.server.datadir.classify import MIGRATED, DirKind, classify_directory
 from pyetcd.storage.directory import DirectoryInUse, lock_directory
 
 

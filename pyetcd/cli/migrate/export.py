@@ -7,7 +7,7 @@ import os
 import sys
 from pathlib import Path
 
-from pyetcd.remote_cluster.access_flags import access_from_args, split_endpoints
+from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
 
 FIRST_CONTACT_SECONDS = 8.0  # The wait for each of the two clusters.
 
@@ -25,9 +25,9 @@ def export(given: argparse.Namespace) -> int:
     from pyetcd.migrate.reverse.export import Export
     from pyetcd.operations.logs.logger import Logger
     from pyetcd.remote_cluster.client import ClusterClient
+    from pyetcd.remote_cluster.endpoint_selection import connect
     from pyetcd.remote_cluster.error_tracker import describe_error
-    from pyetcd.remote_cluster.initial_endpoint import connect
-    from pyetcd.server.datadir.contents import EXPORTED
+    from pyetcd.server.datadir.classify import EXPORTED
 
     source = ClusterClient(split_endpoints(given.source), access_from_args(given))
     target = ClusterClient(split_endpoints(given.to), access_from_args(given, "to-"))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.remote_cluster.access_flags import access_flags
+from pyetcd.remote_cluster.connection_flags import access_flags
 
 FENCES = ("auth", "nospace", "corrupt", "command", "none")
 UI_HELP = "Serve a web UI and Prometheus metrics at this address (default: off). HOST defaults to localhost."

@@ -21,9 +21,9 @@ from pyetcd.migrate.states import PRIMARY_STATES, State
 from pyetcd.operations.config.initial_cluster import single_node_cluster
 from pyetcd.operations.config.settings import Settings
 from pyetcd.operations.config.urls import parse_url
-from pyetcd.remote_cluster.access_flags import split_endpoints
 from pyetcd.remote_cluster.client import normalize_endpoint
-from pyetcd.server.datadir.contents import DirKind, classify_directory
+from pyetcd.remote_cluster.connection_flags import split_endpoints
+from pyetcd.server.datadir.classify import DirKind, classify_directory
 from pyetcd.storage.directory import lock_holder
 from pyetcd.transport.net.address import Address, CannotListen, bind
 

@@ -10,16 +10,16 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.cli.migrate.config import lock_data_dir, quiet_member_config, without_ports
-from pyetcd.cli.migrate.member import FinalTask, serve_mirror
+from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
+from pyetcd.migrate.cutover.forced_cutover import STEPS, loss_report, promote, state_condition
 from pyetcd.migrate.cutover.preconditions import Condition, conditions_as_json, require_all
-from pyetcd.migrate.cutover.promotion import STEPS, loss_report, promote, state_condition
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.mirror_interface import FencedMember
 from pyetcd.operations.config.settings import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger
 from pyetcd.remote_cluster.client import normalize_endpoint
-from pyetcd.server.datadir.contents import MIGRATED, classify_directory
+from pyetcd.server.datadir.classify import MIGRATED, classify_directory
 
 CONNECT_SECONDS = 3.0
 

@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.cli.migrate.replace_flags import build_replace_parser
 from pyetcd.cli.migrate.replace_restart import restart
 from pyetcd.cli.migrate.replace_status import connect_membership, show_status
-from pyetcd.launch.command import words_of
 from pyetcd.launch.python_command import python_module
+from pyetcd.launch.split_command import words_of
 
 if TYPE_CHECKING:
     from pyetcd.migrate.replace.cluster_view import MemberPair
-    from pyetcd.migrate.replace.command_line import Program
+    from pyetcd.migrate.replace.member_command import Program
     from pyetcd.migrate.replace.membership import Membership
     from pyetcd.migrate.replace.replacement import Replacement
     from pyetcd.migrate.replace.state_file import ReplaceRecord
@@ -75,8 +75,8 @@ def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberP
     Raises MigrateError if the program is needed on this machine and is missing.
     """
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.migrate.replace.command_line import Program
     from pyetcd.migrate.replace.launch import is_local_host
+    from pyetcd.migrate.replace.member_command import Program
     from pyetcd.migrate.replace.member_pairing import peer_host
     from pyetcd.migrate.replace.state_file import TO_PYETCD
 
@@ -152,7 +152,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement
     from pyetcd.migrate.ui.progress_bar import bar
     from pyetcd.remote_cluster.error_tracker import ErrorTracker
-    from pyetcd.server.datadir.contents import REPLACED
+    from pyetcd.server.datadir.classify import REPLACED
 
     data_dir = Path(given.data_dir)
     lock_data_dir(given.data_dir, REPLACED)  # The directory stays locked until the process exits.
@@ -232,7 +232,7 @@ def _prepare_completion(
     Raises MigrateError if an etcd member is still in the cluster or if a member is down.
     """
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.migrate.replace.completion import mark_for_completion
+    from pyetcd.migrate.replace.finalize import mark_for_completion
     from pyetcd.migrate.replace.listen_addresses import with_addresses
     from pyetcd.migrate.replace.state_file import resolve_pairs
 

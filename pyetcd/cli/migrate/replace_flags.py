@@ -6,7 +6,7 @@ import argparse
 
 from pyetcd.cli.migrate.flags import UI_HELP
 from pyetcd.command_line.parser import CommandParser
-from pyetcd.remote_cluster.access_flags import access_flags, split_endpoints
+from pyetcd.remote_cluster.connection_flags import access_flags, split_endpoints
 
 
 def build_replace_parser() -> CommandParser:

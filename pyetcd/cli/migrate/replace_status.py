@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pyetcd.remote_cluster.access_flags import access_from_args
+from pyetcd.remote_cluster.connection_flags import access_from_args
 
 if TYPE_CHECKING:
     from pyetcd.migrate.replace.membership import Membership

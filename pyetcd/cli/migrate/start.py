@@ -17,10 +17,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pyetcd.cli.argv_secrets import reexecute
-from pyetcd.cli.migrate import console
+from pyetcd.cli.migrate import terminal_output
 from pyetcd.cli.migrate.config import lock_data_dir, member_config, without_ports
-from pyetcd.cli.migrate.member import FinalTask, serve_mirror
 from pyetcd.cli.migrate.member_defaults import Choices, choose, reserved
+from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
 from pyetcd.cli.shutdown_signals import exit_on_next_signal, terminate_after_close
 from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
@@ -37,15 +37,15 @@ from pyetcd.migrate.ui.reports import format_verification_result, table
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.settings import FatalExit
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.remote_cluster.access_flags import access_from_args, split_endpoints, with_credentials
+from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints, with_credentials
 from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS
-from pyetcd.server.datadir.contents import MIGRATED
+from pyetcd.server.datadir.classify import MIGRATED
 from pyetcd.server.datadir.import_snapshot import MirrorBuilder
 from pyetcd.server.process.signals import end_process
 from pyetcd.storage.directory import pass_on_lock
 
 if TYPE_CHECKING:
-    from pyetcd.server.mirror.control import MirrorControl
+    from pyetcd.server.mirror.migration_interface import MirrorControl
 
 FAILED = 1
 FIRST_CONTACT_SECONDS = 10.0  # How long a person waits for a source that has never responded.
@@ -54,10 +54,14 @@ FIRST_CONTACT_SECONDS = 10.0  # How long a person waits for a source that has ne
 def start(given: argparse.Namespace, server_flags: Sequence[str]) -> int:
     """Run the migration. Once the member has started, the process exits without returning from this function."""
     for_person = not given.json and (given.once or sys.stderr.isatty())
-    with console.exit_on_interrupt(console.RESUME if for_person else ""):
+    with terminal_output.exit_on_interrupt(terminal_output.RESUME if for_person else ""):
         gc.disable()  # As in serve.py, garbage collection is disabled until the database is loaded.
         choices = choose(given, server_flags)
-        log_file = console.LogFile() if for_person and choices.settings.given.isdisjoint(console.LOG_FLAGS) else None
+        log_file = (
+            terminal_output.LogFile()
+            if for_person and choices.settings.given.isdisjoint(terminal_output.LOG_FLAGS)
+            else None
+        )
         own_log = None if log_file is None else Logger(LogOutput((), sinks=[log_file]))
         try:
             config, log = member_config("start", choices.data_dir, choices.flags, own_log)
@@ -81,7 +85,7 @@ class Start:
         choices: Choices,
         config: Config,
         log: Logger,
-        log_file: console.LogFile | None,
+        log_file: terminal_output.LogFile | None,
         *,
         for_person: bool,
     ) -> None:
@@ -123,7 +127,7 @@ class Start:
         if self._options.once and status == 0:
             status = self._report_copy()
         elif self._for_person and status <= 0:
-            console.say(self._start_advice() if self._journal.state is State.DONE else console.RESUME)
+            terminal_output.say(self._start_advice() if self._journal.state is State.DONE else terminal_output.RESUME)
         end_process(status)
 
     def _restart(self) -> None:
@@ -134,10 +138,13 @@ class Start:
         reexecute(["migrate", verb, *chosen, *words])
 
     def _start_advice(self) -> str:
-        return f"The member has stopped. To start it as an ordinary server, run:\n{console.indented(self._command())}"
+        command = terminal_output.indented(self._command())
+        return f"The member has stopped. To start it as an ordinary server, run:\n{command}"
 
     def _command(self) -> str:
-        return console.format_command(["pyetcd", f"--data-dir={self._choices.data_dir}", *self._choices.restart_flags])
+        return terminal_output.format_command(
+            ["pyetcd", f"--data-dir={self._choices.data_dir}", *self._choices.restart_flags]
+        )
 
     # -- Before the member starts -----------------------------------------------------------------------------------
 
@@ -172,7 +179,7 @@ class Start:
         if is_changed or (self._log_file is not None and not self._journal.path.exists()):
             self._journal.note(**values)
         if self._log_file is not None:
-            self._log_file.open(self._journal.folder / console.LOG_FILE)
+            self._log_file.open(self._journal.folder / terminal_output.LOG_FILE)
 
     def _open_controls(self, closing: ExitStack) -> None:
         migration = self._migration
@@ -199,14 +206,16 @@ class Start:
             rows = [("Data directory", data_dir)]
             if not self._options.once:
                 rows += [("Client URL", serves), ("Peer URL", ", ".join(map(str, self._config.listen_peer_urls)))]
-                rows.append(("Log", "" if self._log_file is None else str(self._journal.folder / console.LOG_FILE)))
+                rows.append(
+                    ("Log", "" if self._log_file is None else str(self._journal.folder / terminal_output.LOG_FILE))
+                )
             action = "Resuming the migration from" if self._journal.get("cluster") else "Copying"
-            console.say(f"{action} {', '.join(self._options.endpoints)}\n{table(rows)}")
+            terminal_output.say(f"{action} {', '.join(self._options.endpoints)}\n{table(rows)}")
         self._show_ui_url()
 
     def _show_ui_url(self) -> None:
         if self._ui_url and sys.stdout.isatty():  # Scripts read the URL from the log instead.
-            console.say(f"Web UI of this migration:\n{self._ui_url}")
+            terminal_output.say(f"Web UI of this migration:\n{self._ui_url}")
 
     # -- While the member runs --------------------------------------------------------------------------------------
 
@@ -227,7 +236,9 @@ class Start:
                 summary, serves = self._summary(summarize_data(member)), ", ".join(self._options.serves)
                 forwards = self._options.forward_writes and not summary["auth_enabled"]
                 state, data_dir = self._journal.state, self._options.data_dir
-                console.say(console.describe_mirror(summary, state, data_dir, serves, forwards=forwards))
+                terminal_output.say(
+                    terminal_output.describe_mirror(summary, state, data_dir, serves, forwards=forwards)
+                )
             if self._log_file is None:  # The startup log lines have pushed the URL off the screen.
                 self._show_ui_url()
 
@@ -248,7 +259,7 @@ class Start:
         if self._given.json:
             print(json.dumps({"passed": passed, "data_dir": self._choices.data_dir, **summary}))
         elif passed:
-            print(console.describe_copy(summary, self._command()))
+            print(terminal_output.describe_copy(summary, self._command()))
         else:
             print(format_verification_result(summary["verify"], terminal=True))
             print(
@@ -275,5 +286,7 @@ def _options(given: argparse.Namespace, choices: Choices, config: Config) -> Opt
         overwrite=given.overwrite,
         forward_writes=given.forward_writes,
         ui=given.ui,
-        afterwards=console.format_command(["pyetcd", f"--data-dir={data_dir.absolute()}", *choices.restart_flags]),
+        afterwards=terminal_output.format_command(
+            ["pyetcd", f"--data-dir={data_dir.absolute()}", *choices.restart_flags]
+        ),
     )

@@ -6,20 +6,19 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, Self, TypeVar, overload
 
 from pyetcd.client.channels import Places, Tls
-from pyetcd.client.core.arguments import seconds, text
+from pyetcd.client.core.argument_validation import seconds, text
 from pyetcd.client.core.auth import build_credentials
 from pyetcd.client.core.items import Item
 from pyetcd.client.core.key_codec import KeyCodec, Text, to_bytes
+from pyetcd.client.core.kv_operations import Store, commit
 from pyetcd.client.core.pages import Order, Pages, Selection
 from pyetcd.client.core.prefix_cache import OnChange, ignore
 from pyetcd.client.core.service_registration import Instance, parse_instance
 from pyetcd.client.core.session import Namespace, Session
-from pyetcd.client.core.store import Store, commit
 from pyetcd.client.core.transactions import Outcome, TxnBuilder
 from pyetcd.client.core.watching import ResumingWatch
 
-from .local_mutex import running_task
-from .resources import (
+from .context_managers import (
     AsyncLease,
     AsyncLiveMapping,
     AsyncLock,
@@ -29,6 +28,7 @@ from .resources import (
     AsyncRegistration,
     AsyncWatch,
 )
+from .local_mutex import running_task
 from .transport import AsyncTransport
 
 L = TypeVar("L")

@@ -8,9 +8,9 @@ from functools import partial
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .arguments import text
+from .argument_validation import text
 from .failures import KNOWN, NO_RESPONSE
-from .methods import AUTHENTICATE
+from .rpc_methods import AUTHENTICATE
 from .transport import DEADLINE_EXCEEDED, CallFailed, NotSent, Target, Transport
 
 

@@ -9,10 +9,10 @@ from pyetcd import errors
 from pyetcd.lease_expiry_hooks import ended
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .arguments import validate_int
+from .argument_validation import validate_int
 from .backoff import backoff_delays
 from .failures import ClientClosed, LeaseLost, NotHeld
-from .methods import GRANT, KEEP_ALIVE, REVOKE
+from .rpc_methods import GRANT, KEEP_ALIVE, REVOKE
 from .session import Session
 from .transport import Task
 

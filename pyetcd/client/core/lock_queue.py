@@ -11,11 +11,11 @@ from collections.abc import Callable
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .arguments import seconds
+from .argument_validation import seconds
 from .failures import LeaseLost, NotAcquired
 from .key_codec import Range, Text, to_bytes
 from .leases import Grant
-from .methods import READING_TXN, TXN
+from .rpc_methods import READING_TXN, TXN
 from .session import Namespace
 from .transactions import Condition, create_revision
 from .watching import ResumingWatch

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Generic, Protocol, TypeVar
 
-from .arguments import seconds, validate_int
+from .argument_validation import seconds, validate_int
 from .failures import LeaseLost, NotAcquired, NotHeld
 from .key_codec import Text
 from .lock_queue import Candidate

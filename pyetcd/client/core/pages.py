@@ -9,10 +9,10 @@ from typing import Literal, NamedTuple, get_args
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .arguments import validate_int, validate_revision
+from .argument_validation import validate_int, validate_revision
 from .items import Item, to_item
 from .key_codec import KeyCodec, Text
-from .methods import RANGE
+from .rpc_methods import RANGE
 from .session import Namespace
 
 Order = Literal[

@@ -15,8 +15,8 @@ from .backoff import backoff_delays
 from .failures import ClientClosed
 from .key_codec import Text, to_bytes
 from .leases import Grant
-from .methods import PUT
 from .prefix_cache import SkipValue
+from .rpc_methods import PUT
 from .session import Namespace
 from .transport import Task
 

@@ -12,9 +12,9 @@ from .auth import Login, Tokens
 from .backoff import Outage
 from .failures import NO_RESPONSE, ClientClosed, RetryAction, classify_failure, may_have_been_applied, to_client_error
 from .key_codec import KeyCodec
-from .methods import RANGE, Message, Method
+from .rpc_methods import RANGE, Message, Method
 from .transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Transport
-from .unused_locks import UnusedLocks
+from .unacquired_lock_warning import UnusedLocks
 
 A = TypeVar("A")
 PAUSE = 0.1  # minimum time for one attempt, in seconds

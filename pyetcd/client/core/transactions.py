@@ -14,7 +14,7 @@ from typing import Protocol, Self, TypeVar
 
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .arguments import validate_int
+from .argument_validation import validate_int
 from .failures import LeaseLost
 from .items import Item, to_item
 from .key_codec import KeyCodec, Text, one_key, to_bytes

@@ -8,11 +8,11 @@ from contextlib import suppress
 from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
-from .arguments import seconds, validate_int
+from .argument_validation import seconds, validate_int
 from .failures import KNOWN, TOKEN_EXPIRED, ClientClosed, to_client_error, watch_rejection
 from .items import Change, to_change
 from .key_codec import Range
-from .methods import WATCH
+from .rpc_methods import WATCH
 from .session import PAUSE, Namespace
 from .transport import CallFailed, Stream
 

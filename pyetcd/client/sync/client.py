@@ -7,20 +7,20 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Self, TypeVar, overload
 
 from pyetcd.client.channels import Places, Tls
-from pyetcd.client.core.arguments import seconds, text
+from pyetcd.client.core.argument_validation import seconds, text
 from pyetcd.client.core.auth import build_credentials
-from pyetcd.client.core.callbacks import require_sync_function
+from pyetcd.client.core.callback_validation import require_sync_function
 from pyetcd.client.core.items import Item
 from pyetcd.client.core.key_codec import KeyCodec, Text, to_bytes
+from pyetcd.client.core.kv_operations import Store, V, commit
 from pyetcd.client.core.pages import Order, Pages, Selection
 from pyetcd.client.core.prefix_cache import OnChange, ignore
 from pyetcd.client.core.service_registration import Instance, parse_instance
 from pyetcd.client.core.session import Namespace, Session
-from pyetcd.client.core.store import Store, V, commit
 from pyetcd.client.core.transactions import LeaseOrId, Outcome, TxnBuilder
 from pyetcd.client.core.watching import ResumingWatch
 
-from .resources import Lease, LiveMapping, Lock, Observation, Office, Registration, Watch
+from .context_managers import Lease, LiveMapping, Lock, Observation, Office, Registration, Watch
 from .running import run
 from .transport import SyncTransport
 

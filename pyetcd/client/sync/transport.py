@@ -15,7 +15,7 @@ import grpc
 from pyetcd.client.channels import Places, client_closed_error, metadata, to_call_failed
 from pyetcd.client.core.transport import LONGEST, UNAVAILABLE, CallFailed, Target, limit
 
-from .tasks import Cancelled, SyncTask, pause
+from .background_threads import Cancelled, SyncTask, pause
 
 A = TypeVar("A")
 JOIN_SECONDS = 1.0  # how long ``close`` waits for each busy task

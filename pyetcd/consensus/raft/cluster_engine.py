@@ -12,12 +12,12 @@ from typing import Final
 
 from pyetcd.consensus.raft.conf_change import ConfChange, decode_conf_change
 from pyetcd.consensus.raft.engine import Engine, Role
-from pyetcd.consensus.raft.extension import check_extension
 from pyetcd.consensus.raft.fast_failover import EarlyElection
 from pyetcd.consensus.raft.in_flight_requests import ForwardedProposals, Requests, SharedReads
 from pyetcd.consensus.raft.raftcore import Core
 from pyetcd.consensus.raft.ready import ReadState, Ready
-from pyetcd.consensus.raft.records import ConfState, Entry, HardState, raise_term
+from pyetcd.consensus.raft.rust_extension_check import check_extension
+from pyetcd.consensus.raft.wal_records import ConfState, Entry, HardState, raise_term
 from pyetcd.errors import NoLeader
 from pyetcd.pb import raft_pb2
 

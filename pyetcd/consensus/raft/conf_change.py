@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import NamedTuple
 
-from pyetcd.consensus.raft.records import Entry, EntryType
+from pyetcd.consensus.raft.wal_records import Entry, EntryType
 from pyetcd.pb.varint import fields, varint
 
 

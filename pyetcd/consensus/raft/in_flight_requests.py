@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from pyetcd.consensus.raft.records import Entry
+from pyetcd.consensus.raft.wal_records import Entry
 
 LOST_AFTER_TICKS: Final = 1000
 """Ticks after which an in-flight request is discarded. Its caller has timed out long before."""

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from pyetcd.consensus.raft.records import Entry, HardState
+from pyetcd.consensus.raft.wal_records import Entry, HardState
 
 
 class ReadState(NamedTuple):

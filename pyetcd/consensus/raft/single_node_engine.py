@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from pyetcd.consensus.raft.conf_change import ConfChange
 from pyetcd.consensus.raft.engine import Role
 from pyetcd.consensus.raft.ready import ReadState, Ready
-from pyetcd.consensus.raft.records import Entry, EntryType, HardState
+from pyetcd.consensus.raft.wal_records import Entry, EntryType, HardState
 from pyetcd.errors import NoLeader
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from pyetcd.consensus.rafthttp.context import Raft, SnapshotSink
 from pyetcd.consensus.rafthttp.headers import Refusal
 from pyetcd.consensus.rafthttp.message import MessageType, read_header
 from pyetcd.consensus.rafthttp.peer_status import Transfers
+from pyetcd.consensus.rafthttp.shared_state import Raft, SnapshotSink
 from pyetcd.consensus.rafthttp.snapshot_body import SnapshotBody, Write
 
 WRONG_TYPE = Refusal(400, "wrong raft message type")

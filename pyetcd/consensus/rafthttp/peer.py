@@ -6,13 +6,13 @@ import time
 from collections.abc import AsyncIterable, Callable, Sequence
 from functools import partial
 
-from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.http_client import PeerConnection
 from pyetcd.consensus.rafthttp.message import MessageType
 from pyetcd.consensus.rafthttp.peer_exit_detection import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.pipeline import Pipeline, check_accepted
 from pyetcd.consensus.rafthttp.prober import Prober
+from pyetcd.consensus.rafthttp.shared_state import TransportContext
 from pyetcd.consensus.rafthttp.snapshot_body import encode_snapshot_message
 from pyetcd.consensus.rafthttp.stream_reader import StreamReader
 from pyetcd.consensus.rafthttp.stream_writer import StreamWriter

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.http_client import HTTPResponse, PeerConnection
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
+from pyetcd.consensus.rafthttp.shared_state import TransportContext
 from pyetcd.consensus.rafthttp.task_group import TaskGroup
 from pyetcd.consensus.rafthttp.urls import Urls
 

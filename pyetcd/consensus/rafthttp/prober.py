@@ -8,9 +8,9 @@ from datetime import datetime
 
 from twisted.internet.task import deferLater
 
-from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.http_client import PeerConnection
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
+from pyetcd.consensus.rafthttp.shared_state import TransportContext
 from pyetcd.consensus.rafthttp.urls import Urls
 
 INTERVAL = 4.0

@@ -15,12 +15,12 @@ from twisted.internet.protocol import Protocol
 from twisted.internet.task import deferLater
 
 from pyetcd.consensus.rafthttp.chunked_encoding import Unchunker
-from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.headers import INCOMPATIBLE, OTHER_CLUSTER, REMOVED, supports_streams
 from pyetcd.consensus.rafthttp.http_client import PROGRESS_TIMEOUT, HTTPResponse, read_head, request_head
 from pyetcd.consensus.rafthttp.peer_exit_detection import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.read_buffer import Decoder, ReadBuffer
+from pyetcd.consensus.rafthttp.shared_state import TransportContext
 from pyetcd.consensus.rafthttp.stream_codecs import decode_appends, decode_messages
 from pyetcd.consensus.rafthttp.urls import Urls
 from pyetcd.transport.net.disconnect_reason import describe_cause

@@ -10,7 +10,6 @@ import time
 from collections.abc import AsyncIterable, Iterable, Mapping, Sequence
 
 from pyetcd.consensus.rafthttp.cluster_mismatch import MismatchLog
-from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.headers import (
     OTHER_CLUSTER,
     REMOVED,
@@ -26,6 +25,7 @@ from pyetcd.consensus.rafthttp.incoming_snapshot import UNKNOWN_SENDER_ID, Incom
 from pyetcd.consensus.rafthttp.message import read_header
 from pyetcd.consensus.rafthttp.peer import Peer
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus, Transfers
+from pyetcd.consensus.rafthttp.shared_state import TransportContext
 from pyetcd.consensus.rafthttp.stream_writer import BEAT, Channel, StreamWriter
 from pyetcd.transport.net.reactor_loop import cancel
 

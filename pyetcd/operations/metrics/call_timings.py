@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from pyetcd.histogram import Histogram
 from pyetcd.transport.http2.call_observer import ObservedCall
-from pyetcd.transport.http2.method import Method
+from pyetcd.transport.http2.grpc_method import Method
 
 GRPC_BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 """The default bucket bounds of the Prometheus library, in seconds."""

@@ -17,7 +17,7 @@ from pyetcd.state.apply.kv import Operations
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.store import Store
 from pyetcd.state.watch.hub import WatchHub
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.transport.http2.grpc_method import Kind, Method
 from pyetcd.transport.http2.send_buffer import Traffic
 
 GRPC_CODES = (

@@ -9,7 +9,7 @@ from prometheus_client.registry import Collector
 
 from pyetcd.histogram import Histogram
 from pyetcd.member.compaction_timings import CompactionTimings
-from pyetcd.member.timings import RequestTimings
+from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.operations.metrics.call_timings import CallTimings
 from pyetcd.operations.metrics.collectors import is_hidden_until_used, method_labels
 from pyetcd.operations.metrics.samples import histogram, histograms, number

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, Final
 
+from pyetcd.member.latency_metrics import TRACE_THRESHOLD, RequestTimings
 from pyetcd.member.proposal import Proposal
-from pyetcd.member.timings import TRACE_THRESHOLD, RequestTimings
 from pyetcd.operations.config.config import Config
-from pyetcd.operations.logs.callbacks import log_exceptions
+from pyetcd.operations.logs.callback_guard import log_exceptions
 from pyetcd.operations.logs.logger import Level, Logger
 from pyetcd.operations.metrics.call_timings import CallTimings
 from pyetcd.operations.request_telemetry.request_log import ApplyLines, RequestStats, TraceLines
 from pyetcd.transport.http2.call_observer import CallObserver
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.transport.http2.grpc_method import Kind, Method
 
 _OBSERVED_WHEN_SLOW: Final = frozenset(
     b"/etcdserverpb.KV/" + name for name in (b"Put", b"Range", b"DeleteRange", b"Txn")

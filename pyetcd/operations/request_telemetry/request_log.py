@@ -13,18 +13,18 @@ from typing import Any
 from pyetcd.api.rpc.errors import status
 from pyetcd.errors import EtcdError
 from pyetcd.go_compat.flag_values import format_duration
+from pyetcd.member.latency_metrics import TRACE_THRESHOLD, RequestTimings
 from pyetcd.member.proposal import Proposal
-from pyetcd.member.timings import TRACE_THRESHOLD, RequestTimings
 from pyetcd.operations.logs import messages
-from pyetcd.operations.logs.callbacks import log_exceptions
+from pyetcd.operations.logs.callback_guard import log_exceptions
 from pyetcd.operations.logs.logger import Logger, Seconds, timestamp
-from pyetcd.operations.request_telemetry.request_text import entry_text, put_text, text, txn_text
+from pyetcd.operations.request_telemetry.request_format import entry_text, put_text, text, txn_text
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import read_varint, varint
 from pyetcd.state.apply.result import ApplyResult, LongApplyResult
-from pyetcd.state.mvcc.query import RangeResult
+from pyetcd.state.mvcc.range_types import RangeResult
 from pyetcd.transport.http2.call_observer import ObservedCall
-from pyetcd.transport.http2.method import Kind
+from pyetcd.transport.http2.grpc_method import Kind
 
 _PREFIX = b"/etcdserverpb.KV/"
 _OPERATIONS = {"put": "put", "txn": "transaction", "delete_range": "delete_range", "compaction": "compact"}

@@ -12,15 +12,15 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError
 
 from pyetcd.errors import sentence
-from pyetcd.operations.logs.background_file import BackgroundFile
+from pyetcd.operations.logs.background_writer import BackgroundFile
 from pyetcd.server.bootstrap import StartError
 from pyetcd.server.capture.free_space_check import ALMOST_FULL, DataDisk
 from pyetcd.server.capture.interceptor import CaptureInterceptor
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.member_builder import MemberParts
-from pyetcd.traffic.methods import METHODS
-from pyetcd.traffic.records import NO_STATUS, Origin
-from pyetcd.transport.http2.method import Code
+from pyetcd.traffic_recording.recorded_rpcs import METHODS
+from pyetcd.traffic_recording.records import NO_STATUS, Origin
+from pyetcd.transport.http2.grpc_method import Code
 
 TICK_SECONDS: Final = 0.25
 WARNING_SECONDS: Final = 10.0

@@ -7,12 +7,12 @@ from typing import Final
 
 from pyetcd.api.rpc.authorization import FROM_GATEWAY, TOKEN_HEADERS, caller_with
 from pyetcd.errors import InvalidAuthToken
-from pyetcd.server.capture.calls import CapturedCall, CapturedInbound, CapturedStream, CaptureSink
+from pyetcd.server.capture.request_wrappers import CapturedCall, CapturedInbound, CapturedStream, CaptureSink
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.member_builder import MemberParts
-from pyetcd.traffic.records import Origin
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Inbound, Kind, Metadata, Method, Start
+from pyetcd.traffic_recording.records import Origin
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Inbound, Kind, Metadata, Method, Start
 from pyetcd.transport.tls.identity import peer_common_name
 
 MAX_CACHED: Final = 4096

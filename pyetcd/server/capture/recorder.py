@@ -14,19 +14,19 @@ from pathlib import Path
 from time import monotonic
 from typing import Final
 
-from pyetcd.encryption import KeyFileError, read_key
+from pyetcd.encryption_keys import KeyFileError, read_key
 from pyetcd.errors import DiskFailure, sentence
 from pyetcd.server.bootstrap import StartError
-from pyetcd.server.capture.changes import ChangeFeed
 from pyetcd.server.capture.free_space_check import ALMOST_FULL, DataDisk
 from pyetcd.server.capture.interceptor import CaptureInterceptor
+from pyetcd.server.capture.state_changes import ChangeFeed
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.writer import Image
-from pyetcd.traffic.block_encoder import CallLog
-from pyetcd.traffic.records import NO_STATUS, Origin, RecordingError
-from pyetcd.traffic.writer import RecordingWriter
+from pyetcd.traffic_recording.block_encoder import CallLog
+from pyetcd.traffic_recording.records import NO_STATUS, Origin, RecordingError
+from pyetcd.traffic_recording.writer import RecordingWriter
 
 TICK_SECONDS: Final = 0.25
 POLL_SECONDS: Final = 1.0

@@ -22,7 +22,7 @@ from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.server.datadir.raft_members import members_at, newest_snapshot
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket, in_batches
-from pyetcd.state.mvcc.record import key_of_body
+from pyetcd.state.mvcc.key_value_codec import key_of_body
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, decode_conf_change, encode_conf_change
-from pyetcd.consensus.raft.records import Entry, EntryType, raise_term
+from pyetcd.consensus.raft.wal_records import Entry, EntryType, raise_term
 from pyetcd.member.applier import TERM
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.offline_wal import OfflineWal

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 
-from pyetcd.consensus.raft.extension import StaleExtension, check_extension
+from pyetcd.consensus.raft.rust_extension_check import StaleExtension, check_extension
 from pyetcd.server.datadir.etcd_directory import UnusableDirectory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.wal_reader import list_segments

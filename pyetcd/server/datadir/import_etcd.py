@@ -24,12 +24,12 @@ import time
 from collections.abc import Callable, Container
 from typing import Protocol
 
-from pyetcd.consensus.raft.records import ConfState, Entry, HardState, raise_term
+from pyetcd.consensus.raft.wal_records import ConfState, Entry, HardState, raise_term
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.config.initial_cluster import format_id
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import metadata_pb2 as metadata
-from pyetcd.server.datadir.contents import IMPORT_DIRECTORY, PARTIAL, DirKind, classify_directory
+from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, PARTIAL, DirKind, classify_directory
 from pyetcd.server.datadir.etcd_directory import (
     EtcdDirectory,
     ImportedMemberInfo,

@@ -18,7 +18,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import mirror_pb2 as mirror
-from pyetcd.server.datadir.contents import classify_directory
+from pyetcd.server.datadir.classify import classify_directory
 from pyetcd.server.datadir.restore import Restore, restore
 from pyetcd.state.auth.records import ENABLED_KEY, REVISION_KEY
 from pyetcd.state.lease.lease import Lease, record_key

@@ -10,7 +10,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.settings import FatalExit
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.operations.logs.messages import START_FAILED
-from pyetcd.server.datadir.contents import IMPORT_DIRECTORY, MIGRATION, PARTIAL, SERVED, classify_directory
+from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, MIGRATION, PARTIAL, SERVED, classify_directory
 from pyetcd.storage.directory import DirectoryInUse, lock_directory
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pyetcd.consensus.raft.ready import Ready
-from pyetcd.consensus.raft.records import Entry, HardState
+from pyetcd.consensus.raft.wal_records import Entry, HardState
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.snap_files import write_snap
 from pyetcd.storage.wal import WriteAheadLog
 from pyetcd.storage.wal_reader import SnapshotRecord, WalContents
-from pyetcd.storage.worker import SteppedWorker
+from pyetcd.storage.worker_thread import SteppedWorker
 
 
 class OfflineWal:

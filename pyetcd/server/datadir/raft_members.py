@@ -11,8 +11,8 @@ import os
 from collections.abc import Iterable
 
 from pyetcd.consensus.raft.conf_change import ConfChangeType, decode_conf_change
-from pyetcd.consensus.raft.records import ConfState, Entry, EntryType
-from pyetcd.state.cluster.changes import ADDING
+from pyetcd.consensus.raft.wal_records import ConfState, Entry, EntryType
+from pyetcd.state.cluster.membership_changes import ADDING
 from pyetcd.storage.snap_files import decode_snap
 from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord
 

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pyetcd.consensus.raft.conf_change import bootstrap_entries
-from pyetcd.consensus.raft.records import HardState
+from pyetcd.consensus.raft.wal_records import HardState
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.operations.config.initial_cluster import bootstrap_ids, parse_initial_cluster, verify_bootstrap
 from pyetcd.operations.config.urls import Url

@@ -24,7 +24,7 @@ from pyetcd.server.datadir.import_snapshot import write_snapshot
 from pyetcd.state.lease.lease import Lease, from_record, record_key
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import SCHEDULED
-from pyetcd.state.mvcc.record import encode_tombstone, key_of_body
+from pyetcd.state.mvcc.key_value_codec import encode_tombstone, key_of_body
 from pyetcd.state.mvcc.revision import from_key, main_key, main_revision
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader

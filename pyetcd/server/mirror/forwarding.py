@@ -25,8 +25,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.server.mirror.source_reads import SourceCluster, SourceReads
 from pyetcd.server.server_loop import ServerLoop
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Code
 
 if TYPE_CHECKING:
     from pyetcd.member.member import Member

@@ -16,7 +16,7 @@ from pyetcd.server.leader_tasks import LeaderDuties
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.server.mirror.forwarding import Forwarding
 from pyetcd.server.mirror.write_gate import INTERCEPTED, WriteGate, WritePolicy
-from pyetcd.transport.http2.call import Call
+from pyetcd.transport.http2.call_interface import Call
 
 MEMBER_ADD = b"/etcdserverpb.Cluster/MemberAdd"
 HANDED_OVER = "etcdserver: another cluster takes the writes from now on"

@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThreadPool
 
 from pyetcd.server.bootstrap import StartError
-from pyetcd.server.mirror.control import MirrorControl
 from pyetcd.server.mirror.member import MirroredMember
+from pyetcd.server.mirror.migration_interface import MirrorControl
 from pyetcd.server.server import Server
 
 HAS_OTHERS = (

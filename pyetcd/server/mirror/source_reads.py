@@ -15,8 +15,8 @@ from typing import Protocol
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import Timeout
 from pyetcd.server.server_loop import ServerLoop
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Code
 
 READ_TIMEOUT = 7.0  # seconds, the same as the read timeout of an etcd follower
 Read = tuple[Call, Callable[[], object]]

@@ -24,8 +24,8 @@ from pyetcd.event_loop import WaitingCall
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.nesting_limit import parse_txn
 from pyetcd.state.apply.txn import is_read_only, is_serializable
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Inbound, Kind, Method, Start
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Inbound, Kind, Method, Start
 
 TXN = b"/etcdserverpb.KV/Txn"
 WRITES = frozenset(

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pyetcd.api.rpc.errors import status
 from pyetcd.errors import NoLeader
 from pyetcd.member.member import Member
-from pyetcd.server.services import Services
+from pyetcd.server.grpc_services import Services
 
 MAX_LEADERLESS_ELECTIONS = 2.5
 """The limit, in election timeouts. etcd uses its own ticker, and ends the streams after two to three timeouts."""

@@ -17,7 +17,7 @@ from pyetcd.consensus.rafthttp.http_client import HTTPResponse
 from pyetcd.consensus.rafthttp.task_group import TaskGroup, gather, with_timeout
 from pyetcd.errors import EtcdError, NoLeader, Timeout
 from pyetcd.member.member import Member
-from pyetcd.member.peers import Answered, Reply
+from pyetcd.member.peer_interface import Answered, Reply
 from pyetcd.member.version_monitor import ReleasesKnown
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.corruption.peer_hashes import PATH, PeerHash, PeerHashes, peer_hash, request_body

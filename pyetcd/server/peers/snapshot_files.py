@@ -23,7 +23,7 @@ from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.snap_files import write_snap
 from pyetcd.storage.sst_transfer import incoming_tables, move_tables
 from pyetcd.storage.wal_reader import SnapshotRecord
-from pyetcd.storage.worker import Done
+from pyetcd.storage.worker_thread import Done
 
 
 class ReceivedFiles:

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from pyetcd.consensus.raft.records import decode_conf_state
+from pyetcd.consensus.raft.wal_records import decode_conf_state
 from pyetcd.log_interface import LineLog
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
@@ -35,7 +35,7 @@ from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.checkpoint import Checkpointer
 from pyetcd.storage.wal import WriteAheadLog
 from pyetcd.storage.wal_reader import SnapshotRecord
-from pyetcd.storage.worker import Done, Worker
+from pyetcd.storage.worker_thread import Done, Worker
 
 
 class Loaded(NamedTuple):

@@ -13,7 +13,7 @@ from pyetcd.pb import raft_pb2
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.received_snapshot import ReceivedSnapshot
 from pyetcd.storage.sst_transfer import FORMAT, TableDirectory
-from pyetcd.storage.worker import Done, Worker
+from pyetcd.storage.worker_thread import Done, Worker
 
 
 class OutgoingSnapshotLog:

@@ -17,16 +17,16 @@ from twisted.internet.defer import Deferred
 from pyetcd.errors import DiskFailure
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs import messages
+from pyetcd.operations.logs.library_logs import adopt_library_log, adopt_loop_errors, adopt_twisted_log
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.operations.logs.redirect import adopt_library_log, adopt_loop_errors, adopt_twisted_log
 from pyetcd.server.bootstrap import StartError
 from pyetcd.server.ports.listeners import ListenError, OwnCertificateError, ServingError
-from pyetcd.server.process.operating_system import lock_memory, notify_ready, raise_file_limit
+from pyetcd.server.process.os_setup import lock_memory, notify_ready, raise_file_limit
 from pyetcd.server.process.signals import end_at_once, end_within, go_name, on_stop_signals
 from pyetcd.server.server import Server, build
 from pyetcd.server.startup_log import closing_fields
 from pyetcd.storage.directory_handle import readable
-from pyetcd.storage.worker import SWITCH_INTERVAL
+from pyetcd.storage.worker_thread import SWITCH_INTERVAL
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.reactor_loop import Reactor
 

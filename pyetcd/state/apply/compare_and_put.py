@@ -15,7 +15,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import read_varint, varint
 from pyetcd.state.apply.kv import KVApplier
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.state.mvcc.record import mod_of
+from pyetcd.state.mvcc.key_value_codec import mod_of
 
 _MOD_OF_KEY: Final = b"\x10\x02\x1a"  # the start of a Compare: target MOD and the key's tag (EQUAL is omitted)
 _SHORTEST: Final = 26  # the size of such a transaction with a one-byte key and value

@@ -10,9 +10,9 @@ from pyetcd.pb.varint import read_varint, varint
 from pyetcd.state.apply.requests import Put
 from pyetcd.state.apply.result import ApplyResult
 from pyetcd.state.lease.lessor import Lessor
-from pyetcd.state.mvcc import record
+from pyetcd.state.mvcc import key_value_codec
 from pyetcd.state.mvcc.bulk_delete import Deletions
-from pyetcd.state.mvcc.query import Query, RangeResult
+from pyetcd.state.mvcc.range_types import Query, RangeResult
 from pyetcd.state.mvcc.store import Store
 
 
@@ -148,8 +148,8 @@ def resolve_ignored(r: Put, previous: bytes | None) -> tuple[bytes, int]:
     """
     if previous is None:
         raise KeyNotFound
-    value = record.value_of(previous) if r.ignore_value else r.value
-    lease = record.lease_of(previous) if r.ignore_lease else r.lease
+    value = key_value_codec.value_of(previous) if r.ignore_value else r.value
+    lease = key_value_codec.lease_of(previous) if r.ignore_lease else r.lease
     return value, lease
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.compaction import Compaction
-from pyetcd.state.mvcc.query import Change
+from pyetcd.state.mvcc.range_types import Change
 
 
 class ApplyResult:

@@ -15,16 +15,16 @@ from pyetcd.errors import Corrupt, EtcdError, NoSpace
 from pyetcd.pb import membership_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
-from pyetcd.state.apply import incremental, incremental_txn, txn
+from pyetcd.state.apply import large_requests, large_txn, txn
 from pyetcd.state.apply.auth import AuthApplier, PermissionChecks
 from pyetcd.state.apply.kv import KVApplier, compact, query, range_tail
-from pyetcd.state.apply.mirror import MirrorApplier
 from pyetcd.state.apply.quota import NO_QUOTA, Quota, cost
+from pyetcd.state.apply.replicated_changes import MirrorApplier
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.apply.result import ApplyResult, MembershipResult, SlicedWork
 from pyetcd.state.auth.caller import ANONYMOUS, Caller
 from pyetcd.state.auth.store import AuthStore
-from pyetcd.state.cluster import changes
+from pyetcd.state.cluster import membership_changes
 from pyetcd.state.cluster.alarms import CORRUPT, NOSPACE, Alarms
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.lease.lessor import Lessor
@@ -125,10 +125,10 @@ class StateMachine:
     def apply_conf_change(self, change: ConfChange) -> MembershipResult | EtcdError:
         """Apply a committed membership change. A change that is no longer valid returns an error and has no effect."""
         try:
-            changes.check(self.membership, change)
+            membership_changes.check(self.membership, change)
         except EtcdError as error:
             return error
-        changes.apply(self.membership, change)
+        membership_changes.apply(self.membership, change)
         return MembershipResult(self.membership.sorted())
 
     # -- requests -----------------------------------------------------------------------------------------------
@@ -141,13 +141,13 @@ class StateMachine:
         return self.writes.put(r)
 
     def _delete_range(self, r: rpc.DeleteRangeRequest, now: float) -> ApplyResult | SlicedWork:
-        return incremental.delete_range(self.writes, r) or self.writes.delete_range(r)
+        return large_requests.delete_range(self.writes, r) or self.writes.delete_range(r)
 
     def _txn(self, r: Txn, now: float) -> ApplyResult | SlicedWork:
         try:
             return txn.write(self.writes, r)
         except txn.NeedsSlices:
-            return incremental_txn.write(self.writes, r)
+            return large_txn.write(self.writes, r)
 
     def _compaction(self, r: rpc.CompactionRequest, now: float) -> ApplyResult:
         applied = compact(self.store, r)
@@ -160,7 +160,7 @@ class StateMachine:
         return ApplyResult(self.store.revision, body)
 
     def _lease_revoke(self, r: rpc.LeaseRevokeRequest, now: float) -> ApplyResult | SlicedWork:
-        return incremental.revoke(self.writes, r.ID) or self.writes.revoke(r.ID)
+        return large_requests.revoke(self.writes, r.ID) or self.writes.revoke(r.ID)
 
     def _lease_checkpoint(self, r: rpc.LeaseCheckpointRequest, now: float) -> ApplyResult:
         for point in r.checkpoints:

@@ -22,9 +22,9 @@ from pyetcd.state.apply.compare_and_put import CompareAndPut
 from pyetcd.state.apply.kv import KVApplier, query, range_tail, resolve_ignored, split
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.state.mvcc import record
-from pyetcd.state.mvcc.query import Change, Query, RangeResult
+from pyetcd.state.mvcc import key_value_codec
 from pyetcd.state.mvcc.range import exclusive_end
+from pyetcd.state.mvcc.range_types import Change, Query, RangeResult
 from pyetcd.state.mvcc.store import Store, WriteTxn
 
 VERSION: Final = 0
@@ -45,11 +45,11 @@ _TARGET_FIELDS: Final = {
     LEASE: "lease",
 }
 _READERS: Final = {
-    VERSION: record.version_of,
-    CREATE: record.create_of,
-    MOD: record.mod_of,
-    VALUE: record.value_of,
-    LEASE: record.lease_of,
+    VERSION: key_value_codec.version_of,
+    CREATE: key_value_codec.create_of,
+    MOD: key_value_codec.mod_of,
+    VALUE: key_value_codec.value_of,
+    LEASE: key_value_codec.lease_of,
 }
 EMPTY_HEADER: Final = b"\x0a\x00"
 AT_ONCE: Final = 1000
@@ -304,7 +304,7 @@ def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
     affected keys and operations are counted against the budget ``weight``, which raises NeedsSlices if the transaction
     is too large for one step.
 
-    incremental_txn.py has a copy of this function that works in time slices. Using one generator for both cases would
+    large_txn.py has a copy of this function that works in time slices. Using one generator for both cases would
     make transactions 5% slower.
     """
     store, operations = writes.store, next_branch(r, path)

@@ -14,7 +14,7 @@ import json
 import re
 from typing import Final
 
-from pyetcd.consensus.raft.records import Entry, EntryType
+from pyetcd.consensus.raft.wal_records import Entry, EntryType
 from pyetcd.pb import membership_pb2 as membership
 from pyetcd.pb.varint import fields, varint
 from pyetcd.state.apply.entry_codec import TAGS

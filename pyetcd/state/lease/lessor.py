@@ -11,8 +11,8 @@ from math import ceil, inf
 from typing import Final
 
 from pyetcd.errors import LeaseExists, LeaseNotFound, LeaseTTLTooLarge, NotPrimaryLessor
+from pyetcd.state.lease.expiry_queue import DueQueue
 from pyetcd.state.lease.lease import MAX_TTL, NO_LEASE, Lease, LeaseState, from_record, record_key, spread_deadlines
-from pyetcd.state.lease.queue import DueQueue
 from pyetcd.state.mvcc.backend import Backend, Bucket
 
 EXPIRED_LIMIT: Final = 500

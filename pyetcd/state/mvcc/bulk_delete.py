@@ -16,8 +16,8 @@ from typing import Any, Final
 
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.query import Change
-from pyetcd.state.mvcc.record import encode_deleted, encode_tombstones, frame
+from pyetcd.state.mvcc.key_value_codec import encode_deleted, encode_tombstones, frame
+from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, tombstone_keys
 
 SLICE: Final = 500

@@ -13,8 +13,8 @@ from typing import Final
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.history import MASK
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.query import Change
-from pyetcd.state.mvcc.record import encode_first_version, frame
+from pyetcd.state.mvcc.key_value_codec import encode_first_version, frame
+from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, put_keys
 
 MAX_KEYS: Final = 200

@@ -12,10 +12,10 @@ from pyetcd.errors import Compacted, DamagedState, FutureRevision
 from pyetcd.state.mvcc.active_reads import Readers
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.mvcc.history import History
-from pyetcd.state.mvcc.record import frame
+from pyetcd.state.mvcc.key_tree import LiveTree
+from pyetcd.state.mvcc.key_value_codec import frame
 from pyetcd.state.mvcc.revision import text, to_key
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet
-from pyetcd.state.mvcc.tree import LiveTree
 
 T = TypeVar("T")
 

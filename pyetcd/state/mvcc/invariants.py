@@ -7,7 +7,7 @@ import itertools
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import SCHEDULED, read_meta
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.record import body_of, encode_tombstone, key_of, mod_of
+from pyetcd.state.mvcc.key_value_codec import body_of, encode_tombstone, key_of, mod_of
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, from_key, to_key
 
 

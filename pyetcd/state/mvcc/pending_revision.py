@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from typing import Final, cast
 
 from pyetcd.state.mvcc.backend import Backend
+from pyetcd.state.mvcc.key_tree import LiveTree
 from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.store import Store
-from pyetcd.state.mvcc.tree import LiveTree
 
 LEAVES: Final = 4
 """The number of replaced leaves that one time slice frees, which is at most 2,000 entries."""

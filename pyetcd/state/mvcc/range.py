@@ -16,12 +16,12 @@ from typing import Final
 from pyetcd.errors import Compacted
 from pyetcd.state.mvcc.backend import BATCH_BYTES
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.ordering import filter_by_revision, sort_steps
-from pyetcd.state.mvcc.query import TARGET_KEY, TARGET_VALUE, Query, RangeResult
-from pyetcd.state.mvcc.record import key_of, without_value
+from pyetcd.state.mvcc.key_tree import LiveTree
+from pyetcd.state.mvcc.key_value_codec import key_of, without_value
+from pyetcd.state.mvcc.range_sorting import filter_by_revision, sort_steps
+from pyetcd.state.mvcc.range_types import TARGET_KEY, TARGET_VALUE, Query, RangeResult
+from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
 from pyetcd.state.mvcc.revision import TOMBSTONE, after
-from pyetcd.state.mvcc.rope import EMPTY, Chunk, Rope
-from pyetcd.state.mvcc.tree import LiveTree
 
 PIECE: Final = 256  # the number of keys read per slice
 SLICE: Final = 400  # the number of entries processed per slice

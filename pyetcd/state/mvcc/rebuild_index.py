@@ -21,7 +21,7 @@ from pyetcd.state.mvcc.backend import Bucket, Rows
 from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED, read_meta
 from pyetcd.state.mvcc.history import History
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.record import FRAMES, frame, key_of_body
+from pyetcd.state.mvcc.key_value_codec import FRAMES, frame, key_of_body
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, from_key
 
 BATCH: Final = 2000  # rows per batch; few enough to fit the CPU cache and to let the allocator reuse their memory

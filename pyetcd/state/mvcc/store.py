@@ -1,6 +1,6 @@
 """The store, which is etcd's multi-version key-value state on top of a Backend (docs/protocol/kv.md).
 
-Existing keys are kept in memory with their encoded KeyValue (tree.py). Earlier revisions are in the backend, and
+Existing keys are kept in memory with their encoded KeyValue (key_tree.py). Earlier revisions are in the backend, and
 history.py locates those revisions. The tree and the history together form the Index.
 
 The store uses no clock or randomness, and its only I/O is the Backend. The store never commits the backend, so the
@@ -20,9 +20,9 @@ from pyetcd.state.mvcc.bulk_insert import MAX_KEYS, PutRow, put_new
 from pyetcd.state.mvcc.compaction import Compaction, schedule
 from pyetcd.state.mvcc.hashes import HashCache, HashResult, hash_steps
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.query import Change, Query, RangeResult
+from pyetcd.state.mvcc.key_value_codec import create_of, encode_first_version, encode_next_version, frame
 from pyetcd.state.mvcc.range import RangeStreamCursor, range_at, range_steps
-from pyetcd.state.mvcc.record import create_of, encode_first_version, encode_next_version, frame
+from pyetcd.state.mvcc.range_types import Change, Query, RangeResult
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, SUB_ZERO, to_key
 
 _KEY: Final = Bucket.KEY

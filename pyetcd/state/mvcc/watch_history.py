@@ -7,8 +7,8 @@ from typing import Final
 from pyetcd.errors import Compacted
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
-from pyetcd.state.mvcc.query import Change
-from pyetcd.state.mvcc.record import create_of, encode_deleted, frame, key_of_body
+from pyetcd.state.mvcc.key_value_codec import create_of, encode_deleted, frame, key_of_body
+from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, from_key, main_key, pack, sub_revision, to_key
 
 BATCH: Final = 1000
@@ -60,8 +60,8 @@ def _change(index: Index, rev: int, body: bytes, with_prev: bool) -> Change:
 def before(index: Index, key: bytes, main: int) -> bytes | None:
     """Return the encoded KeyValue that ``key`` had just before revision ``main``.
 
-    The result is a length-delimited protobuf field (record.py). Return None if the key did not exist or that revision
-    is compacted.
+    The result is a length-delimited protobuf field (key_value_codec.py). Return None if the key did not exist or that
+    revision is compacted.
     """
     if main - 1 < index.compact_revision:
         return None

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from pyetcd.errors import DamagedState
-from pyetcd.state.mvcc.query import Change
+from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.registry import Registry
 from pyetcd.state.watch.responses import SharedEvent

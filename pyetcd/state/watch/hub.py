@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, Protocol
 
 from pyetcd.state.mvcc.bulk_delete import changed_keys
-from pyetcd.state.mvcc.query import Change
+from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.watch.catch_up import CatchUp
 from pyetcd.state.watch.incremental_delivery import notify_in_slices
 from pyetcd.state.watch.registry import FRAGMENT_LIMIT, Registry, WatchedStore

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from pyetcd.state.mvcc.bulk_delete import Deletions
-from pyetcd.state.mvcc.query import Change
+from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.watch.registry import Registry
 from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.watcher import LargeResponse, Watcher, WatcherState

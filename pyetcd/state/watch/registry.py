@@ -11,7 +11,7 @@ from typing import Final, Protocol
 
 from pyetcd.errors import EtcdError
 from pyetcd.pb.varint import varint
-from pyetcd.state.mvcc.query import Change
+from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.watcher import Failed, ResponseStream, Watcher, WatcherState
 from pyetcd.state.watch.watcher_group import WatcherGroup

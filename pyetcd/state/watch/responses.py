@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from pyetcd.pb.varint import varint
-from pyetcd.state.mvcc.query import Change
+from pyetcd.state.mvcc.range_types import Change
 
 STREAM_WIDE: Final = -1
 """The watch ID in responses to rejected create requests, and in progress notifications for the entire stream."""

@@ -14,7 +14,7 @@ from typing import Final
 from google_crc32c import extend
 
 from pyetcd.state.mvcc.backend import Bucket, in_batches
-from pyetcd.state.mvcc.record import key_of_body
+from pyetcd.state.mvcc.key_value_codec import key_of_body
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_revision
 from pyetcd.storage.bbolt.page import Row
 from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import EtcdError
-from pyetcd.transport.http2.call import Call, Observed
-from pyetcd.transport.http2.method import Method, Start
+from pyetcd.transport.http2.call_interface import Call, Observed
+from pyetcd.transport.http2.grpc_method import Method, Start
 
 Act = Callable[[Start, Call, tuple[bytes, ...]], Any]
 

@@ -12,8 +12,8 @@ from pyetcd.api.rpc.lease import KeepAliveSession
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.member_builder import MemberParts
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Inbound, Start
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Inbound, Start
 
 PATH = b"/etcdserverpb.Lease/LeaseKeepAlive"
 

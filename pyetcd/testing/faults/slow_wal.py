@@ -7,7 +7,7 @@ from typing import Any
 
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.event_loop import EventLoop
-from pyetcd.storage.worker import Done
+from pyetcd.storage.worker_thread import Done
 
 
 class SlowWal:

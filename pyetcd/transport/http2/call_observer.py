@@ -11,8 +11,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Protocol
 
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Kind, Method, Start
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Kind, Method, Start
 
 
 class CallListener(Protocol):

@@ -58,6 +58,7 @@ from pyetcd.transport.http2.frames import (
     window_frame,
 )
 from pyetcd.transport.http2.grpc_call import GrpcCall
+from pyetcd.transport.http2.grpc_method import Router
 from pyetcd.transport.http2.header_frames import on_continuation, on_headers, on_stray_continuation
 from pyetcd.transport.http2.limits import (
     LARGEST_HEADER_LIST,
@@ -66,7 +67,6 @@ from pyetcd.transport.http2.limits import (
     ConnectionSettings,
 )
 from pyetcd.transport.http2.message_sender import take
-from pyetcd.transport.http2.method import Router
 from pyetcd.transport.http2.method_lookup import RequestResolver
 from pyetcd.transport.http2.output import Output
 from pyetcd.transport.http2.request_head import CallPhase

@@ -6,8 +6,8 @@ from typing import Final
 
 from pyetcd.transport.http2.connection_state import NEVER, ConnectionState
 from pyetcd.transport.http2.frames import MAX_WINDOW, ErrorCode, goaway_frame, ping_frame
+from pyetcd.transport.http2.grpc_method import Code
 from pyetcd.transport.http2.limits import LONG_LIVED_SECONDS
-from pyetcd.transport.http2.method import Code
 from pyetcd.transport.http2.stream_states import StreamState
 
 DRAIN_PING: Final = b"\x01\x06\x01\x08\x00\x03\x03\x09"

@@ -13,8 +13,8 @@ from pyetcd.transport.http2.frames import (
     unpadded,
     window_frame,
 )
-from pyetcd.transport.http2.messages import GrpcStatusError
-from pyetcd.transport.http2.method import Code, Kind
+from pyetcd.transport.http2.grpc_framing import GrpcStatusError
+from pyetcd.transport.http2.grpc_method import Code, Kind
 from pyetcd.transport.http2.output import Stream
 from pyetcd.transport.http2.request_head import CallPhase
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState

@@ -19,8 +19,8 @@ from pyetcd.transport.http2.frames import (
     header_fragment,
 )
 from pyetcd.transport.http2.grpc_call import GrpcCall
+from pyetcd.transport.http2.grpc_method import Code, Kind
 from pyetcd.transport.http2.header_assembly import BlockAssembly
-from pyetcd.transport.http2.method import Code, Kind
 from pyetcd.transport.http2.method_lookup import Malformed, check_trailers
 from pyetcd.transport.http2.request_head import CallPhase, RequestHead
 from pyetcd.transport.http2.status import trailer_block

@@ -14,12 +14,12 @@ from typing import Final
 
 from pyetcd.go_compat.quote import quoted
 from pyetcd.transport.http2.binary_headers import decode_binary, decode_timeout
-from pyetcd.transport.http2.call import Call
+from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.frames import ErrorCode
+from pyetcd.transport.http2.grpc_framing import MessageReader, decompressor_missing
+from pyetcd.transport.http2.grpc_method import Code, Inbound, Kind, Metadata, Method, Router
 from pyetcd.transport.http2.headers import Field, list_size
 from pyetcd.transport.http2.limits import ConnectionSettings
-from pyetcd.transport.http2.messages import MessageReader, decompressor_missing
-from pyetcd.transport.http2.method import Code, Inbound, Kind, Metadata, Method, Router
 from pyetcd.transport.http2.request_head import CallPhase, RequestHead
 from pyetcd.transport.http2.status import CONTENT_TYPE, response_block, trailer_block
 

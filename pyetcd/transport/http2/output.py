@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from pyetcd.transport.http2.call import Call, Observed
+from pyetcd.transport.http2.call_interface import Call, Observed
 from pyetcd.transport.http2.frames import (
     DEFAULT_WINDOW,
     END_STREAM,
@@ -21,7 +21,7 @@ from pyetcd.transport.http2.frames import (
     pack_u32,
     reset_frame,
 )
-from pyetcd.transport.http2.method import Inbound, Metadata, Method
+from pyetcd.transport.http2.grpc_method import Inbound, Metadata, Method
 from pyetcd.transport.http2.request_head import BodyReader, CallPhase, RequestHead
 from pyetcd.transport.http2.send_buffer import Piece, SendBuffer, Traffic
 from pyetcd.transport.http2.status import OK_BLOCK, OK_LEAD

@@ -7,7 +7,7 @@ from enum import IntEnum
 from typing import Protocol
 
 from pyetcd.transport.http2.frames import ErrorCode
-from pyetcd.transport.http2.method import Metadata, Method
+from pyetcd.transport.http2.grpc_method import Metadata, Method
 from pyetcd.transport.http2.status import CONTENT_TYPE, lead, response_block
 
 

@@ -43,8 +43,8 @@ class ClientContexts:
             from cryptography import x509
 
             from pyetcd.transport.tls.client_certificate import read_certificate
-            from pyetcd.transport.tls.client_checks import check_allowed
             from pyetcd.transport.tls.files import TLSError
+            from pyetcd.transport.tls.verify_client import check_allowed
 
             certificate = read_certificate(x509.load_der_x509_certificate(der))
             try:

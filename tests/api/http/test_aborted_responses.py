@@ -9,15 +9,15 @@ import h2.connection
 import h2.events
 import pytest
 
+from pyetcd.api.http.http2_request import StreamResponseWriter
 from pyetcd.api.http.peer_port import PeerHandlers
 from pyetcd.api.http.response_writer import HANG_UP, Done, Request, Response
 from pyetcd.api.http.router import HTTPRouter
-from pyetcd.api.http.stream import StreamResponseWriter
 from pyetcd.log_interface import NO_LOG
 from pyetcd.state.mvcc.store import Store
 from pyetcd.transport.http2.connection import Connection
 from pyetcd.transport.http2.limits import ConnectionSettings
-from pyetcd.transport.http2.plain_http import MixedResolver
+from pyetcd.transport.http2.non_grpc_requests import MixedResolver
 from tests.member.stepped import World
 from tests.transport.http2.plain import PlainRouter
 

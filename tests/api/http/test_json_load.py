@@ -10,9 +10,9 @@ from pyetcd.api.http.json_gateway.gateway import JSONGateway
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.api.rpc.router import ServiceRouter
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.storage.worker import SteppedWorker
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.storage.worker_thread import SteppedWorker
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Kind, Method
 from pyetcd.transport.http2.send_buffer import Traffic
 
 

@@ -8,11 +8,11 @@ import pytest
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 
-from pyetcd.api.http.channel import GatewayChannel
+from pyetcd.api.http.http1_connection import GatewayChannel
 from pyetcd.api.http.json_gateway.websocket_frames import FrameReader, frame
 from pyetcd.api.http.peer_port import parse_requested_revision
 from pyetcd.api.http.router import HTTPRouter
-from pyetcd.api.http.site import GatewayFactory
+from pyetcd.api.http.twisted_site import GatewayFactory
 from tests.api.http.fakes import SilentLog, send_request
 
 HEAD = "POST /v3/kv/range HTTP/1.1\r\nHost: a\r\n"

@@ -9,7 +9,7 @@ from twisted.internet.testing import StringTransport
 
 from pyetcd.api.http.response_writer import Done, Request, Response
 from pyetcd.api.http.router import HTTPRouter
-from pyetcd.api.http.site import GatewayFactory
+from pyetcd.api.http.twisted_site import GatewayFactory
 from tests.api.http.fakes import SilentLog
 
 

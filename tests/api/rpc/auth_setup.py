@@ -27,8 +27,8 @@ from pyetcd.state.auth.tokens import SimpleTokens
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.watch.hub import WatchHub
-from pyetcd.storage.worker import SteppedWorker
-from pyetcd.transport.http2.method import Kind, Metadata, Method
+from pyetcd.storage.worker_thread import SteppedWorker
+from pyetcd.transport.http2.grpc_method import Kind, Metadata, Method
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.member.stepped import World
 

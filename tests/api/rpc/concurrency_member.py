@@ -10,7 +10,7 @@ from pyetcd.api.rpc.concurrency.lock import LockService
 from pyetcd.pb import election_pb2 as election
 from pyetcd.pb import lock_pb2 as lock
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.mvcc.query import Query
+from pyetcd.state.mvcc.range_types import Query
 from tests.api.rpc.watch_member import RecordedCall, WatchMember
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from pyetcd.transport.http2.method import Metadata
+from pyetcd.transport.http2.grpc_method import Metadata
 from tests.state.watch.recorded_sink import RecordedSink
 
 

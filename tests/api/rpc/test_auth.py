@@ -15,7 +15,7 @@ from pyetcd.state.auth.caller import Caller
 from pyetcd.state.auth.passwords import is_password
 from pyetcd.state.auth.store import AuthStore
 from pyetcd.state.auth.tokens import NoTokens
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.auth_setup import PASSWORD, TOKEN_TTL, AuthWorld
 
 FAILED = (Code.INVALID_ARGUMENT, "etcdserver: authentication failed, invalid user ID or password")

@@ -13,7 +13,7 @@ import pytest
 from pyetcd.pb import election_pb2 as election
 from pyetcd.pb import lock_pb2 as lock
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.auth_setup import AuthWorld
 
 EMPTY = (Code.INVALID_ARGUMENT, "etcdserver: user name is empty")

@@ -13,7 +13,7 @@ from pyetcd.errors import BadMemberURLs, DiskFailure
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.watch_member import RecordedCall, WatchMember
 from tests.member.stepped import MEMBER_ID
 

@@ -14,7 +14,7 @@ from pyetcd.member.version_monitor import PERIOD, STORAGE_VERSION, VersionMonito
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.watch_member import WatchMember
 from tests.member.stepped import MEMBER_ID
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pyetcd.errors import NoLeader
 from pyetcd.pb import election_pb2 as election
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.concurrency_member import ConcurrencyMember
 from tests.api.rpc.recorded_call import RecordedCall
 

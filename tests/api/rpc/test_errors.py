@@ -6,7 +6,7 @@ import inspect
 
 from pyetcd import errors
 from pyetcd.api.rpc.errors import PLAIN, TABLE, status
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 
 FAMILIES = {errors.EtcdError, errors.BadRequest, errors.StateConflict, errors.Denied, errors.Unavailable}
 WITH_OWN_TEXT = {

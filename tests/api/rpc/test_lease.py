@@ -8,7 +8,7 @@ import pytest
 
 from pyetcd.errors import DiskFailure
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.watch_member import RecordedCall, WatchMember
 
 NOT_FOUND = (Code.NOT_FOUND, "etcdserver: requested lease not found")

@@ -12,7 +12,7 @@ from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.pb import lease_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.member.stepped_cluster import TICK, Node, SteppedCluster, ttls
 

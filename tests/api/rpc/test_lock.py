@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from pyetcd.errors import NoLeader
 from pyetcd.pb import lock_pb2 as lock
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.concurrency_member import ConcurrencyMember
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.examples import examples

@@ -11,7 +11,7 @@ from pyetcd.api.rpc.lease import LeaseService
 from pyetcd.member.compactor import Compactor
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.quota import Quota
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.watch_member import RecordedCall, WatchMember
 from tests.member.stepped import MEMBER_ID
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyetcd.api.rpc.router import ServiceRouter
-from pyetcd.transport.http2.method import Interceptor, Metadata, Method, Start
+from pyetcd.transport.http2.grpc_method import Interceptor, Metadata, Method, Start
 from tests.transport.http2.peer import ECHO, UNARY, EchoRouter, Raw, headers
 
 

@@ -16,7 +16,7 @@ from pyetcd.errors import DiskFailure
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.rocks import RocksBackend
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.recorded_call import RecordedCall
 
 VERSION = "3.7.0"

@@ -8,7 +8,7 @@ import pytest
 
 from pyetcd.api.rpc import watch as watch_service
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.watch_member import WatchMember
 
 

@@ -12,8 +12,8 @@ from pathlib import Path
 from pyetcd.backup.file_names import BaseSnapshot
 from pyetcd.backup.recording.buffer import ChangeBuffer
 from pyetcd.backup.recording.writer import Writer
+from pyetcd.backup.storage.cluster_ownership import lock_archive
 from pyetcd.backup.storage.directory import DirectoryStorage
-from pyetcd.backup.storage.ownership import lock_archive
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.cli.backup.check.archive import restored_hash

@@ -17,7 +17,7 @@ from pyetcd.backup.storage.temp_snapshots import OpenFileCache
 
 from pyetcd.cli.backup.base_snapshot import BaseMaker
 from pyetcd.cli.main import main
-from pyetcd.encryption import KeyFileError, read_key
+from pyetcd.encryption_keys import KeyFileError, read_key
 from tests.backup.archiver import KEY, key_flags
 from tests.backup.recorded import NOON, Recording, Source
 from tests.backup.restored_data import restored_keys

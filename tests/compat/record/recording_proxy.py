@@ -10,8 +10,8 @@ import psutil
 from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import Program
-from pyetcd.traffic.reader import Recording
-from pyetcd.traffic.records import UnaryCall
+from pyetcd.traffic_recording.reader import Recording
+from pyetcd.traffic_recording.records import UnaryCall
 
 
 class RecordingProxy(Program):

@@ -11,16 +11,24 @@ from pathlib import Path
 
 import pytest
 from hpack import Encoder
+from pyetcd.compat.record.console_output import Warnings
 from pyetcd.compat.record.decoding.connections import Decoder
-from pyetcd.compat.record.messages import Warnings
 from pyetcd.compat.record.traffic_tap import CONNECTED, DISCONNECTED, EVENT, FROM_CLIENT, FROM_MEMBER
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.gateway_paths import GATEWAY_PATHS
-from pyetcd.traffic.methods import METHODS
-from pyetcd.traffic.reader import Recording
-from pyetcd.traffic.records import NO_STATUS, Origin, StreamClosed, StreamMessage, StreamOpened, UnaryCall, Undecoded
-from pyetcd.traffic.writer import RecordingWriter
+from pyetcd.traffic_recording.reader import Recording
+from pyetcd.traffic_recording.recorded_rpcs import METHODS
+from pyetcd.traffic_recording.records import (
+    NO_STATUS,
+    Origin,
+    StreamClosed,
+    StreamMessage,
+    StreamOpened,
+    UnaryCall,
+    Undecoded,
+)
+from pyetcd.traffic_recording.writer import RecordingWriter
 from pyetcd.transport.http2 import frames
 
 PUT, WATCH, LOGIN = "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch", "/etcdserverpb.Auth/Authenticate"

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 from pyetcd.compat.cli import main
-from pyetcd.compat.record.messages import Warnings
+from pyetcd.compat.record.console_output import Warnings
 from pyetcd.compat.record.tls import Certificates
 from pyetcd.compat.record.traffic_tap import FROM_CLIENT, Tap
 
 from pyetcd.launch.certificates import Authority, SignedPair
-from pyetcd.remote_cluster.access import Access
+from pyetcd.remote_cluster.connection_settings import Access
 from pyetcd.transport.tls.files import TLSError
 from pyetcd.transport.tls.settings import TLSInfo
 

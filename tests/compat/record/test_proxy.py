@@ -21,8 +21,8 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import NotReady
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.traffic.reader import Recording
-from pyetcd.traffic.records import FinalHash, Poll, Revision, StreamMessage, Undecoded
+from pyetcd.traffic_recording.reader import Recording
+from pyetcd.traffic_recording.records import FinalHash, Poll, Revision, StreamMessage, Undecoded
 from tests.compat.record.recording_proxy import RecordingProxy
 from tests.migrate.workload import Client, until
 from tests.upstream_tools import require_tool

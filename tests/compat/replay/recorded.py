@@ -6,15 +6,15 @@ from collections import Counter
 from contextlib import closing
 from typing import Any
 
-from pyetcd.compat.recordings.command import scratch_database
 from pyetcd.compat.replay.plan.planner import Plan
 from pyetcd.compat.replay.plan.steps import Step
 from pyetcd.compat.replay.verdict_counts import Results
+from pyetcd.compat.traffic_analysis.open_recording import scratch_database
 from pyetcd.conformance.case_format.schema import RPCS
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
-from pyetcd.traffic.records import End, Origin, Poll, Revision, StreamMessage, StreamOpened, UnaryCall
+from pyetcd.traffic_recording.records import End, Origin, Poll, Revision, StreamMessage, StreamOpened, UnaryCall
 
 FIRST = 10
 """The revision of the snapshot."""

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
-from pyetcd.compat.recordings.decoded_call import decode_response
+from pyetcd.compat.traffic_analysis.decoded_call import decode_response
 from pyetcd.conformance.case_format.schema import RPCS
 from pyetcd.conformance.wire.client import Call
 

@@ -10,16 +10,16 @@ from pathlib import Path
 
 import pytest
 from pyetcd.compat.cli import main
-from pyetcd.compat.recordings import client_identity
-from pyetcd.compat.recordings.command import scratch_database
 from pyetcd.compat.replay.plan.planner import Plan
 from pyetcd.compat.replay.verdict_counts import Results
-from pyetcd.compat.usage import request_counts
+from pyetcd.compat.traffic_analysis import client_identity
+from pyetcd.compat.traffic_analysis.open_recording import scratch_database
+from pyetcd.compat.usage_report import request_counts
 from pyetcd.conformance.case_format.schema import RPCS
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.traffic.records import End, Origin
-from pyetcd.traffic.writer import RecordingWriter
+from pyetcd.traffic_recording.records import End, Origin
+from pyetcd.traffic_recording.writer import RecordingWriter
 from tests.compat.replay.recorded import DENIED, FIRST, call, failure, put, revision
 
 HOSTILE_KEY, HOSTILE_AGENT = b"/x/\x1b[2J<img src=x>[red]\n\xff", "<script>\x1b]0;title\x07[/bold]"

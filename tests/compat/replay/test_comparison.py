@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from pyetcd.compat.replay.candidate_state import VALUES_LOST, ReplayState
 from pyetcd.compat.replay.comparison import EXTRA_TTL, HIDDEN, extended_ttl, message_differences, normalize
 from pyetcd.compat.replay.plan.steps import EndWatcher
-from pyetcd.compat.replay.revision_from_events import operations_for
+from pyetcd.compat.replay.recreate_revision import operations_for
+from pyetcd.compat.replay.replay_state import VALUES_LOST, ReplayState
 from pyetcd.compat.replay.watch_comparison import ENDED_EARLY, OVERTAKEN, PREV_KV_COMPACTED, WatchComparison
 
 from pyetcd.pb import rpc_pb2 as rpc

@@ -16,7 +16,7 @@ from pyetcd.compat.replay.plan.steps import (
 from pyetcd.conformance.case_format.schema import RPCS
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.traffic.records import NO_STATUS, Origin, StreamClosed, StreamMessage, StreamOpened, Undecoded
+from pyetcd.traffic_recording.records import NO_STATUS, Origin, StreamClosed, StreamMessage, StreamOpened, Undecoded
 from tests.compat.replay.recorded import (
     COMPACTED,
     DENIED,

@@ -22,7 +22,7 @@ from pyetcd.consensus.raft import (
     decode_conf_change,
 )
 from pyetcd.consensus.raft.conf_change import ConfChange, ConfChangeType, encode_conf_change
-from pyetcd.consensus.raft.records import decode_conf_state
+from pyetcd.consensus.raft.wal_records import decode_conf_state
 from tests.consensus.raft.extension import ClusterEngine, raftpb
 
 ROUNDS = 10_000

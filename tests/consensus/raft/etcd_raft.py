@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from pyetcd.consensus.raft import ConfState, Entry
-from pyetcd.consensus.raft.records import decode_entry
+from pyetcd.consensus.raft.wal_records import decode_entry
 from tests.upstream_tools import require_tool
 
 SOURCE = Path(__file__).parent / "oracle"

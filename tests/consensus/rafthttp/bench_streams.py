@@ -16,7 +16,7 @@ from twisted.internet.testing import StringTransport
 from twisted.web._newclient import HTTPClientParser, Request
 from twisted.web.http_headers import Headers
 
-from pyetcd.api.http.channel import GatewayChannel
+from pyetcd.api.http.http1_connection import GatewayChannel
 from pyetcd.api.http.request import GatewayRequest
 from pyetcd.api.http.response_writer import ResponseWriter
 from pyetcd.api.http.router import HTTPRouter

@@ -13,16 +13,16 @@ from typing import Any
 
 from pyetcd.api.http.peer_port import peer_site
 from pyetcd.consensus.rafthttp.append_reorder import EarlyAppends
-from pyetcd.consensus.rafthttp.context import TransportContext
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.consensus.rafthttp.headers import MemberIdentity
+from pyetcd.consensus.rafthttp.shared_state import TransportContext
 from pyetcd.consensus.rafthttp.transport import Transport
 from pyetcd.pb import raft_pb2
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.received_snapshot import ReceivedSnapshot
-from pyetcd.storage.worker import ThreadWorker
+from pyetcd.storage.worker_thread import ThreadWorker
 from pyetcd.transport.net.address import bind, parse_url
 from pyetcd.transport.net.handshake_limiter import HandshakeQueue
 from pyetcd.transport.net.listener import listen_on

@@ -16,7 +16,7 @@ from pyetcd.pb import raft_pb2
 from pyetcd.storage import received_snapshot
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.received_snapshot import ReceivedSnapshot
-from pyetcd.storage.worker import SteppedWorker
+from pyetcd.storage.worker_thread import SteppedWorker
 from tests.servers import Server
 from tests.upstream_tools import require_tool
 

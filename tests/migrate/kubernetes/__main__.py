@@ -16,7 +16,7 @@ from pathlib import Path
 
 from pyetcd.compat.kubernetes import build
 from pyetcd.compat.kubernetes.processes import wait_until
-from pyetcd.compat.model import NotRun
+from pyetcd.compat.result_types import NotRun
 
 from tests.migrate.kubernetes.by_mirroring import Mirrored
 from tests.migrate.kubernetes.by_replacement import Replaced

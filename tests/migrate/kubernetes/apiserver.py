@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from typing import NamedTuple
 
-from pyetcd.compat.kubernetes.api import Api
+from pyetcd.compat.kubernetes.api_client import Api
 
 SAMPLE = re.compile(r"^(\w+)\{(.*)\} (\S+)$", re.MULTILINE)
 RESOURCE = re.compile(r'\bresource="(.*?)"')

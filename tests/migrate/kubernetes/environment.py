@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from pyetcd.compat.kubernetes.api import Api
+from pyetcd.compat.kubernetes.api_client import Api
 from pyetcd.compat.kubernetes.control_plane import ControlPlane
 from pyetcd.compat.kubernetes.processes import wait_until
 from pyetcd.compat.kubernetes.scenario_context import run_concurrently

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from typing import Any, NamedTuple
 
-from pyetcd.compat.kubernetes.api import Api, Json
+from pyetcd.compat.kubernetes.api_client import Api, Json
 
 INITIAL_END = "k8s.io/initial-events-end"
 WATCH_SECONDS = 3600  # longer than the run, so that only the API server can close a watch

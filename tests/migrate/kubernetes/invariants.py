@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from pyetcd.compat.kubernetes.api import Api
+from pyetcd.compat.kubernetes.api_client import Api
 
 from tests.migrate.kubernetes.informers import Informer, Seen
 from tests.migrate.kubernetes.writers import Writer

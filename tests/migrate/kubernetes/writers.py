@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from pyetcd.compat.kubernetes.api import MERGE_PATCH, Api, Json
+from pyetcd.compat.kubernetes.api_client import MERGE_PATCH, Api, Json
 from pyetcd.compat.kubernetes.write_checks import revision
 
 from tests.migrate.kubernetes.informers import Seen

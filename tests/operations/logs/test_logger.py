@@ -187,7 +187,7 @@ def test_twisted_warnings_and_failures_go_to_the_server_log(tmp_path: Path) -> N
     from twisted.logger import Logger as TwistedLogger
     from twisted.python.failure import Failure
 
-    from pyetcd.operations.logs.redirect import TwistedObserver
+    from pyetcd.operations.logs.library_logs import TwistedObserver
 
     log = Log(tmp_path / "log")
     twisted = TwistedLogger(namespace="twisted.web.http", observer=TwistedObserver(log.log))  # type: ignore[arg-type]

@@ -18,8 +18,8 @@ from pyetcd.errors import ConfigError
 from pyetcd.operations.config.logging_flags import build_logger
 from pyetcd.operations.config.settings import Settings
 from pyetcd.operations.logs import rotation
+from pyetcd.operations.logs.library_logs import adopt_loop_errors
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.operations.logs.redirect import adopt_loop_errors
 from pyetcd.operations.logs.rotation import RotatingFile, Rotation, parse_rotation
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 

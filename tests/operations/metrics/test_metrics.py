@@ -16,8 +16,8 @@ from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.errors import LeaseNotFound, Timeout
 from pyetcd.histogram import Histogram
 from pyetcd.member.compaction_timings import CompactionTimings
+from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.proposal import Proposal
-from pyetcd.member.timings import RequestTimings
 from pyetcd.operations.config.feature_gates import stages
 from pyetcd.operations.metrics import collectors as rooms
 from pyetcd.operations.metrics import duration_collectors, server_collectors
@@ -29,7 +29,7 @@ from pyetcd.operations.metrics.go_runtime import Pauses, RuntimeCollector
 from pyetcd.operations.metrics.peer_collector import PeerCollector
 from pyetcd.operations.metrics.samples import FAMILIES, bound_text, bucket_bounds, histogram, number, numbers
 from pyetcd.operations.metrics.v2_store_metrics import MembershipCopies
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.transport.http2.grpc_method import Kind, Method
 from tests.operations.metrics.metric_family import families
 
 LISTED = Path(__file__).parents[2] / "testdata" / "gateway" / "metric_families.txt"

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 
 from pyetcd.errors import Compacted, LeaseNotFound
+from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.proposal import Proposal
-from pyetcd.member.timings import RequestTimings
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
+from pyetcd.operations.request_telemetry.request_format import entry_text, put_text, text, txn_text
 from pyetcd.operations.request_telemetry.request_log import ApplyLines, TraceLines
-from pyetcd.operations.request_telemetry.request_text import entry_text, put_text, text, txn_text
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import ApplyResult
 

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from pyetcd.launch.program import NotReady
-from pyetcd.operations.logs import background_file
-from pyetcd.operations.logs.background_file import TOO_SLOW, BackgroundFile
+from pyetcd.operations.logs import background_writer
+from pyetcd.operations.logs.background_writer import TOO_SLOW, BackgroundFile
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.capture import free_space_check
 from pyetcd.testing import Etcd
@@ -114,7 +114,7 @@ def test_symbolic_link_is_not_rotated(path: Path) -> None:
 def test_lines_are_dropped_and_counted_instead_of_blocking_when_writes_to_the_log_file_stall(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(background_file, "MAX_QUEUED_BYTES", 2000)
+    monkeypatch.setattr(background_writer, "MAX_QUEUED_BYTES", 2000)
     os.mkfifo(path)  # Opening a pipe blocks until the pipe has a reader.
     file = BackgroundFile(str(path), 1000, 2)
     write_lines(file, 100, timeout=0)

@@ -15,12 +15,21 @@ from pyetcd.launch.program import NotReady
 from pyetcd.pb import lock_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.capture import free_space_check, recorder
-from pyetcd.server.capture.calls import CapturedCall
+from pyetcd.server.capture.request_wrappers import CapturedCall
 from pyetcd.server.datadir.state_at_revision import key_rows
 from pyetcd.testing import Etcd, EtcdCluster
-from pyetcd.traffic import writer
-from pyetcd.traffic.reader import Recording
-from pyetcd.traffic.records import NO_STATUS, Origin, Poll, Revision, StreamClosed, StreamMessage, UnaryCall, Undecoded
+from pyetcd.traffic_recording import writer
+from pyetcd.traffic_recording.reader import Recording
+from pyetcd.traffic_recording.records import (
+    NO_STATUS,
+    Origin,
+    Poll,
+    Revision,
+    StreamClosed,
+    StreamMessage,
+    UnaryCall,
+    Undecoded,
+)
 from tests.clusters.cluster import eventually
 from tests.clusters.raw_requests import OK, call
 from tests.server.capture.traffic import PASSWORD, log_in, post, watching

@@ -6,8 +6,8 @@ from typing import cast
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.mirror.write_gate import WriteGate, WritePolicy
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Code, Inbound, Kind, Method
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Code, Inbound, Kind, Method
 from tests.api.rpc.recorded_call import RecordedCall
 
 PUT, RANGE, RENEW = b"/etcdserverpb.KV/Put", b"/etcdserverpb.KV/Range", b"/etcdserverpb.Lease/LeaseKeepAlive"

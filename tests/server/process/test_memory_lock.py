@@ -37,7 +37,7 @@ def test_error_for_a_denied_memory_lock_mentions_the_memory_mlock_flag() -> None
     """The process is unprivileged, and its RLIMIT_MEMLOCK is 0."""
     script = (
         "import ctypes, os, resource\n"  # The unprivileged user may be unable to read the standard library.
-        "from pyetcd.server.process.operating_system import lock_memory\n"
+        "from pyetcd.server.process.os_setup import lock_memory\n"
         "resource.setrlimit(resource.RLIMIT_MEMLOCK, (0, 0))\n"
         "if os.geteuid() == 0: os.setuid(65534)\n"
         "try: lock_memory()\n"

@@ -1,4 +1,4 @@
-"""Encodes a KeyValue field by field. The store has a faster encoder for each case (record.py)."""
+"""Encodes a KeyValue field by field. The store has a faster encoder for each case (key_value_codec.py)."""
 
 from __future__ import annotations
 

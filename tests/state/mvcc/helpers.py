@@ -5,8 +5,8 @@ from __future__ import annotations
 import google_crc32c
 
 from pyetcd.pb import kv_pb2
-from pyetcd.state.mvcc import Change, Query, RangeResult, Store, rope
-from pyetcd.state.mvcc.record import body_of, decode, encode_tombstone
+from pyetcd.state.mvcc import Change, Query, RangeResult, Store, response_chunks
+from pyetcd.state.mvcc.key_value_codec import body_of, decode, encode_tombstone
 from tests.model import KV, Event, Range, RangeReply
 
 
@@ -27,7 +27,7 @@ def answer(result: RangeResult) -> RangeReply:
     assert result.kvs.size == len(result.kvs.join()) and result.returned == len(entries)
     pieces = list(result.kvs.pieces())
     assert b"".join(pieces) == result.kvs.join() == b"".join(entries)
-    assert all(0 < len(piece) <= rope.PIECE for piece in pieces)
+    assert all(0 < len(piece) <= response_chunks.PIECE for piece in pieces)
     return RangeReply(tuple(map(kv, entries)), result.count, result.more, result.revision)
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from pyetcd.errors import EtcdError
 from pyetcd.state.mvcc import Bucket, Change, MemoryBackend, Query, RangeResult, Store
-from pyetcd.state.mvcc.record import decode, lease_of
+from pyetcd.state.mvcc.key_value_codec import decode, lease_of
 from pyetcd.state.mvcc.revision import from_key, text
 from tests.datadriven import Command, run_script
 

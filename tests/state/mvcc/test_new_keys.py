@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.bulk_insert import PutRow
+from pyetcd.state.mvcc.key_tree import FULL
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.mvcc.store import Store
-from pyetcd.state.mvcc.tree import FULL
 
 NAMES = [b"%c%02d" % (letter, number) for letter in b"abc" for number in range(40)]
 ROWS = st.lists(st.tuples(st.sampled_from(NAMES), st.sampled_from((b"", b"v", b"v" * 200)), st.integers(0, 1)))

@@ -5,7 +5,7 @@ import pytest
 from pyetcd.errors import Compacted
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
-from pyetcd.state.mvcc.query import Query
+from pyetcd.state.mvcc.range_types import Query
 from pyetcd.state.mvcc.rebuild_index import load
 from pyetcd.state.mvcc.store import Store
 

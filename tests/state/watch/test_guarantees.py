@@ -18,7 +18,7 @@ from pyetcd.errors import Compacted, FutureRevision
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.pb.rpc_pb2 import WatchResponse
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
-from pyetcd.state.mvcc.query import Change
+from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.mvcc.store import Store
 from pyetcd.state.watch import catch_up, history_scan, hub, incremental_delivery, watcher
 from pyetcd.state.watch.hub import WatchHub

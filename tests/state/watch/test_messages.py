@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.pb.rpc_pb2 import ResponseHeader, WatchResponse
-from pyetcd.state.mvcc.query import Change
-from pyetcd.state.mvcc.record import encode_deleted, frame
+from pyetcd.state.mvcc.key_value_codec import encode_deleted, frame
+from pyetcd.state.mvcc.range_types import Change
 from pyetcd.state.watch import responses
 from pyetcd.state.watch.registry import revision_header
 from tests.examples import examples

@@ -12,10 +12,10 @@ import h2.settings
 import hpack
 
 from pyetcd.transport.http2 import frames as f
-from pyetcd.transport.http2.call import Call
+from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.connection import Connection
+from pyetcd.transport.http2.grpc_method import Kind, Metadata, Method
 from pyetcd.transport.http2.limits import ConnectionSettings
-from pyetcd.transport.http2.method import Kind, Metadata, Method
 
 UNARY = b"/test.Service/Unary"
 WAIT = b"/test.Service/Wait"

@@ -6,11 +6,11 @@ such a request has no DATA frame.
 
 from __future__ import annotations
 
-from pyetcd.transport.http2.call import Call
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Kind, Metadata, Method
 from pyetcd.transport.http2.headers import Field
 from pyetcd.transport.http2.limits import ConnectionSettings
 from pyetcd.transport.http2.message_sender import send_data
-from pyetcd.transport.http2.method import Kind, Metadata, Method
 from pyetcd.transport.http2.method_lookup import RequestResolver
 from pyetcd.transport.http2.request_head import CallPhase, RequestHead
 from pyetcd.transport.http2.status import literal

@@ -14,10 +14,10 @@ import hpack
 import pytest
 
 from pyetcd.transport.http2 import frames as f
-from pyetcd.transport.http2 import messages
+from pyetcd.transport.http2 import grpc_framing
+from pyetcd.transport.http2.grpc_framing import gunzip, gzip
+from pyetcd.transport.http2.grpc_method import Kind, Method
 from pyetcd.transport.http2.limits import CONTROL, RESETS, ConnectionSettings
-from pyetcd.transport.http2.messages import gunzip, gzip
-from pyetcd.transport.http2.method import Kind, Method
 from tests.transport.http2.peer import ECHO, UNARY, WAIT, EchoRouter, Raw, headers, message
 
 CALM = f.ErrorCode.ENHANCE_YOUR_CALM
@@ -358,7 +358,7 @@ def test_message_of_many_concatenated_gzip_streams_is_decompressed_in_linear_tim
     """If the remaining input were copied for each gzip member, a message of 2 MB would take seconds."""
     members = gzip(b"") * 5000 + gzip(b"the end")
     counter = CountingZlib()
-    monkeypatch.setattr(messages, "zlib", counter)
+    monkeypatch.setattr(grpc_framing, "zlib", counter)
     assert gunzip(members, 1000) == b"the end"
     assert counter.given < 5 * len(members)
 

@@ -9,11 +9,11 @@ import weakref
 import pytest
 
 from pyetcd.transport.http2 import frames as f
-from pyetcd.transport.http2.call import Call
+from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.connection import Connection
+from pyetcd.transport.http2.grpc_framing import gzip
+from pyetcd.transport.http2.grpc_method import Kind, Method
 from pyetcd.transport.http2.limits import ConnectionSettings
-from pyetcd.transport.http2.messages import gzip
-from pyetcd.transport.http2.method import Kind, Method
 from tests.transport.http2.peer import (
     DOWN,
     ECHO,

@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 
 from pyetcd.transport.http2 import frames as f
-from pyetcd.transport.http2.messages import framed
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.transport.http2.grpc_framing import framed
+from pyetcd.transport.http2.grpc_method import Kind, Method
 from tests.transport.http2.peer import ROPE, UNARY, EchoRouter, Raw, has_output, headers
 
 GZIP = (b"grpc-encoding", b"gzip")

@@ -9,7 +9,7 @@ import pytest
 
 from pyetcd.transport.http2.connection import Connection
 from pyetcd.transport.http2.limits import ConnectionSettings
-from pyetcd.transport.http2.plain_http import MixedResolver, PlainStream
+from pyetcd.transport.http2.non_grpc_requests import MixedResolver, PlainStream
 from tests.transport.http2.peer import UNARY, EchoRouter, message
 
 

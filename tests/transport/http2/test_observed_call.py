@@ -10,7 +10,7 @@ import pytest
 from pyetcd.api.http.json_gateway.call import GatewayCall
 from pyetcd.transport.http2 import frames as f
 from pyetcd.transport.http2.call_observer import CallObserver, ObservedCall
-from pyetcd.transport.http2.method import Metadata
+from pyetcd.transport.http2.grpc_method import Metadata
 from pyetcd.transport.http2.send_buffer import Traffic
 from tests.transport.http2.peer import DOWN, ECHO, ROPE, UNARY, WAIT, Raw, headers
 

@@ -17,9 +17,9 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.transport.http2.call import Call
+from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.connection import Connection
-from pyetcd.transport.http2.method import Kind, Metadata, Method
+from pyetcd.transport.http2.grpc_method import Kind, Metadata, Method
 from tests.transport.http2.exchange import RANGE, SNAPSHOT, WATCH, Request, in_memory, over_tcp
 
 ROOT = Path(__file__).parents[3]

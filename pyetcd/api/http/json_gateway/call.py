@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 from typing import Protocol
 
 from pyetcd.api.rpc.concurrency.internal_client import WAITS_FOR_OTHERS
-from pyetcd.transport.http2.call import BACKLOG_BYTES, Call, Observed
-from pyetcd.transport.http2.method import Code, Inbound, Kind, Metadata, Method
+from pyetcd.transport.http2.call_interface import BACKLOG_BYTES, Call, Observed
+from pyetcd.transport.http2.grpc_method import Code, Inbound, Kind, Metadata, Method
 from pyetcd.transport.http2.send_buffer import Traffic
 
 

@@ -6,7 +6,7 @@ import re
 
 from pyetcd.api.http.json_gateway.statuses import StatusError
 from pyetcd.transport.http2.binary_headers import decode_binary
-from pyetcd.transport.http2.method import Code, Metadata
+from pyetcd.transport.http2.grpc_method import Code, Metadata
 
 _PERMANENT = re.compile(
     "accept(-charset|-language|-ranges)?|authorization|cache-control|content-type|cookie|date|expect|from|host|origin|"

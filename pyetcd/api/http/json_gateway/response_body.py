@@ -10,7 +10,7 @@ from pyetcd.api.http.json_gateway.encode import STREAM, UNARY
 from pyetcd.api.http.json_gateway.message_schema import MessageSchema
 from pyetcd.api.http.json_gateway.statuses import HTTP_CODES
 from pyetcd.api.http.response_writer import Response, ResponseWriter
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 
 JSON = {"Content-Type": "application/json"}
 _GRPC_HEADERS = {"Grpc-Metadata-Content-Type": "application/grpc"}

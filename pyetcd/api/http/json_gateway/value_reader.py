@@ -10,7 +10,7 @@ from functools import partial
 from pyetcd.api.http.json_gateway.decode import decode
 from pyetcd.api.http.json_gateway.message_schema import MessageSchema
 from pyetcd.api.http.json_gateway.statuses import StatusError
-from pyetcd.transport.http2.method import Code
+from pyetcd.transport.http2.grpc_method import Code
 
 _LONG, _MANY_PARTS = 32 << 10, 10_000
 """A JSON value is converted on a thread if it has at least _LONG bytes and _MANY_PARTS commas and colons."""

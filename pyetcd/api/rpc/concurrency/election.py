@@ -23,9 +23,9 @@ from pyetcd.pb import election_pb2 as election
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.state.mvcc.query import RangeResult
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.state.mvcc.range_types import RangeResult
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Kind, Method
 
 MISSING_LEADER: Final = '"leader" field must be provided'
 NOT_LEADER: Final = "election: not leader"

@@ -23,9 +23,9 @@ from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.kv import query
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.state.mvcc.query import RangeResult
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Code
+from pyetcd.state.mvcc.range_types import RangeResult
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Code
 
 SESSION_TTL: Final = 60  # seconds
 WAITS_FOR_OTHERS: Final = (b"/v3lockpb.Lock/Lock", b"/v3electionpb.Election/Campaign")

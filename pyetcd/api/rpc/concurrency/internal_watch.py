@@ -8,7 +8,7 @@ from pyetcd.event_loop import for_call
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.watch.stream import WatchStream
-from pyetcd.transport.http2.call import Call
+from pyetcd.transport.http2.call_interface import Call
 
 
 class InternalWatch:

@@ -13,9 +13,9 @@ from pyetcd.pb import lock_pb2 as lock
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.state.mvcc.query import RangeResult
-from pyetcd.transport.http2.call import Call
-from pyetcd.transport.http2.method import Kind, Method
+from pyetcd.state.mvcc.range_types import RangeResult
+from pyetcd.transport.http2.call_interface import Call
+from pyetcd.transport.http2.grpc_method import Kind, Method
 
 SESSION_EXPIRED: Final = "mutex: session is expired"
 

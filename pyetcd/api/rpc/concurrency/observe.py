@@ -14,8 +14,8 @@ from pyetcd.api.rpc.concurrency.internal_watch import InternalWatch
 from pyetcd.errors import EtcdError
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
-from pyetcd.state.mvcc.query import RangeResult
-from pyetcd.transport.http2.call import Call
+from pyetcd.state.mvcc.range_types import RangeResult
+from pyetcd.transport.http2.call_interface import Call
 
 
 def leader_response(header: bytes, kv: Any) -> bytes:

@@ -13,7 +13,7 @@ from pyetcd.backup.file_names import BaseSnapshot, ChangeFile
 from pyetcd.backup.gaps import Gap, find_gaps
 from pyetcd.backup.key_index import KeyIndex, index_name
 from pyetcd.backup.restore_point import open_restore_point
-from pyetcd.backup.times import format_time
+from pyetcd.backup.time_format import format_time
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.cli.backup.restore_point import check_snapshot_revision, describe_early_end, to_server_state
 from pyetcd.pb.backup_pb2 import SourceHash

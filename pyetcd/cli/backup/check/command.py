@@ -12,10 +12,10 @@ from pyetcd.backup.errors import BackupError, CorruptArchive, NotRestorable
 from pyetcd.backup.kubernetes.api_server import IsolatedAPIServer
 from pyetcd.backup.kubernetes.list_objects import count_objects
 from pyetcd.backup.restore_point import open_restore_point
-from pyetcd.cli.backup.archive import is_snapshot_file, open_storage
 from pyetcd.cli.backup.check.archive import check_archive
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.cli.backup.check.snapshot import check_snapshot, count_keys
+from pyetcd.cli.backup.open_archive import is_snapshot_file, open_storage
 from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.cli.backup.serve_subprocess import BackupServeProcess
 from pyetcd.launch.program import NotReady

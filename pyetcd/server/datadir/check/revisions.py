@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from pyetcd.server.datadir.check.report import Part, Progress, format_key
 from pyetcd.state.mvcc.backend import Rows
-from pyetcd.state.mvcc.record import decode, encode_tombstone, frame, key_of_body
+from pyetcd.state.mvcc.key_value_codec import decode, encode_tombstone, frame, key_of_body
 from pyetcd.state.mvcc.revision import TOMBSTONE, from_key, main_revision, text
 
 

@@ -1,0 +1,144 @@
+"""List the archived changes to selected keys, including deleted keys and revisions that the source has compacted."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from pyetcd.pb.backup_pb2 import ArchiveBlock
+from pyetcd.pb.kv_pb2 import Event, KeyValue
+
+from .archive import Archive
+from .change_files import timestamped_changes
+from .file_names import BaseSnapshot, ChangeFile
+from .key_index import DELETED, KeyIndex, KeySelector, Rows, read_index
+from .read_order import Segment, list_segments
+
+FOREVER = sys.maxsize
+
+
+class KeyChange(NamedTuple):
+    """An archived change to a key.
+
+    ``moment`` is the time of the change. It is 0 if the change was found only in a snapshot, which records no times.
+    """
+
+    history: int
+    revision: int
+    moment: int
+    is_delete: bool
+    kv: KeyValue
+
+
+class HistoryQuery(NamedTuple):
+    """A query that selects archived changes by key, by time and by type."""
+
+    keys: KeySelector = KeySelector()
+    since: int = 0
+    until: int = FOREVER
+    only_deletions: bool = False
+
+
+class HistoryReader:
+    """Reads the changes that a query selects. The methods raise CorruptArchive, ArchiveFileMissing or OSError.
+
+    Files outside the query's time range are not read. If a file has an index, only its matching blocks are read.
+    """
+
+    def __init__(self, archive: Archive, rows: Rows) -> None:
+        self._archive = archive
+        self._rows = rows
+        self._segments = list_segments(archive.timeline)
+
+    def changes(self, query: HistoryQuery) -> Iterator[KeyChange]:
+        """Yield the selected changes, oldest first."""
+        for segment in self._in_time_range(query):
+            for change in self._read(segment, query):
+                if not change.moment or query.since <= change.moment <= query.until:
+                    yield change
+
+    def previous(self, change: KeyChange) -> KeyChange | None:
+        """Return the preceding change to the same key, or None if the archive does not have that change."""
+        query = HistoryQuery(KeySelector(change.kv.key, is_prefix=False))
+        for segment in reversed(self._segments):
+            if segment.file.history == change.history and segment.first < change.revision:
+                earlier = segment._replace(last=min(segment.last, change.revision - 1))
+                found = None
+                for found in self._read(earlier, query):  # noqa: B007  Only the last change is needed.
+                    pass
+                if found:
+                    return found
+        return None
+
+    def _in_time_range(self, query: HistoryQuery) -> list[Segment]:
+        """Return the segments (revision ranges of archive files) that can have changes in the query's time range.
+
+        A change file can hold a change that arrived after the end time in the file's name. The method therefore also
+        checks the files that end before the range, newest first. That check stops at the first file whose last change
+        arrived before the range.
+        """
+        chosen: list[Segment] = []
+        history, is_too_old = 0, False
+        for segment in reversed(self._segments):
+            file = segment.file
+            if file.history != history:
+                history, is_too_old = file.history, False
+            if isinstance(file, BaseSnapshot):  # The changes happened at unknown times before the snapshot.
+                is_too_late = file.moment > query.until and segment is not self._segments[0]
+                if not is_too_late and query.since <= (0 if segment.first == 1 else file.moment):
+                    chosen.append(segment)
+            elif not is_too_old and file.since <= query.until:
+                is_too_old = file.until < query.since and self._last_arrival(file) < query.since
+                if not is_too_old:
+                    chosen.append(segment)
+        return chosen[::-1]
+
+    def _last_arrival(self, file: ChangeFile) -> int:
+        if index := read_index(self._archive, file):
+            return index.moments[-1]
+        return max(moment for _, block in self._archive.blocks(file) for moment in block.arrived_at)
+
+    def _read(self, segment: Segment, query: HistoryQuery) -> Iterator[KeyChange]:
+        file, index = segment.file, read_index(self._archive, segment.file)
+        revisions = _matching_revisions(index, segment, query) if index else []
+        if index and not revisions:
+            return
+        if isinstance(file, BaseSnapshot):
+            changes = self._read_snapshot(file)
+        elif index:
+            changes = self._read_blocks(file, index.blocks(self._archive, revisions), query.keys)
+        else:
+            changes = self._read_blocks(file, (block for _, block in self._archive.blocks(file)), query.keys)
+        for change in changes:
+            is_selected = query.keys.matches(change.kv.key) and (change.is_delete or not query.only_deletions)
+            if is_selected and segment.first <= change.revision <= segment.last:
+                yield change
+
+    def _read_snapshot(self, base: BaseSnapshot) -> Iterator[KeyChange]:
+        with self._archive.snapshot(base) as path:
+            for is_delete, kv in self._rows(path):
+                yield KeyChange(base.history, kv.mod_revision, 0, is_delete, kv)
+
+    def _read_blocks(self, file: ChangeFile, blocks: Iterable[ArchiveBlock], keys: KeySelector) -> Iterator[KeyChange]:
+        path, known = self._archive.path_of(file.name), 0  # The blocks of a merged file can overlap.
+        for block in blocks:
+            if keys.key in block.changes:
+                for revision, moment, events in timestamped_changes(block, path):
+                    for event in events if revision > known else ():
+                        if keys.matches(event.kv.key):
+                            yield KeyChange(file.history, revision, moment, event.type == Event.DELETE, event.kv)
+            known = max(known, block.last)
+
+
+def _matching_revisions(index: KeyIndex, segment: Segment, query: HistoryQuery) -> list[int]:
+    if not (positions := index.find(query.keys)):
+        return []
+    revisions, moments, sizes = index.revisions, index.moments, index.sizes
+    return [
+        revisions[at]
+        for at in positions
+        if segment.first <= revisions[at] <= segment.last
+        and (not moments[at] or query.since <= moments[at] <= query.until)
+        and (sizes[at] == DELETED or not query.only_deletions)
+    ]

@@ -1,0 +1,188 @@
+"""Turn an archived Kubernetes object into a manifest that an API server accepts, or decide to skip the object.
+
+This module does no I/O.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from copy import deepcopy
+from typing import Any
+
+from ..kubernetes.protobuf_objects import Object
+from .object_selection import ArchivedObject
+
+DEFINITION = ("apiextensions.k8s.io", "CustomResourceDefinition")
+VOLUME = ("", "PersistentVolume")
+CLAIM = ("", "PersistentVolumeClaim")
+FIRST = (
+    DEFINITION,
+    ("", "Namespace"),
+    VOLUME,
+    CLAIM,
+    ("", "ServiceAccount"),
+    ("", "Secret"),
+    ("", "ConfigMap"),
+    ("", "LimitRange"),
+    ("", "Service"),
+)
+"""These kinds are created first and in this order, because other objects refer to them."""
+LAST = ("", "ResourceQuota")
+"""These kinds are created last, because a new quota rejects all objects until its usage has been counted."""
+SERVER_METADATA = (
+    *("uid", "resourceVersion", "generation", "creationTimestamp", "selfLink"),
+    *("managedFields", "ownerReferences", "generateName"),
+)
+BINDING_ANNOTATIONS = ("pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller")
+JOB_LABELS = ("controller-uid", "batch.kubernetes.io/controller-uid")
+ROOT_CERTIFICATE = "kube-root-ca.crt"
+
+
+def group_kind(archived: ArchivedObject) -> tuple[str, str]:
+    return archived.id.group, archived.id.kind
+
+
+def in_creation_order(objects: list[ArchivedObject]) -> list[ArchivedObject]:
+    """Return the Kubernetes objects in the order in which the recovery must create them.
+
+    Each object comes after the objects that it needs, and before the objects that own it. If an owner were created
+    first, the owner's controller could generate a replacement for the owned object, such as a Secret with a new
+    password.
+    """
+    by_uid = {each.uid: each for each in objects}
+
+    def depth(each: ArchivedObject, path: tuple[str, ...]) -> int:
+        owners = (by_uid[uid] for owner in each.owners if (uid := owner.get("uid")) in by_uid and uid not in path)
+        return max((1 + depth(owner, (*path, each.uid)) for owner in owners), default=0)
+
+    def position(each: ArchivedObject) -> tuple[int, int, str]:
+        kind = group_kind(each)
+        rank = FIRST.index(kind) if kind in FIRST else len(FIRST) + (kind == LAST)
+        return rank, -depth(each, ()), str(each.id)
+
+    return sorted(objects, key=position)
+
+
+def skip_reason(archived: ArchivedObject, selected: Mapping[tuple[str, str, str], ArchivedObject]) -> str:
+    """Return the reason for not creating an object, or "" if the object should be created.
+
+    ``selected`` maps (kind, namespace, name) to each object that was selected for recovery.
+    """
+    fields, kind = archived.fields, group_kind(archived)
+    metadata, status = fields["metadata"], fields.get("status") or {}
+    has_controller = any(owner.get("controller") for owner in archived.owners)
+    if metadata.get("deletionTimestamp"):
+        return "the object was already being deleted at that time"
+    if kind == ("", "Pod") and status.get("phase") in ("Succeeded", "Failed"):
+        return "the Pod had finished, and would run again if it were recovered"
+    if kind == ("batch", "Job") and any(
+        each.get("type") in ("Complete", "Failed") and each.get("status") == "True"
+        for each in status.get("conditions", ())
+    ):
+        return "the Job had finished, and would run again if it were recovered"
+    if kind == ("coordination.k8s.io", "Lease"):
+        return "the holder of the Lease creates it again automatically"
+    service = selected.get(("Service", archived.id.namespace, archived.id.name))
+    if (
+        (kind == ("", "Pod") and has_controller and _has_workload_owner(archived))
+        or (kind == ("discovery.k8s.io", "EndpointSlice") and has_controller)
+        or (kind == ("", "Endpoints") and service is not None and service.fields["spec"].get("selector"))
+        or (kind == ("", "ConfigMap") and archived.id.name == ROOT_CERTIFICATE)
+    ):
+        return "Kubernetes creates the object again automatically"
+    return ""
+
+
+def _has_workload_owner(pod: ArchivedObject) -> bool:
+    """Return whether a built-in controller manages a Pod.
+
+    The result is also True for a static Pod, because a static Pod is owned by its Node.
+    """
+    return any(owner.get("apiVersion") in ("v1", "apps/v1", "batch/v1") for owner in pod.owners)
+
+
+def to_manifest(archived: ArchivedObject) -> Object:
+    """Return a copy of the object without the fields that the API server or a controller assigns."""
+    manifest = deepcopy(archived.fields)
+    _remove(manifest["metadata"], *SERVER_METADATA)
+    if not archived.is_custom:
+        manifest.pop("status", None)
+    if prepare := _PREPARATIONS.get(group_kind(archived)):
+        prepare(manifest)
+    return manifest
+
+
+def without_allocations(service: Object) -> Object:
+    """Return a Service without its cluster IPs and node ports, so that the API server allocates new ones."""
+    service = deepcopy(service)
+    spec = service["spec"]
+    if spec.get("clusterIP") != "None":
+        _remove(spec, "clusterIP", "clusterIPs")
+    _remove(spec, "healthCheckNodePort")
+    for port in spec.get("ports", ()):
+        _remove(port, "nodePort")
+    return service
+
+
+def with_generation(status: Any, old: int, new: int) -> Any:
+    """Return a copy of an object's status with each ``observedGeneration`` field updated for the re-created object.
+
+    ``old`` is the generation of the archived object, and ``new`` is the generation of the re-created object. An
+    ``observedGeneration`` that equals ``old`` was up to date, so it is set to ``new``. An ``observedGeneration`` with
+    any other value was outdated, so it is set to ``new - 1``.
+    """
+    if isinstance(status, list):
+        return [with_generation(each, old, new) for each in status]
+    if not isinstance(status, dict):
+        return status
+    result = {name: with_generation(value, old, new) for name, value in status.items()}
+    if isinstance(status.get("observedGeneration"), int):
+        result["observedGeneration"] = new if status["observedGeneration"] == old else new - 1
+    return result
+
+
+def _remove(fields: Object | None, *names: str) -> None:
+    if fields:
+        for name in names:
+            fields.pop(name, None)
+
+
+def _prepare_volume(manifest: Object) -> None:
+    """Remove the old UID from a PersistentVolume's ``claimRef``, so that the re-created claim can bind to it."""
+    _remove(manifest["spec"].get("claimRef"), "uid", "resourceVersion")
+
+
+def _prepare_claim(manifest: Object) -> None:
+    _remove(manifest["metadata"].get("annotations"), *BINDING_ANNOTATIONS, "volume.kubernetes.io/selected-node")
+
+
+def _prepare_secret(manifest: Object) -> None:
+    """Remove the token from a service account Secret, so that Kubernetes issues a new token.
+
+    The old token is bound to the service account's old UID.
+    """
+    if manifest.get("type") == "kubernetes.io/service-account-token":
+        manifest.pop("data", None)
+        _remove(manifest["metadata"].get("annotations"), "kubernetes.io/service-account.uid")
+
+
+def _prepare_pod(manifest: Object) -> None:
+    _remove(manifest["spec"], "nodeName", "priority", "ephemeralContainers")
+
+
+def _prepare_job(manifest: Object) -> None:
+    """Remove the generated selector, which contains the Job's old UID."""
+    spec = manifest["spec"]
+    if not spec.get("manualSelector"):
+        spec.pop("selector", None)
+        _remove(spec["template"].get("metadata", {}).get("labels"), *JOB_LABELS)
+        _remove(manifest["metadata"].get("labels"), *JOB_LABELS)
+
+
+_PREPARATIONS: dict[tuple[str, str], Callable[[Object], None]] = {
+    VOLUME: _prepare_volume,
+    CLAIM: _prepare_claim,
+    ("", "Secret"): _prepare_secret,
+    ("", "Pod"): _prepare_pod,
+    ("batch", "Job"): _prepare_job,
+}

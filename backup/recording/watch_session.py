@@ -1,0 +1,207 @@
+"""A backup session, which records one gapless range of revisions with a watch, polling and a base snapshot."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple, Protocol
+
+import grpc
+from pyetcd.pb.kv_pb2 import Event
+from pyetcd.remote_cluster.auth import AuthPoller
+from pyetcd.remote_cluster.change_stream import ChangeStream, WatchCompacted
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.errors import SourceError, TimelineChanged
+from pyetcd.remote_cluster.operation_progress import Progress
+from pyetcd.remote_cluster.snapshot import download
+from pyetcd.remote_cluster.supervised_thread import Supervised
+
+from ..archive import Archive
+from ..errors import ArchiveFileMissing, CorruptArchive
+from ..file_names import BaseSnapshot
+from ..manifest import SourcePosition
+from ..storage.storage import Storage
+from .buffer import ChangeBuffer
+from .cluster_id_guard import PinnedClient
+from .cluster_polling import SourcePoller, minor_version
+from .restored_source_check import SourceGuard
+
+POLL_SECONDS = 1.0
+STOP_SECONDS = 1.0
+"""How long ``stop`` waits for a request. A request that is waiting for an unreachable source is abandoned."""
+HASH_SECONDS = 6 * 3600.0
+
+
+class SnapshotInfo(Protocol):
+    """The revision, the compact revision, the storage version and the newest changes of a snapshot file."""
+
+    @property
+    def revision(self) -> int: ...
+
+    @property
+    def compacted(self) -> int: ...
+
+    @property
+    def storage_version(self) -> str: ...
+
+    @property
+    def newest_changes(self) -> Sequence[Event]: ...
+
+
+class SessionContext(NamedTuple):
+    """The objects that all sessions of one backup process share. ``describe`` is a function that reads a snapshot."""
+
+    source: PinnedClient
+    cluster: int
+    storage: Storage
+    clock: Callable[[], int]
+    describe: Callable[[Path], SnapshotInfo]
+    errors: ErrorTracker
+
+
+class _Download(Progress):
+    """A progress tracker that aborts a snapshot download once the snapshot is no longer needed."""
+
+    is_canceled = False
+
+    def add(self, count: int, left_before: int) -> None:
+        super().add(count, left_before)
+        if self.is_canceled:
+            raise SourceError("the snapshot download was canceled because the snapshot is no longer needed")
+
+
+class Session:
+    """Records one gapless range of the source cluster's revisions into ``buffer``.
+
+    The session runs until ``stop`` is called, or until the attribute ``ending`` is set to the reason why a new session
+    is needed.
+
+    Attributes:
+        base: The snapshot that the recorded changes can be applied to, or None until a snapshot has been downloaded.
+        settled_auth: The number that identifies the users and roles in ``base``, or None if ``base`` may be outdated.
+        restorable_until: The latest time that a damaged archive can restore until a new snapshot has been downloaded.
+            ``replace_base`` sets this attribute.
+    """
+
+    def __init__(
+        self, context: SessionContext, buffer: ChangeBuffer, base: BaseSnapshot | None, position: SourcePosition
+    ) -> None:
+        source, errors = context.source, context.errors
+        self.buffer = buffer
+        self.base = base
+        self.settled_auth: int | None = None
+        self.restorable_until: int | None = None
+        self.progress = _Download()
+        self.guard = SourceGuard(source, buffer, position)
+        self._context = context
+        self._begin = buffer.last
+        self._storage_version: str | None = None
+        self._timeline_change: TimelineChanged | None = None
+        self._hash_due = 0.0
+        self._auth = AuthPoller(source)
+        if not buffer.recent_changes():  # Only the snapshot can show whether the source has the same history.
+            self._inspect_base()
+        self._watching = ChangeStream(source, context.cluster, buffer, context.clock, errors, self.guard)
+        self._poller = SourcePoller(source, buffer, context.clock, self.guard)
+        self._threads = [
+            Supervised("polling the source cluster", lambda: self._step(self._poller.poll), errors, every=POLL_SECONDS),
+            Supervised("downloading a base snapshot", lambda: self._step(self._keep_base), errors, every=POLL_SECONDS),
+        ]
+        for each in self._threads:
+            each.start()
+
+    @property
+    def ending(self) -> WatchCompacted | TimelineChanged | None:
+        return self._timeline_change or self._watching.ending
+
+    def stop(self) -> None:
+        """Stop receiving data, and abort any snapshot download."""
+        for each in self._threads:
+            each.stop()
+        self.progress.is_canceled = True
+        self._watching.stop()
+        for each in self._threads:
+            each.has_ended(STOP_SECONDS)
+
+    def replace_base(self, problem: str, restorable_until: int) -> None:
+        """Download a new snapshot, because the archive can no longer restore the newest revision."""
+        self._context.errors.record("the archive is damaged, so a new snapshot is being taken", problem)
+        self._begin, self.restorable_until = self.buffer.last, restorable_until
+        self.base = self.settled_auth = None
+
+    def _step(self, action: Callable[[], object]) -> None:
+        """Call ``action`` if the session is active and the source cluster is known not to have been restored.
+
+        If ``action`` detects that the cluster was restored from an older backup, the session ends.
+        """
+        if self.guard.is_confirmed.wait(POLL_SECONDS) and not self.ending:
+            try:
+                action()
+            except TimelineChanged as ending:
+                self._timeline_change = ending
+
+    def _keep_base(self) -> None:
+        """Ensure that a base snapshot exists, and periodically record the hash of the source cluster's data.
+
+        ``pyetcd backup check`` uses the recorded hashes to verify the archive.
+        """
+        self._ensure_base()
+        if time.monotonic() >= self._hash_due:
+            self._hash_due = time.monotonic() + HASH_SECONDS
+            with suppress(grpc.RpcError):  # a member that lags slightly does not have the revision yet
+                self._poller.poll_hash()
+
+    def _inspect_base(self) -> None:
+        """Verify and read the base snapshot that an earlier backup process stored. Later calls do nothing."""
+        if self.base is None or self._storage_version is not None:
+            return
+        try:
+            with Archive(self._context.storage).snapshot(self.base) as path:
+                found = self._context.describe(path)
+        except (CorruptArchive, ArchiveFileMissing) as damage:
+            self.replace_base(str(damage), 0)
+            return
+        self._storage_version = minor_version(found.storage_version)
+        if found.revision >= self._begin:
+            self.buffer.remember_earlier(found.newest_changes, self._begin)
+
+    def _ensure_base(self) -> None:
+        """Download a snapshot if there is no base snapshot, or if the source's users or storage version have changed.
+
+        A watch does not report users or the storage version, so only a new snapshot can record them.
+        """
+        self._inspect_base()
+        status, version, base = self._auth.status(), self._poller.storage_version, self.base
+        auth = 2 * status[1] + status[0] if status else 0
+        if base and auth in (base.auth, 0) and version in (self._storage_version, None):
+            self.settled_auth = base.auth
+            return
+        self.settled_auth = None
+        timestamp = self._context.clock()
+        incoming = self._context.storage.incoming(f"base-{timestamp}")
+        self.progress.begin("snapshot")
+        download(self._context.source, incoming, self.progress)
+        try:
+            found = self._context.describe(incoming)
+            self._store_base(incoming, found, auth, timestamp)
+        finally:
+            incoming.unlink(missing_ok=True)
+        self._storage_version = version or minor_version(found.storage_version)
+
+    def _store_base(self, incoming: Path, found: SnapshotInfo, auth: int, timestamp: int) -> None:
+        source = self._context.source
+        self.guard.check_position()  # The source may have been restored just before the download.
+        if found.revision < self._begin:
+            source.next_endpoint(source.endpoint)
+            raise SourceError(
+                f"the snapshot came from a lagging member: it ends at revision {found.revision}, but the backup "
+                f"requires revision {self._begin} or later"
+            )
+        base = BaseSnapshot(self.buffer.history, found.revision, found.compacted, auth, timestamp)
+        self._context.storage.take(incoming, base.name)
+        self.buffer.remember_earlier(found.newest_changes, self._begin)
+        if self.restorable_until is not None:
+            self._poller.record_all_leases()  # This writes a change file, in case the last change file was lost.
+        self.base, self.restorable_until = base, None

@@ -1,0 +1,34 @@
+"""Find the third-party clients that the compatibility tests can run."""
+
+from __future__ import annotations
+
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from .client_config import DirectoryClient
+from .result_types import Client
+
+ROOT = Path(__file__).parent
+CLIENT_PATTERNS = ("clients/*/client.toml", "applications/*/client.toml", "*/client.toml")
+
+
+def all_clients() -> list[Client]:
+    """Return all clients under test, in this order: ``clients/``, ``applications/``, and the other directories."""
+    return [DirectoryClient(path.parent) for pattern in CLIENT_PATTERNS for path in sorted(ROOT.glob(pattern))]
+
+
+def select(names: list[str], without: list[str] | None = None, *, fast: bool = False) -> list[Client]:
+    """Return the clients that match a pattern in ``names`` and no pattern in ``without``.
+
+    An empty ``names`` matches all clients. Raises LookupError for a pattern that matches no client.
+    """
+    known = all_clients()
+    for name in [*names, *(without or [])]:
+        if not any(fnmatchcase(client.name, name) for client in known):
+            raise LookupError(f"unknown client {name}; choose from {', '.join(client.name for client in known)}")
+    chosen = [client for client in known if not names or _matches(client, names)]
+    return [client for client in chosen if (client.fast or not fast) and not _matches(client, without or [])]
+
+
+def _matches(client: Client, names: list[str]) -> bool:
+    return any(fnmatchcase(client.name, name) for name in names)

@@ -1,0 +1,61 @@
+"""Parse the ``--route`` options."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from pyetcd.command_line.redact_args import without_url_passwords
+from pyetcd.grpc_client.endpoints import Endpoint
+from pyetcd.remote_cluster.connection_settings import Access
+from pyetcd.traffic_recording.records import RecordingError
+from pyetcd.transport.net.address import Address, parse_url
+
+
+class Route(NamedTuple):
+    """An address on which the proxy listens, and the member to which the proxy forwards its connections."""
+
+    listen: Address
+    member: Endpoint
+
+    @property
+    def is_secure(self) -> bool:
+        """Whether clients use TLS."""
+        return self.listen.scheme == "https"
+
+    @property
+    def member_url(self) -> str:
+        if self.member.target.startswith("unix:"):
+            return f"{'unixs' if self.member.secure else 'unix'}://{self.member.target.removeprefix('unix:')}"
+        return f"{'https' if self.member.secure else 'http'}://{self.member.target}"
+
+
+def parse_routes(given: Sequence[str], access: Access, *, has_certificate: bool) -> list[Route]:
+    """Parse the values of ``--route``. Raises RecordingError or SourceError.
+
+    ``has_certificate`` is true if the user passed ``--cert-file``.
+    """
+    return [_parse_route(without_url_passwords(text), access, has_certificate) for text in given]
+
+
+def _parse_route(text: str, access: Access, has_certificate: bool) -> Route:
+    listen, _, member = text.partition("=")
+    if not listen or not member or "," in member:
+        raise RecordingError(
+            f"invalid route {text!r}: expected LISTEN=MEMBER with one member, for example 127.0.0.1:12379=10.0.0.1:2379"
+        )
+    (endpoint,) = access.parse_endpoints([member])
+    scheme = "https" if has_certificate else "http"
+    try:
+        address = parse_url(listen if "://" in listen else f"{scheme}://{listen}")
+    except ValueError:
+        address = None
+    if address is None or address.scheme not in ("http", "https"):
+        raise RecordingError(f"invalid route {text!r}: LISTEN must be HOST:PORT, http://HOST:PORT or https://HOST:PORT")
+    if (address.scheme == "https" or endpoint.secure) and not has_certificate:
+        raise RecordingError(f"the route {text} uses TLS, so the proxy needs --cert-file and --key-file")
+    if address.scheme == "http" and endpoint.secure:
+        raise RecordingError(f"invalid route {text!r}: the member uses TLS, so LISTEN must also use https://")
+    if endpoint.target.replace("[", "").replace("]", "") == f"{address.host}:{address.port}":
+        raise RecordingError(f"invalid route {text!r}: LISTEN and MEMBER are the same address. Listen on another port")
+    return Route(address, endpoint)

@@ -1,0 +1,108 @@
+"""Recreate a revision on the server under test (the candidate) from the recorded events of that revision.
+
+The replay does this when no replayed request creates the revision. The cause can be a lease expiry, a write that
+bypassed the recorder, a write with an unknown outcome, or a write that the candidate rejected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from itertools import groupby, pairwise
+
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.pb.kv_pb2 import Event
+
+from .comparison import shown_text
+from .leases import Leases
+from .replay_state import ReplayState, ReplayStopped
+from .server_under_test.connection import ROOT, Candidate, Outcome
+
+CountKeys = Callable[[bytes, bytes], int]
+"""A function that returns the number of existing keys from a first key up to an exclusive end."""
+
+
+def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state: ReplayState) -> None:
+    """Create the candidate's next revision from ``events``.
+
+    If the candidate rejects the write, it is retried with empty values. Raises ReplayStopped if the retry also fails.
+    """
+    if _expire(events, candidate, leases):
+        return
+    leases.ensure({event.kv.lease for event in events} - {0})
+
+    def count(key: bytes, end: bytes) -> int:
+        response = candidate.ask("KV.Range", rpc.RangeRequest(key=key, range_end=end, count_only=True))
+        return -1 if response is None else int(response.count)
+
+    operations = operations_for(events, count)
+    outcome = _write(operations, candidate)
+    if outcome.response is None:  # The values may exceed a size limit. Later revisions must keep their numbers.
+        for operation in operations:
+            if operation.HasField("request_put"):
+                operation.request_put.value = b""
+        state.has_lost_values = True
+        if _write(operations, candidate).response is None:
+            problem = shown_text(outcome.status.text or outcome.status.code)
+            raise ReplayStopped(f"the candidate rejects the changes of revision {state.revision + 1}: {problem}")
+
+
+def _write(operations: list[rpc.RequestOp], candidate: Candidate) -> Outcome:
+    """Send the operations in one request.
+
+    A single put is sent without a transaction, because the transaction's overhead could exceed the request size limit.
+    """
+    if len(operations) == 1 and operations[0].HasField("request_put"):
+        return candidate.send("KV.Put", operations[0].request_put.SerializeToString(), ROOT)
+    return candidate.send("KV.Txn", rpc.TxnRequest(success=operations).SerializeToString(), ROOT)
+
+
+def _expire(events: Sequence[Event], candidate: Candidate, leases: Leases) -> bool:
+    """Simulate a lease expiry if ``events`` delete all keys of one lease and no other keys.
+
+    The function revokes that lease on the candidate, and returns whether a lease was revoked. The revocation is
+    harmless even if a client deleted the keys and the lease did not expire. In that case, the replay grants the lease
+    again as soon as the recording shows that the lease still exists.
+    """
+    if not leases.ttls or any(event.type != Event.DELETE for event in events):
+        return False
+    found = candidate.ask("KV.Range", rpc.RangeRequest(key=events[0].kv.key))
+    lease = found.kvs[0].lease if found is not None and found.kvs else 0
+    return bool(lease) and leases.keys(lease) == [event.kv.key for event in events] and leases.revoke(lease)
+
+
+def operations_for(events: Sequence[Event], count: CountKeys) -> list[rpc.RequestOp]:
+    """Return the transaction operations that produce ``events``.
+
+    Deletions of adjacent keys are merged into range deletions, because etcd limits the operations per transaction.
+    """
+    written = [event.kv.key for event in events if event.type != Event.DELETE]
+
+    def count_with_written(key: bytes, end: bytes) -> int:  # etcd rejects a put inside a deleted range.
+        return -1 if any(key <= each < end for each in written) else count(key, end)
+
+    operations: list[rpc.RequestOp] = []
+    for kind, run in groupby(events, lambda event: event.type):
+        pairs = [event.kv for event in run]
+        if kind == Event.DELETE:
+            deletions = _deletions([kv.key for kv in pairs], count_with_written)
+            operations += (rpc.RequestOp(request_delete_range=each) for each in deletions)
+        else:
+            puts = (rpc.PutRequest(key=kv.key, value=kv.value, lease=kv.lease) for kv in pairs)
+            operations += (rpc.RequestOp(request_put=each) for each in puts)
+    return operations
+
+
+def _deletions(keys: list[bytes], count: CountKeys) -> Iterator[rpc.DeleteRangeRequest]:
+    """Yield the fewest requests that delete exactly ``keys`` in the given order."""
+
+    def is_range(part: list[bytes]) -> bool:
+        return all(a < b for a, b in pairwise(part)) and count(part[0], part[-1] + b"\0") == len(part)
+
+    while keys:
+        low, high = 1, len(keys)  # The longest range at the start has between ``low`` and ``high`` keys.
+        size = high
+        while low < high:
+            low, high = (size, high) if is_range(keys[:size]) else (low, size - 1)
+            size = (low + high + 1) // 2
+        yield rpc.DeleteRangeRequest(key=keys[0], range_end=keys[low - 1] + b"\0" if low > 1 else b"")
+        keys = keys[low:]

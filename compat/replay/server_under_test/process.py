@@ -1,0 +1,127 @@
+"""Start the server under test (the candidate) on a new data directory with the data of the recording's snapshot."""
+
+from __future__ import annotations
+
+import json
+import os
+import secrets
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from pyetcd.conformance.case_format.schema import RPCS
+from pyetcd.conformance.targets.server_process import PLACEHOLDER, ServerProcess, has_placeholders
+from pyetcd.conformance.wire.client import call_unary, connect
+from pyetcd.conformance.wire.endpoint_info import CannotTest
+from pyetcd.launch.etcd_process import ANSWER_SECONDS, NAME, PYETCD
+from pyetcd.launch.python_command import python_module
+from pyetcd.launch.split_command import words_of
+
+from ...result_types import NotRun
+from ..comparison import EXTRA_TTL
+from .cleanup_process import Workspace
+
+FLAGS = ("--unsafe-no-fsync", "--bcrypt-cost=4", "--auth-token-ttl=1000000", "--auto-compaction-retention=0")
+"""These flags make the replay faster, and keep the candidate from compacting or expiring tokens on its own."""
+FOREIGN_FLAGS = ("config-file", "data-dir", "wal-dir", "listen-", "discovery", "initial-cluster")
+"""The prefixes of the flags that could make the candidate use the files, ports or peers of a real member."""
+START_SECONDS = 60.0
+LOADED_BYTES_PER_SECOND = 2_000_000
+
+
+class Snapshot(NamedTuple):
+    """A summary of the restored snapshot. ``leases`` lists the ID and the granted TTL of each lease."""
+
+    revision: int
+    compacted: int
+    has_auth: bool
+    leases: Sequence[Sequence[int]]
+
+
+def parse_command(command: str | None) -> Sequence[str]:
+    """Split the ``--server`` command into arguments. Raises NotRun if the command could affect an existing server."""
+    if command is None:
+        return PYETCD
+    try:
+        words = words_of(command)
+        has_placeholders(command)
+    except (ValueError, CannotTest) as error:
+        raise NotRun(f"invalid --server command: {error}") from None
+    if not words or "://" in words[0] or words[0].rpartition(":")[2].isdecimal():
+        raise NotRun(
+            "--server needs a command that starts a server, such as /usr/bin/etcd. A replay changes data, so it never "
+            "uses a server that is already running"
+        )
+    for word, following in zip(words, [*words[1:], ""], strict=True):
+        name, equals, value = word.lstrip("-").partition("=")
+        if (
+            word.startswith("-")
+            and name.startswith(FOREIGN_FLAGS)
+            and not PLACEHOLDER.search(value if equals else following)
+        ):
+            raise NotRun(
+                f"the --server command must not set --{name}, because the replay provides a temporary data directory "
+                "and free ports. Remove that flag"
+            )
+    return words
+
+
+class CandidateProcess(ServerProcess):
+    """The subprocess that runs the server under test during a replay.
+
+    Attributes:
+        cluster_id: A random cluster ID. Only a server that runs on this data directory can report it.
+        password: A random password that replaces the password of every user in the restored data.
+    """
+
+    pause = 0.1
+
+    def __init__(self, command: Sequence[str], workspace: Workspace) -> None:
+        super().__init__(command, workspace.directory, FLAGS)
+        self.process_group = workspace.process_group
+        self.cluster_id = secrets.randbits(62) + 1
+        self.password = secrets.token_hex(16)
+        self.name = "pyetcd" if self.command == PYETCD else Path(self.command[0]).name
+        self.start_seconds = START_SECONDS
+
+    def restore(self, snapshot: Path) -> Snapshot:
+        """Create the data directory from the file ``snapshot``, and return a summary of its state.
+
+        Raises NotRun or OSError.
+        """
+        self.start_seconds += snapshot.stat().st_size / LOADED_BYTES_PER_SECOND
+        member = {"cluster_id": self.cluster_id, "name": NAME, "peer_url": self.peer_url, "password": self.password}
+        settings = {"snapshot": str(snapshot), "data_dir": str(self.data_dir), "extra_ttl": EXTRA_TTL, **member}
+        done = subprocess.run(
+            python_module("pyetcd.server.datadir.create_for_replay"),
+            input=json.dumps(settings),
+            capture_output=True,
+            text=True,
+            process_group=self.process_group,
+        )
+        if done.returncode:
+            problem = done.stderr.strip().rpartition("\n")[2] or f"exit status {done.returncode}"
+            raise NotRun(
+                f"cannot restore the recording's snapshot: {problem}. Check that the recording is intact and that "
+                "TMPDIR has enough free space"
+            )
+        return Snapshot(**json.loads(done.stdout))
+
+    def arguments(self) -> list[str]:
+        """Return the command line that starts the server.
+
+        The command line unsets all ETCD_* environment variables, because those variables could make the server use the
+        files or ports of a real member.
+        """
+        unset = [word for name in os.environ if name.startswith("ETCD_") for word in ("-u", name)]
+        return ["env", *unset, *super().arguments()] if unset else super().arguments()
+
+    def is_ready(self) -> bool:
+        """Return whether the server responds to a gRPC request.
+
+        An error response also counts as ready, because the server may require authentication.
+        """
+        with connect(self.endpoint) as channel:
+            _, status = call_unary(channel, RPCS["KV.Range"], b"", [], ANSWER_SECONDS)
+        return status.code not in ("Unavailable", "DeadlineExceeded")

@@ -1,0 +1,158 @@
+"""The data model of a compatibility test: servers, clients, their observations, and the result matrix.
+
+A client is a third-party library or application. A small test program uses the client and prints one line per
+observation, in the form ``feature: text``. The same program runs against both servers. Comparing the lines of one
+feature from both runs produces one cell of the result matrix.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+from pathlib import Path
+from typing import Protocol
+
+BROKEN = "!broken"
+"""The prefix with which a program reports that a feature failed unexpectedly and that it continues with the next."""
+
+
+class NotRun(Exception):
+    """The client could not be installed or started on this machine. The message gives the reason in one sentence."""
+
+
+class Verdict(Enum):
+    SAME = "same"
+    DIFFERENT = "different"
+    NOT_RUN = "not run"
+
+
+@dataclass(frozen=True)
+class Target:
+    """A running server against which the clients are tested.
+
+    - ``name`` is "official" for upstream etcd, or "ours" for the server under test.
+    - ``endpoint`` is the ``host:port`` of the client port, without TLS.
+    - ``restart`` stops the server with SIGTERM, starts it with the same data and port, and waits until it is healthy.
+    - ``folder`` is a scratch directory that is removed after the run.
+    - ``command`` is the server's command, for test programs that start their own servers. See ``pyetcd.launch``.
+    - ``tools`` is the directory with etcdctl and etcd's other tools.
+    """
+
+    name: str
+    endpoint: str
+    restart: Callable[[], None]
+    folder: Path
+    command: str = ""
+    tools: Path = Path()
+
+
+@dataclass(frozen=True)
+class Line:
+    """One line of a test program's output, normalized to contain no addresses, times or random numbers."""
+
+    feature: str
+    text: str
+
+
+@dataclass(frozen=True)
+class Transcript:
+    """The complete output of one client's test program against one server.
+
+    ``failure`` is empty if the program exited with status 0, and describes the failure otherwise. ``seconds`` is the
+    elapsed time.
+    """
+
+    lines: tuple[Line, ...]
+    failure: str = ""
+    seconds: float = 0.0
+    measures: dict[str, float] = field(default_factory=dict)
+    """Measurements such as ``objects/s``, which are shown side by side but never compared."""
+
+    def of(self, feature: str) -> tuple[str, ...]:
+        return tuple(line.text for line in self.lines if line.feature == feature)
+
+
+class Client(Protocol):
+    """A third-party client under test. ``features`` names what its test program covers, in order.
+
+    Each feature is a column of the result matrix.
+
+    ``client_config.py`` loads a client from its ``client.toml``, and ``client_discovery.py`` lists all clients.
+    """
+
+    name: str
+    title: str
+    features: Sequence[str]
+    flags: Sequence[str]
+    known: dict[str, str]
+    fast: bool
+    measured: bool
+    """True if the client takes measurements, in which case the two targets run sequentially."""
+
+    def prepare(self) -> None:
+        """Install or build everything that the client needs, using the cache. Raises NotRun."""
+
+    def run(self, target: Target) -> Transcript:
+        """Run the client's test program once against a server. Raises NotRun if it cannot start."""
+
+
+@dataclass(frozen=True)
+class Cell:
+    """The result of testing one feature of one client against both servers.
+
+    ``note`` says why the test did not run, or explains a known difference.
+    """
+
+    client: str
+    feature: str
+    official: tuple[str, ...] = ()
+    ours: tuple[str, ...] = ()
+    note: str = ""
+    ran: bool = True
+
+    @property
+    def verdict(self) -> Verdict:
+        if not self.ran:
+            return Verdict.NOT_RUN
+        return Verdict.SAME if self.official == self.ours else Verdict.DIFFERENT
+
+
+@dataclass(frozen=True)
+class Row:
+    """The results of one client for all features, and its measurements on both servers."""
+
+    client: str
+    title: str
+    cells: tuple[Cell, ...]
+    measures: dict[str, tuple[float, float]] = field(default_factory=dict)
+    seconds: float = 0.0
+
+    @property
+    def ran(self) -> bool:
+        return any(cell.ran for cell in self.cells)
+
+
+def compare_transcripts(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell, ...]:
+    """Compare a client's output from both servers, and return one result (cell) per feature.
+
+    The features are those in ``client.features``, plus any other feature that appears in the output. A feature is not
+    compared if neither output has a line for the feature, or if the test program failed while testing the feature on
+    upstream etcd. If the program fails on only one server, an additional cell named ``exit`` reports the failure.
+    """
+    declared = list(client.features)
+    seen = dict.fromkeys([*declared, *(line.feature for line in (*official.lines, *ours.lines))])
+    cells = [_cell(client, feature, official, ours) for feature in seen]
+    if bool(official.failure) != bool(ours.failure):
+        cells.append(Cell(client.name, "exit", (official.failure,), (ours.failure,), client.known.get("exit", "")))
+    return tuple(cells)
+
+
+def _cell(client: Client, feature: str, official: Transcript, ours: Transcript) -> Cell:
+    expected, actual = official.of(feature), ours.of(feature)
+    if broken := [text for text in expected if text.startswith(BROKEN)]:
+        return Cell(client.name, feature, note=f"the test program failed on upstream etcd: {broken[0]}", ran=False)
+    if not expected and not actual:
+        reason = official.failure or "the test program printed no observations for this feature"
+        return Cell(client.name, feature, note=reason, ran=False)
+    return Cell(client.name, feature, expected, actual, client.known.get(feature, ""))

@@ -1,0 +1,46 @@
+"""Start upstream etcd or the server under test for a client compatibility test.
+
+Both servers get the same member name and the same URLs, so that they report the same cluster ID and member ID.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
+from pyetcd.launch.split_command import words_of
+
+from .result_types import NotRun, Target
+
+
+@contextmanager
+def running(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> Iterator[Target]:
+    """Run a new server for one client's test program, for the duration of the ``with`` block.
+
+    Afterward, stop the server, and delete the server's data and the test program's scratch directory. Raises NotReady.
+    """
+    with tempfile.TemporaryDirectory(prefix=f"compat-{name}-", ignore_cleanup_errors=True) as directory:
+        server = EtcdProcess(command, Path(directory), flags, advertised=LOCALHOST)
+        scratch = Path(directory) / "scratch"
+        scratch.mkdir()
+        try:
+            server.start()
+            yield Target(name, server.endpoint, server.restart, scratch, command, tools)
+        finally:
+            server.stop()
+
+
+def read_version(command: str) -> str:
+    """Return the version that a server command reports. Raises NotRun."""
+    try:
+        result = subprocess.run([*words_of(command), "--version"], capture_output=True, text=True, timeout=60)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise NotRun(f"cannot run {command}: {error}") from None
+    first = result.stdout.partition("\n")[0]
+    if not first.startswith("etcd Version: "):
+        raise NotRun(f"{command} --version printed {first!r}; expected a line that starts with 'etcd Version:'")
+    return first.removeprefix("etcd Version: ")

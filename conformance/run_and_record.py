@@ -1,0 +1,196 @@
+"""Implement the ``run`` and ``record`` commands."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+from collections.abc import Callable, Generator, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+
+import grpc
+from pyetcd.grpc_client.credentials import BadCertificate
+from rich.console import Console
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
+
+from .case_format.case import Case
+from .case_format.case_files import CASES, load_all, matches
+from .case_format.parse import CaseError
+from .duel.command import duel
+from .execution.record_expected import RELEASE
+from .execution.record_expected import record as record_case
+from .execution.runner import CaseResult, run_case
+from .hunt.command import hunt
+from .report import Report, write_html, write_json, write_junit
+from .report.write_reports import check_reports_writable, write_reports
+from .stress.command import stress
+from .targets.target import (
+    ManagedTarget,
+    Target,
+    read_version,
+    remote_targets,
+    restore_external_servers,
+    temporary_server,
+)
+from .terminal import terminal
+from .wire.client import connect
+from .wire.endpoint_info import ONLY_KUBERNETES, CannotTest, probe, serves_only_kubernetes
+
+MAX_UNRESPONSIVE_CASES = 3
+"""A run is aborted after this many consecutive cases without any response."""
+
+__all__ = ["BadCertificate", "CaseError", "duel", "hunt", "record", "run", "stress"]
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Run the test cases against the server, report the results, and return the exit status.
+
+    The exit status is 0 if all responses match, and 1 if a response differs. If no case could run, the function raises
+    CannotTest, which results in exit status 2.
+    """
+    cases = _cases(arguments)
+    check_reports_writable(arguments)
+    target, version = _target(arguments)
+    console = terminal()
+    with restore_external_servers(target):
+        results = _run_all(arguments, cases, target, console)
+    report = Report(arguments.title or target.name, version, results, arguments.kubernetes, _command(arguments))
+    write_reports(arguments, report, json=write_json, junit=write_junit, html=write_html)
+    for case, effect, command in report.effects():
+        console.print(f"{case}: {effect}\n  {command}")
+    console.print("\n".join([report.summary(), *report.left_out()]))
+    if not report.compared_steps:
+        raise CannotTest("no case could run on this server: " + report.first_reason())
+    return 0 if report.same else 1
+
+
+def _run_all(arguments: argparse.Namespace, cases: list[Case], target: Target, console: Console) -> list[CaseResult]:
+    """Run all cases. Raises CannotTest if the server stops responding."""
+    jobs = arguments.jobs if target.managed else 1
+    results: list[CaseResult] = []
+    for result in _progress(console, cases, lambda case: run_case(case, target, kubernetes=arguments.kubernetes), jobs):
+        results.append(result)
+        _print_result(console, result)
+        if len(results) >= MAX_UNRESPONSIVE_CASES and all(
+            one.broken and not one.steps for one in results[-MAX_UNRESPONSIVE_CASES:]
+        ):
+            ran = sum(not one.skipped for one in results)
+            raise CannotTest(f"the server stopped responding after {ran} cases: {result.broken}")
+    return results
+
+
+def record(arguments: argparse.Namespace) -> int:
+    """Record etcd's responses in the case files, and return the exit status.
+
+    If a case gives different responses when it runs a second time, its file is left unchanged. The exit status is 1 if
+    any case could not be recorded, and 0 otherwise.
+    """
+    cases = _cases(arguments)
+    if arguments.missing:
+        cases = [case for case in cases if not case.recorded]
+    target = ManagedTarget(arguments.server, arguments.server)
+    version = read_version(target)
+    if version != RELEASE:
+        raise CannotTest(
+            f"cases must be recorded from upstream etcd {RELEASE}, but this server reports version {version}"
+        )
+    console = terminal()
+    passed = True
+    for result in _progress(console, cases, lambda case: record_case(case, target), arguments.jobs):
+        passed = passed and result.same and not result.skipped
+        _print_result(console, result)
+    return 0 if passed else 1
+
+
+def _cases(arguments: argparse.Namespace) -> list[Case]:
+    root = Path(arguments.cases) if arguments.cases else CASES
+    if not root.is_dir():
+        raise CannotTest(f"--cases must be a directory of case files, but {root} is not a directory")
+    cases = [case for case in load_all(root, arguments.only) if not any(matches(case, name) for name in arguments.skip)]
+    if not cases:
+        raise CannotTest(f"no cases to run in {root}. Check --cases and --skip")
+    return cases
+
+
+def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
+    if arguments.server:
+        target = ManagedTarget(arguments.server, arguments.server)
+        with temporary_server(target) as channel:
+            _detect_kubernetes_only(arguments, channel)
+            return target, probe(channel).version
+    url = arguments.endpoint
+    (remote,) = remote_targets([url], arguments)
+    version = remote.check(arguments.allow_dirty).version
+    with connect(remote.address, remote.credentials) as channel:
+        _detect_kubernetes_only(arguments, channel)
+    if not (version.startswith("3.7.") or arguments.any_release or arguments.kubernetes):
+        raise CannotTest(
+            f"{url} reports version {version}, but the cases were recorded from etcd 3.7.1. "
+            "Pass --any-release to test it anyway"
+        )
+    return remote, version
+
+
+def _detect_kubernetes_only(arguments: argparse.Namespace, channel: grpc.Channel) -> None:
+    if not arguments.kubernetes and serves_only_kubernetes(channel):
+        arguments.kubernetes = True
+        terminal().print(ONLY_KUBERNETES)
+
+
+def _command(arguments: argparse.Namespace) -> str:
+    """Return the command line that repeats this run, without certificates and passwords."""
+    where = ["--server", arguments.server] if arguments.server else ["--endpoint", arguments.endpoint]
+    how = ["--kubernetes"] * arguments.kubernetes + ["--any-release"] * arguments.any_release
+    return shlex.join(
+        ["pyetcd", "conformance", "run", *where, *how, *["--cases", arguments.cases] * bool(arguments.cases)]
+    )
+
+
+def _progress(
+    console: Console, cases: list[Case], work: Callable[[Case], CaseResult], jobs: int
+) -> Iterator[CaseResult]:
+    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
+    with (
+        Progress(*columns, console=console, transient=True) as progress,
+        closing(_run_jobs(cases, work, jobs)) as results,
+    ):
+        task = progress.add_task("cases", total=len(cases))
+        for case in cases:
+            progress.update(task, description=case.name)
+            yield next(results)
+            progress.advance(task)
+
+
+def _run_jobs(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) -> Generator[CaseResult]:
+    """Call ``work`` for each test case, running up to ``jobs`` cases in parallel, and yield the results in order.
+
+    If ``jobs`` is 1, the cases run on the current thread, so that Ctrl-C stops a case immediately.
+    """
+    if jobs == 1:
+        yield from map(work, cases)
+        return
+    with ThreadPoolExecutor(jobs) as pool:
+        futures = [pool.submit(work, case) for case in cases]
+        try:
+            yield from (future.result() for future in futures)
+        finally:
+            for future in futures:
+                future.cancel()
+
+
+def _print_result(console: Console, result: CaseResult) -> None:
+    """Print the error of a case that could not run, and the first differences of each step."""
+    if result.broken:
+        console.print(f"{result.case.name}: could not run: {result.broken}")
+    for results in result.compared_steps:
+        assert results.comparison is not None
+        for difference in results.comparison.differences[:3]:
+            console.print(
+                f"{result.case.path.name}:{results.step.line}: {result.case.name} {results.method} {difference.where}: "
+                f"expected {_truncate(difference.recorded)}, got {_truncate(difference.actual)}"
+            )
+
+
+def _truncate(text: str) -> str:
+    return text if len(text) <= 160 else text[:150] + f"… ({len(text)} characters)"

@@ -1,0 +1,153 @@
+"""Build the data directory of the mirror (the new pyetcd member) before the mirror starts.
+
+The data comes from the source cluster that is recorded in the migration's state file.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from pyetcd.remote_cluster.endpoint_selection import connect
+from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
+from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
+from pyetcd.remote_cluster.identity import ClusterIdentity
+from pyetcd.remote_cluster.operation_progress import Progress
+
+from ..errors import MigrateError
+from ..journal import Journal
+from ..mirror_interface import Builder
+from ..options import Options
+from ..stall_labels import JOURNAL
+from ..states import PRIMARY_STATES, State
+from ..v2_usage import refuse_v2_loss
+from .initial_copy import copy, discard_copy, install_copy, retry_while_unreachable
+
+CONNECT_SECONDS = 5.0  # how long the source may be unreachable before the log gives the likely cause
+
+
+class Preparation:
+    """Builds the member's data directory. ``progress`` tracks the current copy."""
+
+    def __init__(
+        self, options: Options, journal: Journal, builder: Builder, identity: ClusterIdentity, troubles: ErrorTracker
+    ) -> None:
+        self.options = options
+        self.journal = journal
+        self.builder = builder
+        self.identity = identity
+        self.source = identity.source
+        self.source.is_kine = bool(journal.get("is_kine"))
+        self.troubles = troubles
+        self.progress = Progress(options.max_rate)
+
+    def run(self) -> None:
+        """Build the data directory, or finish an interrupted build. Raises MigrateError."""
+        if self.journal.state is State.DONE:
+            self.journal.note()  # finish an interrupted update of the state file
+            raise MigrateError(
+                "this migration is complete; start the member as an ordinary server with 'pyetcd --data-dir "
+                f"{self.options.data_dir}'"
+            )
+        if self.journal.get("cluster") is not None or self.journal.get("moved_in"):
+            self._verify_source()
+        state = self.journal.state
+        install_copy(self.journal)
+        has_copy = self.journal.get("moved_in") and self._has_member()
+        if state not in PRIMARY_STATES and not has_copy:
+            if state is State.CUTTING_OVER:
+                self.journal.enter(State.FOLLOWING)  # the fence is lowered once replication resumes
+            self._copy_once()
+            install_copy(self.journal)
+        if self.journal.state in (State.COPYING, State.FAILED):
+            self.journal.enter(State.FOLLOWING, moved_in=True, failure=None)
+
+    def _has_member(self) -> bool:
+        return self.builder.has_member(self.options.data_dir)
+
+    # -- copying -----------------------------------------------------------------------------------------------------
+
+    def _copy_once(self) -> None:
+        try:
+            self.copy()
+        except WrongCluster:  # nothing was copied
+            raise
+        except Exception as error:  # after any other error, a user must check before it is retried
+            if self.journal.state is not State.COPYING:
+                raise
+            self.troubles.attempt(JOURNAL, partial(self.journal.enter, State.FAILED, failure=str(error)))
+            raise MigrateError(f"the initial copy failed: {describe_error(error)}") from error
+
+    def copy(self) -> None:
+        """Copy the source's current data into a staging directory, which later replaces the member's data.
+
+        If the source is unreachable, the method waits for the source.
+        """
+        if self.journal.state is State.PLANNED and self._has_member():
+            raise MigrateError(
+                f"{self.options.data_dir} already contains the data of a member that is not a mirror of a source "
+                "cluster; choose an empty directory"
+            )
+        self.journal.enter(State.COPYING, moved_in=None, source=list(self.options.endpoints))
+        if self.options.first_contact_seconds is not None and not self.source.has_answered:
+            self._connect(self.options.first_contact_seconds)
+        retry_while_unreachable(
+            self._copy_from_the_source,
+            self.options.patience,
+            lambda problem: self.troubles.record("waiting for the source", problem),
+        )
+
+    def _connect(self, seconds: float) -> None:
+        """Choose the member of the source cluster from which to copy the data.
+
+        A member without a quorum may lack recent writes, so its data is never used to replace an existing mirror.
+        """
+        self.progress.begin("waiting for the source")
+        connect(self.source, seconds, without_quorum=self.options.copy != "range" and not self._has_member())
+
+    def _copy_from_the_source(self) -> None:
+        self._connect(CONNECT_SECONDS)
+        if not self.source.has_quorum:
+            text = "mirror: the source has no quorum; copying a surviving member, which may lack the last writes"
+            self.troubles.log.warn(text, member=self.source.endpoint)
+        if not (self.options.accept_v2_loss or self.source.is_kine or self._has_member()):
+            refuse_v2_loss(self.source)
+        self.identity.settle()
+        copy(self.journal, self.source, self.builder, self.progress, self.options.copy)
+
+    # -- cluster identity --------------------------------------------------------------------------------------------
+
+    def _verify_source(self) -> None:
+        """Check that the endpoints belong to the source cluster that is recorded in the state file.
+
+        This check runs before the migration uses the endpoints. If the check fails, the method normally raises
+        WrongCluster. In two cases, the method instead makes the cluster at the endpoints the new source:
+
+        - ``--overwrite`` is set.
+        - The initial copy is unfinished, and the cluster's identity can be neither confirmed nor ruled out.
+        """
+        first_copy = not self._has_member()
+        try:
+            self.identity.check_endpoints(strict=self.options.overwrite or first_copy)
+        except WrongCluster as problem:
+            if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
+                raise
+            self.troubles.log.warn("mirror: the source is a different cluster than before", problem=str(problem))
+            self._switch_source()
+
+    def _switch_source(self) -> None:
+        """Switch the migration to a different source cluster.
+
+        If writes to the previous source are still blocked, the state file keeps its record of that write block, so that
+        the user can remove the block manually.
+        """
+        self.identity.forget()
+        self.source.log_in_as(self.options.access.user, self.options.access.password)
+        replaced = {"fence": None, "left_fence": self.journal.get("fence"), "claim": None, "closed": None}
+        if self.journal.state is State.REVERSING:
+            self.identity.settle()
+            self.journal.note(lockstep=False, unmended=True, **replaced)
+            return
+        if self.journal.state is State.CUTTING_OVER:
+            self.journal.enter(State.FOLLOWING)
+        self.journal.enter(State.COPYING, moved_in=None, next_ready=None, **replaced)
+        discard_copy(self.journal)

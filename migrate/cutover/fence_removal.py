@@ -1,0 +1,127 @@
+"""Undo a cutover's changes to the source cluster once the changes are no longer needed.
+
+A cutover makes two changes to the source. The first change is a write block, which the code calls the fence. The second
+change is the migration lock, which the code calls the claim. The lock is a key that prevents other migrations from
+cutting over.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from dataclasses import asdict
+from threading import Event
+from typing import Any
+
+from pyetcd.command_line.redact_args import program_only
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+
+from ..journal import Journal
+from ..options import Options
+from ..stall_labels import FENCE
+from ..states import PRIMARY_STATES, State
+from .fences import PASSWORD, RESPONSE_TIMEOUT_SECONDS, ROOT, CommandFence, Fence, make_fence
+from .migration_lock import Claim
+from .primary_detection import PrimaryLease
+
+
+class ActiveFence:
+    """Manages the write block and the migration lock that the last cutover placed on the source cluster.
+
+    An earlier migration process may have run that cutover.
+
+    ``shutdown`` is set when this process is shutting down.
+    """
+
+    def __init__(
+        self,
+        options: Options,
+        source: ClusterClient,
+        journal: Journal,
+        troubles: ErrorTracker,
+        shutdown: Event | None = None,
+    ) -> None:
+        self.source = source
+        self.journal = journal
+        self.claim = Claim(source, journal, options.name, options.serves)
+        self.presence = PrimaryLease(source, journal)
+        self.troubles = troubles
+        self._options = options
+        self._shutdown = shutdown
+        self._lowered: dict[str, Any] | None = None  # a fence that is lowered but still in the state file
+        if password := (journal.get("fence") or {}).get("password"):
+            source.log_in_as(ROOT, password)
+
+    def recovery_record(self) -> dict[str, Any]:
+        """Return the values to save in the state file before writes to the source are blocked.
+
+        The values are the current time and the source's connection settings. If this process is killed, a later command
+        uses them to unblock the source.
+        """
+        access = asdict(self._options.access)
+        for file in ("ca", "certificate", "key"):
+            access[file] = access[file] and os.path.abspath(access[file])
+        return {"closed": {"since": time.time(), "endpoints": list(self._options.endpoints), "access": access}}
+
+    def try_lower(self) -> None:
+        """Try to unblock writes to the source. If this fails, a periodic task of the migration retries it."""
+        try:
+            self.lower_unless_needed()
+        except Exception as error:
+            self.troubles.stands_still(FENCE, error)
+
+    def lower_unless_needed(self) -> None:
+        """Unblock writes to the source, unless the current state of the migration requires the fence."""
+        state, fence = self.journal.state, self._recorded_fence()
+        if state not in PRIMARY_STATES:
+            self.lower()
+        elif state is State.REVERSING and fence is not None and not fence.lasts:
+            self._lower_fence()
+            self.journal.note(fence=None)
+
+    def lower(self) -> None:
+        """Unblock writes to the source and release the migration lock, regardless of the migration's state.
+
+        The lock is released last, so that no other migration can start a cutover while writes are still blocked.
+        """
+        if any(self.journal.get(name) is not None for name in ("fence", "claim", "closed")):
+            self._lower_fence()
+            self.presence.end(RESPONSE_TIMEOUT_SECONDS)
+            self.claim.release()
+            self.journal.note(fence=None, claim=None, closed=None)
+
+    def _lower_fence(self) -> None:
+        record, fence = self.journal.get("fence"), self._recorded_fence()
+        if fence is not None and record is not self._lowered:
+            fence.lower()
+            self._lowered = record
+
+    def _recorded_fence(self) -> Fence | None:
+        record = self.journal.get("fence")
+        if record is None:
+            return None
+        kind = record["kind"]
+        if kind == "command":
+            return CommandFence(self.source, self.journal, record["command"], record["undo"], self._shutdown)
+        return make_fence(self.source, self.journal, kind)
+
+    def describe_access(self) -> str:
+        """Return a message that says whether writes to the old cluster are blocked, and how to unblock them."""
+        if self.journal.state is State.DONE and "old_cluster" in self.journal.get("cutover", {}):  # after a promotion
+            return str(self.journal.get("cutover")["old_cluster"])
+        record = self.journal.get("fence") or {}
+        if record.get("kind") == "command":
+            return (
+                f"fenced by the command {program_only(record['command'])}; only the unfence command removes this fence"
+            )
+        if record.get("kind") != "auth":
+            return "not fenced, and accepts writes from clients"
+        undone = "To remove the fence, run 'pyetcd migrate rollback' or 'pyetcd migrate stop --complete --unfence'"
+        if "password" not in record:
+            return f"fenced: only the users root and {self.source.access.user} can write. {undone}"
+        path, endpoints = self.journal.folder / PASSWORD, ",".join(self.source.endpoints)
+        return (
+            f"fenced: authentication is enabled, and the root password is in {path}. {undone}. To remove the fence "
+            f'manually, run: ETCDCTL_USER="root:$(cat {path})" etcdctl --endpoints={endpoints} auth disable'
+        )

@@ -1,0 +1,150 @@
+"""The forced cutover, which makes the mirror the primary after the source cluster has been lost.
+
+This operation lets a mirror serve as a disaster recovery standby. It does not block writes to the source and cannot be
+rolled back, so it completes the migration immediately.
+"""
+
+from __future__ import annotations
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import Any
+
+import grpc
+from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient
+from pyetcd.remote_cluster.errors import SourceLost, UnverifiedCluster, WrongCluster
+
+from ..errors import MigrateError
+from ..journal import Journal
+from ..mirror_interface import FencedMember
+from ..replication_direction import Replication
+from ..states import PRIMARY_STATES, State
+from ..ui.formatting import count, format_past
+from .preconditions import Condition
+
+LOST_SOURCE_SECONDS = 0.2  # The request timeout once the source is known to be lost, so that periodic tasks end soon.
+STEPS = (
+    "check that no member of the source has a quorum",
+    "stop replicating from the source",
+    "complete the migration, which cannot be rolled back",
+    "make this member the primary, which accepts writes and restarts every lease with its full TTL",
+)
+OLD_CLUSTER = (
+    "abandoned and not fenced. Do not start its members again, because they would accept writes that never reach "
+    "this member"
+)
+
+
+def promote(member: FencedMember, journal: Journal, report: dict[str, Any]) -> None:
+    """Complete the migration and make the member accept writes. Replication must have stopped.
+
+    The state file saves ``report`` as the result of the cutover.
+    """
+    journal.decide(State.DONE, cutover={**report, "at": time.time()}, next_ready=None)
+    member.admit_others()
+    member.open({})
+
+
+def state_condition(state: State, *, has_copy: bool) -> Condition:
+    """Return a Condition that is met if the mirror has a complete copy of the source and is not yet the primary."""
+    if state is State.DONE:
+        return Condition(False, "the migration is already complete, and this member is the primary")
+    if state in PRIMARY_STATES:
+        advice = "run 'pyetcd migrate stop --complete' to stop replicating to the old cluster"
+        return Condition(False, f"this member is already the primary; {advice}")
+    if not has_copy:
+        return Condition(
+            False, f"the mirror does not have a complete copy of the source (the state is '{state.value}')"
+        )
+    return Condition(True, "the mirror has a complete copy of the source")
+
+
+def source_condition(source: ClusterClient, journal: Journal) -> Condition:
+    """Check that the source is unavailable, and return the result as a Condition.
+
+    Promoting the mirror while the source still works would create two primaries.
+    """
+    with ThreadPoolExecutor() as pool:
+        problems = list(pool.map(partial(_endpoint_problem, source, journal), source.endpoints))
+    if "" in problems:
+        return Condition(
+            False,
+            f"the source is still available at {source.endpoints[problems.index('')]}, so both clusters would accept "
+            "writes; cut over without --force, or stop the members of the source first",
+        )
+    return Condition(True, f"the source is unavailable: {'; '.join(problems)}")
+
+
+def _endpoint_problem(source: ClusterClient, journal: Journal, endpoint: str) -> str:
+    """Return why the source cannot accept writes at this endpoint, or "" if it might accept writes."""
+    try:
+        if not source.only(endpoint).status().leader and journal.get("is_etcd", True):
+            return f"{endpoint} has no quorum"
+    except SourceLost:
+        return f"{endpoint} does not respond"
+    except grpc.RpcError:  # The server is running, but it might be a different cluster that rejects the credentials.
+        pass
+    try:
+        source.identity.check_still_same(endpoint)
+    except (UnverifiedCluster, SourceLost, grpc.RpcError):
+        return ""
+    except WrongCluster:
+        return f"{endpoint} now belongs to a different cluster"
+    return ""
+
+
+def loss_report(journal: Journal, revision: int, source_revision: int = 0, synced_at: float = 0.0) -> dict[str, Any]:
+    """Return the report of a forced cutover at ``revision``. Its ``warnings`` say which writes the mirror may lack.
+
+    ``source_revision`` is the source's last known revision, and ``synced_at`` is the Unix time at which the mirror was
+    last in sync. If the state file has later values, the report uses those values instead.
+    """
+    source_revision = max(revision, source_revision, (journal.get("cluster") or {}).get("revision", 0))
+    synced_at = max(synced_at, journal.get("synced_at", 0.0))
+    warnings = [f"The mirror has revision {revision}. Any later write to the source is missing"]
+    if source_revision > revision:
+        lost = count(source_revision - revision, "revision")
+        warnings.append(f"The source had reached revision {source_revision}, so the mirror lacks at least {lost}")
+    if synced_at:
+        when = format_past(synced_at)
+        warnings.append(f"The mirror was last known to be in sync at {when}. Writes after that time may be missing")
+    if journal.state in (State.COPYING, State.FAILED):
+        warnings.append(
+            "The mirror had to copy the source again, but the new copy did not finish. The mirror has only the data "
+            "from before that attempt"
+        )
+    warnings += [
+        "Changes to users, roles and leases from the last seconds before the failure may also be missing",
+        "Restart clients that cache data, because the revision numbers of missing writes will be used again",
+    ]
+    report = {"forced": True, "revision": revision, "source_revision": source_revision, "warnings": warnings}
+    return {**report, "old_cluster": OLD_CLUSTER, **({"synced_at": synced_at} if synced_at else {})}
+
+
+def current_loss(replication: Replication) -> dict[str, Any]:
+    """Return the ``loss_report`` of a running mirror, which says which writes a forced cutover could lose."""
+    lag = replication.follower.lag
+    source_revision = max(lag.source if lag is not None else 0, replication.health.source_revision)
+    return loss_report(replication.journal, replication.member.revision, source_revision, replication.health.synced_at)
+
+
+def force(replication: Replication) -> dict[str, Any]:
+    """Make a running mirror the primary after its source has been lost, and return the report. Raises MigrateError."""
+    replication.source.patience = LOST_SOURCE_SECONDS
+    try:
+        with replication.lock.switching():
+            if not (condition := state_condition(replication.journal.state, has_copy=True)).met:
+                raise MigrateError(condition.text)
+            try:
+                replication.follower.stop()
+                report = current_loss(replication)
+                promote(replication.member, replication.journal, report)
+            except Exception:
+                if replication.journal.state is State.FOLLOWING:
+                    replication.lock.finish(replication.follower.start)
+                raise
+    finally:
+        replication.source.patience = RETRY_SECONDS
+    replication.log.info("mirror: forced cutover finished; this member is now the primary", revision=report["revision"])
+    return report

@@ -1,0 +1,111 @@
+"""Keep the mirror (the new member) in sync by watching one endpoint of the source cluster at a time.
+
+Whenever the watch ends, replication recovers and continues.
+"""
+
+from __future__ import annotations
+
+import shutil
+
+from pyetcd.errors import DamagedState, DiskFailure
+from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.errors import Diverged, SourceCompacted
+from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
+
+from ..copy.repeat_copy import Recopy
+from ..errors import MigrateError
+from ..journal import Journal
+from ..stall_labels import MIRROR
+from .lag import Lag
+from .leases import Leases
+from .users import Users
+from .watch_session import FollowSession
+
+FREE_BYTES = 200 << 20
+"""The free space that a member needs to restart after a failed WAL write: two WAL segments and one table."""
+
+
+class Follower:
+    """Keeps the mirror in sync with the source.
+
+    ``lag`` is None until replication first starts. ``diverged`` is true if the mirror's history differs from the
+    source's history. The mirror's data can then no longer be used to verify the identity of the source.
+    """
+
+    def __init__(self, leases: Leases, users: Users, journal: Journal, renewal: Recopy, troubles: ErrorTracker) -> None:
+        self.source = leases.source
+        self.member = leases.member
+        self.leases = leases
+        self.users = users
+        self.journal = journal
+        self.renewal = renewal
+        self.troubles = troubles
+        self.lag: Lag | None = None
+        self.diverged = False
+        self._work: Supervised | None = None
+        self._session: FollowSession | None = None
+
+    def start(self) -> None:
+        """Start replicating from the source, unless replication is already running."""
+        if self._work is not None and not self._work.has_ended():
+            if self._work.stopped.is_set():
+                raise MigrateError(
+                    "cannot start replication, because the previous replication thread is still stopping"
+                )
+            return
+        self.lag = Lag(self.member.revision)
+        self.troubles.log.info("mirror follows", source=",".join(self.source.endpoints), revision=self.member.revision)
+        self._work = Supervised(MIRROR, self._follow, self.troubles, on_failure=self._handle_failure)
+        self._work.start()
+
+    def end(self) -> None:
+        """Ask the replication thread to stop, without waiting for it."""
+        if self._work is not None:
+            self._work.stop()
+        if self._session is not None:
+            self._session.stop()
+
+    def stop(self) -> None:
+        """Stop the replication thread and wait for it. No changes arrive from the source after this returns."""
+        self.end()
+        if self._work is not None and not self._work.has_ended(30):
+            raise MigrateError("replication did not stop within 30 seconds")
+
+    def _follow(self) -> None:
+        """Watch one endpoint of the source, and apply its changes to the mirror until the watch ends."""
+        assert self.lag is not None and self._work is not None
+        self.leases.reread()
+        gapless = self.journal.get("is_etcd", True)
+        session = self._session = FollowSession(self.source, self.member, self.leases, self.lag, gapless)
+        if not self._work.stopped.is_set():  # ``end`` may have run before this session existed
+            session.run(self._work.mark_recovered)
+
+    def _handle_failure(self, problem: Exception) -> float:
+        if isinstance(problem, (SourceCompacted, Diverged)):
+            self._recopy(problem)
+        elif isinstance(problem, DiskFailure) and not isinstance(problem, DamagedState):
+            self._restart_if_disk_has_space(problem)
+        elif self._session is not None:
+            self.source.next_endpoint(self._session.endpoint)
+        return RETRY_INTERVAL_SECONDS
+
+    def _recopy(self, problem: SourceCompacted | Diverged) -> None:
+        assert self._work is not None
+        self.diverged = isinstance(problem, Diverged)
+        self.source.identity.doubt()
+        self.source.identity.check_still_same()  # verify the source again before its data replaces the mirror's
+        self._work.stop()
+        self.renewal.begin(problem)
+
+    def _restart_if_disk_has_space(self, problem: DiskFailure) -> None:
+        """Restart the process after a failed WAL write, but only if the disk has free space again.
+
+        The restart is necessary because a member accepts no further writes after a failed WAL write.
+        """
+        if shutil.disk_usage(self.journal.data_dir).free > FREE_BYTES:
+            self.troubles.record(
+                "restarting the member after a failed write to its write-ahead log (WAL), because the disk has free "
+                "space again",
+                problem,
+            )
+            self.renewal.start_again()

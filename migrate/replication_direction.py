@@ -1,0 +1,77 @@
+"""Control the direction of replication: from the source to this member, or back to the old cluster after a cutover."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.remote_cluster.supervised_thread import until_done
+
+from .compare.hashes import same_history
+from .cutover.fence_removal import ActiveFence
+from .cutover.health import Health
+from .cutover.operation_lock import OperationLock
+from .follow.source_replicator import Follower
+from .reverse.reverse_replication import ReverseReplicator
+from .stall_labels import JOURNAL
+from .states import State
+
+
+class Replication:
+    """Controls the direction of replication between the new pyetcd member and the source cluster.
+
+    A cutover or a rollback reverses the direction. ``fence`` manages the write block on the source. If ``forwards`` is
+    true, the mirror forwards client writes to the source. ``reverse`` replicates to the old cluster after the cutover,
+    and is None before the cutover.
+    """
+
+    def __init__(self, follower: Follower, fence: ActiveFence, lock: OperationLock, *, forwards: bool) -> None:
+        self.follower = follower
+        self.fence = fence
+        self.lock = lock
+        self.forwards = forwards
+        self.source = follower.source
+        self.member = follower.member
+        self.journal = follower.journal
+        self.troubles = follower.troubles
+        self.log = follower.troubles.log
+        self.health = Health(self.source, self.member, fence.claim)
+        self.reverse: ReverseReplicator | None = None
+
+    def fence_member(self) -> None:
+        """Make the member reject or forward client writes while it mirrors the source."""
+        self.member.fence("forward" if self.forwards else "refuse")
+
+    def undo_cutover(self) -> None:
+        """Abort the cutover and resume replication from the source."""
+        self.lock.finish(self._undo_cutover)
+
+    def _undo_cutover(self) -> None:
+        self.fence.try_lower()
+        self.fence_member()
+        self.follower.start()
+        if self.journal.state is not State.FOLLOWING:
+            self.journal.enter(State.FOLLOWING)
+
+    def start_reverse(self) -> None:
+        """Start replicating to the old cluster, now that this member accepts writes."""
+        self.reverse = ReverseReplicator(self.source, self.member, self.journal, self.troubles)
+        self.fence.try_lower()
+        self.reverse.start()
+
+    def keep(self, **values: Any) -> None:
+        """Save ``values`` in the state file. If the write fails, retry it in the background instead of raising.
+
+        Use this method only for values whose loss is harmless.
+        """
+        until_done(JOURNAL, partial(self.journal.note, **values), self.troubles)
+
+    def shares_history(self, cluster: ClusterClient) -> bool | None:
+        """Return whether ``cluster`` has the same revision history as this member, or None if that is unknown."""
+        state, member = self.journal.state, self.member
+        if state is State.REVERSING:
+            return self.reverse.shares_history(cluster) if self.reverse is not None else None
+        if self.follower.diverged or state not in (State.FOLLOWING, State.CUTTING_OVER):
+            return None
+        return member.revision <= 1 or same_history(cluster, member, member.revision, compact=True)

@@ -1,0 +1,41 @@
+"""Opens the archive that is named in the arguments of a ``pyetcd backup`` subcommand."""
+
+from __future__ import annotations
+
+import argparse
+import os
+
+from pyetcd.backup.errors import EncryptionKeyError
+from pyetcd.backup.storage.location import ArchiveLocation
+from pyetcd.backup.storage.storage import Storage
+from pyetcd.encryption_keys import KeyFileError, read_key
+
+
+def open_storage(args: argparse.Namespace) -> Storage:
+    """Open the archive for reading. Raises BackupError or OSError."""
+    return ArchiveLocation(args.archive, read_encryption_key(args)).readable()
+
+
+def read_encryption_key(args: argparse.Namespace) -> bytes:
+    """Return the key from ``--encryption-key-file``, or empty bytes if the option is not set.
+
+    Raises EncryptionKeyError or OSError.
+    """
+    try:
+        return b"" if args.key_file is None else read_key(args.key_file)
+    except KeyFileError as problem:
+        raise EncryptionKeyError(str(problem)) from None
+
+
+def is_snapshot_file(args: argparse.Namespace) -> bool:
+    """Return whether the ARCHIVE argument names a single snapshot file instead of an archive.
+
+    Raises EncryptionKeyError if a key was passed for such a file.
+    """
+    is_file = os.path.isfile(args.archive)
+    if is_file and args.key_file is not None:
+        raise EncryptionKeyError(
+            f"cannot use --encryption-key-file with {args.archive}: "
+            "the option applies to archives, not to single snapshot files"
+        )
+    return is_file

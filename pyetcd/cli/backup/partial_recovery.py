@@ -1,0 +1,148 @@
+"""``pyetcd backup recover``, which copies selected keys or Kubernetes objects to a running cluster."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+from collections import Counter
+from collections.abc import Callable, Iterable
+from contextlib import closing
+from pathlib import Path
+from typing import NamedTuple
+
+import grpc
+
+from pyetcd.backup.archive import Archive, with_archive
+from pyetcd.backup.errors import BackupError
+from pyetcd.backup.kubernetes.encryption import read_encryption_keys
+from pyetcd.backup.partial_recovery.etcd_keys import KeyRecovery
+from pyetcd.backup.partial_recovery.kubeconfig import read_kubeconfig
+from pyetcd.backup.partial_recovery.kubernetes_api import KubernetesAPI
+from pyetcd.backup.partial_recovery.kubernetes_objects import ObjectRecovery
+from pyetcd.backup.partial_recovery.object_selection import ObjectQuery, ObjectSelector
+from pyetcd.backup.partial_recovery.results import RecoveryAction, RecoveryOutcome
+from pyetcd.backup.value_format import escape_unprintable, format_key
+from pyetcd.cli.backup.open_archive import open_storage
+from pyetcd.cli.backup.restore_point import ProgressLine, open_requested, to_server_state
+from pyetcd.pb.kv_pb2 import KeyValue
+from pyetcd.remote_cluster.client import ClusterClient, details
+from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
+from pyetcd.remote_cluster.endpoint_selection import connect
+from pyetcd.server.datadir.state_at_revision import PUT_BYTES
+from pyetcd.state.lease.lease import from_record
+from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.key_value_codec import key_of_body
+
+PAST_TENSE = {
+    RecoveryAction.CREATE: "created",
+    RecoveryAction.OVERWRITE: "overwritten",
+    RecoveryAction.REBIND: "rebound",
+    RecoveryAction.UNCHANGED: "unchanged",
+    RecoveryAction.SKIP: "skipped",
+    RecoveryAction.FAIL: "failed",
+}
+
+
+class ArchivedKeys(NamedTuple):
+    """The data to recover: the selected keys as of ``revision``, and a mapping from lease ID to granted TTL."""
+
+    revision: int
+    keys: list[KeyValue]
+    lease_ttls: dict[int, int]
+
+
+def recover(args: argparse.Namespace) -> int:
+    """Run the recovery. Return 1 if a key or an object failed. Raises BackupError, SourceError or OSError."""
+    return _recover_objects(args) if args.kubeconfig else _recover_keys(args)
+
+
+def _recover_keys(args: argparse.Namespace) -> int:
+    prefix = os.fsencode(args.prefix)
+    with closing(ClusterClient(split_endpoints(args.to), access_from_args(args))) as target:
+        try:
+            connect(target)
+            found = _read_keys(args, lambda key: key.startswith(prefix))
+            if not found.keys:
+                raise BackupError(
+                    f"no key began with {format_key(prefix)} at revision {found.revision}. To find the time of a "
+                    "deletion, run 'pyetcd backup history --deleted'"
+                )
+            recovery = KeyRecovery(target, found.lease_ttls, args.overwrite, args.leased_keys or "skip", args.dry_run)
+            return _report(recovery.run(found.keys), found.revision, args)
+        except grpc.RpcError as error:
+            raise BackupError(
+                f"the cluster rejected a request: {details(error)}. Fix the cause, and run the command again to "
+                "continue the recovery"
+            ) from None
+
+
+def _recover_objects(args: argparse.Namespace) -> int:
+    access = read_kubeconfig(Path(args.kubeconfig).expanduser(), args.context or "")
+    config = args.encryption_provider_config
+    encryption_keys = read_encryption_keys(Path(config)) if config else []
+    query = ObjectQuery(args.namespace or "", args.kind or "", args.name or "").normalized()
+    found = _read_keys(args, query.may_need)
+    selector = ObjectSelector({kv.key: kv.value for kv in found.keys}, args.etcd_prefix or "", encryption_keys)
+    objects = selector.select(query)
+    if selector.unreadable and not args.skip_unreadable:
+        key, reason = next(iter(selector.unreadable.items()))
+        raise BackupError(
+            f"cannot read {key}: {reason}. Nothing was changed. To skip the unreadable objects "
+            f"({len(selector.unreadable)} in total) and recover the other objects, pass --skip-unreadable"
+        )
+    if not objects:
+        raise BackupError(
+            f"no such object existed at revision {found.revision}. To find the time of a deletion, run "
+            "'pyetcd backup history --deleted'"
+        )
+
+    def outcomes(api: KubernetesAPI) -> Iterable[RecoveryOutcome]:
+        yield from ObjectRecovery(api, objects, overwrite=args.overwrite, dry_run=args.dry_run).run()
+        yield from (RecoveryOutcome(RecoveryAction.SKIP, key, reason) for key, reason in selector.unreadable.items())
+
+    with closing(KubernetesAPI(access)) as api:
+        return _report(outcomes(api), found.revision, args)
+
+
+def _read_keys(args: argparse.Namespace, is_selected: Callable[[bytes], bool]) -> ArchivedKeys:
+    """Read the selected keys at the requested time. Only those keys are kept in memory."""
+
+    def read(archive: Archive) -> ArchivedKeys:
+        with open_requested(archive, args) as restore_point:
+            state = to_server_state(restore_point, ProgressLine())
+            latest: dict[bytes, bytes] = {}
+            for row, body in state.rows(Bucket.KEY):
+                key = key_of_body(body)
+                if len(row) != PUT_BYTES:
+                    latest.pop(key, None)
+                elif key and is_selected(key):
+                    latest[key] = body
+            leases = (from_record(record, 0) for _, record in state.rows(Bucket.LEASE))
+            keys = [KeyValue.FromString(latest.pop(key)) for key in sorted(latest)]
+            return ArchivedKeys(state.revision, keys, {lease.id: lease.ttl for lease in leases})
+
+    return with_archive(open_storage(args), read)
+
+
+def _report(outcomes: Iterable[RecoveryOutcome], revision: int, args: argparse.Namespace) -> int:
+    """Print each change as it happens, and then a summary. Return the exit status."""
+    items = []
+    try:
+        for each in outcomes:
+            items.append(each)
+            if not args.json and each.action != RecoveryAction.UNCHANGED:
+                line = f"{each.action:<9} {each.name}" + (f" ({each.detail})" if each.detail else "")
+                print(escape_unprintable(line), flush=True)
+    finally:
+        if args.json:  # A script must also learn what was changed before an error.
+            report = {"revision": revision, "dry_run": args.dry_run, "items": [each._asdict() for each in items]}
+            print(json.dumps(report, indent=1))
+    counts = Counter(each.action for each in items)
+    if not args.json:
+        summary = ", ".join(f"{counts[action]} {word}" for action, word in PAST_TENSE.items() if counts[action])
+        if args.dry_run:
+            print(f"Dry run for revision {revision}, so nothing was changed. The result would be: {summary}.")
+        else:
+            print(f"Recovery from revision {revision}: {summary}.")
+    return int(bool(counts[RecoveryAction.FAIL]))

@@ -1,0 +1,72 @@
+"""Runs the new pyetcd member of a migration inside the current process."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any
+
+from pyetcd.cli.shutdown_signals import on_shutdown
+from pyetcd.migrate.errors import MigrateError
+from pyetcd.operations.config.config import Config
+from pyetcd.operations.logs.logger import Logger
+from pyetcd.remote_cluster.error_tracker import describe_error
+from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
+
+if TYPE_CHECKING:
+    from pyetcd.server.mirror.migration_interface import MirrorControl
+    from pyetcd.server.process.serve import Process, ServerLike
+
+
+def serve_mirror(
+    config: Config,
+    log: Logger,
+    serving: Callable[[MirrorControl], object],
+    *,
+    takes_writes: bool = False,
+    signaled: Callable[[], object] = lambda: None,
+    stopping: Callable[[], object] = lambda: None,
+) -> int:
+    """Run the new member until it is stopped, and return the exit status.
+
+    The class MirrorServer receives and documents the arguments ``serving``, ``takes_writes`` and ``stopping``. The
+    callback ``signaled`` is called for each shutdown signal.
+    """
+    leave_out_unused_libraries()
+    from pyetcd.server.mirror.server import MirrorServer
+    from pyetcd.server.process.serve import serve
+
+    def begin(control: MirrorControl) -> None:
+        on_shutdown(signaled)
+        serving(control)
+
+    def build(process: Process) -> ServerLike:
+        server = process.plain_server()
+        return MirrorServer(server, takes_writes=takes_writes, serving=begin, stopping=stopping, end=process.stop)
+
+    return serve(config, log, build)
+
+
+class FinalTask:
+    """A task that runs on its own thread while the member is running, and that stops the member when it finishes."""
+
+    def __init__(self, work: Callable[[MirrorControl], dict[str, Any]]) -> None:
+        self._work = work
+        self._result: Future[dict[str, Any]] = Future()
+
+    def start(self, member: MirrorControl) -> None:
+        threading.Thread(target=self._run, args=(member,), name="final task", daemon=True).start()
+
+    def _run(self, member: MirrorControl) -> None:
+        try:
+            self._result.set_result(self._work(member))
+        except Exception as error:  # The main thread reports every kind of error.
+            self._result.set_exception(MigrateError(describe_error(error)))
+        member.stop()
+
+    def result(self) -> dict[str, Any]:
+        """Return the result once the member has stopped. Raises MigrateError if the work did not succeed."""
+        if not self._result.done():
+            raise MigrateError("the member stopped before the command had finished; run the same command again")
+        return self._result.result()

@@ -1,0 +1,524 @@
+"""Watches, leases, locks and other resources for asyncio, with the same attributes and errors as those in ``sync``.
+
+Awaiting a resource opens it. An ``async with`` statement opens it and closes it on exit.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Generator
+from functools import partial
+from types import TracebackType
+from typing import Protocol, Self, TypeVar
+
+from pyetcd.client.core.callback_validation import require_sync_function
+from pyetcd.client.core.election_observer import LeaderWatch
+from pyetcd.client.core.failures import ClientClosed, NotAcquired
+from pyetcd.client.core.items import Change, Item
+from pyetcd.client.core.key_codec import Text
+from pyetcd.client.core.leases import Grant, require_granted
+from pyetcd.client.core.locks import ReusableLock, resolve_timeout
+from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable
+from pyetcd.client.core.service_registration import Instance, RegisteredKey
+from pyetcd.client.core.session import Namespace
+from pyetcd.client.core.transactions import Condition
+from pyetcd.client.core.watching import ResumingWatch
+
+from .bodies import Body
+from .local_mutex import TaskGate, running_task
+
+V = TypeVar("V")
+
+
+class AsyncResource:
+    """A resource that is opened when it is awaited."""
+
+    _is_opened = False
+    _has_exited = False
+
+    async def _open(self) -> None:
+        raise NotImplementedError
+
+    async def close(self) -> None:
+        raise NotImplementedError
+
+    async def _begin(self) -> Self:
+        if not self._is_opened:
+            await self._open()
+            self._is_opened = True
+        return self
+
+    def __await__(self) -> Generator[object, None, Self]:
+        return self._begin().__await__()
+
+    async def __aenter__(self) -> Self:
+        if self._has_exited:
+            raise ClientClosed(
+                f"this {type(self).__name__} was closed at the end of an `async with` block and cannot be reused: "
+                "make another one"
+            )
+        return await self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._has_exited = True
+        await self.close()
+
+
+class AsyncReusable(AsyncResource):
+    """A resource that is opened by ``await`` or ``async with``, and that can be opened again after ``close``.
+
+    If several ``async with`` blocks use the resource, the last block that exits closes it.
+    """
+
+    _is_open = False
+    _is_shareable = True
+    _blocks = 0  # the number of ``async with`` blocks that use this resource
+
+    def __init__(self, space: Namespace) -> None:
+        self._session = space.session
+        self._opening = asyncio.Lock()
+
+    def _is_active(self) -> bool:
+        return self._is_open
+
+    async def _start(self) -> None:
+        raise NotImplementedError
+
+    async def _end(self) -> None:
+        raise NotImplementedError
+
+    async def open(self) -> Self:
+        """Open the resource if it is not already open, and return it."""
+        self._session.check_process()
+        async with self._opening:
+            if not self._is_active():
+                await self._start()
+                self._is_open = True
+        return self
+
+    def __await__(self) -> Generator[object, None, Self]:
+        return self.open().__await__()
+
+    async def close(self) -> None:
+        """Close the resource and release its state on the server."""
+        self._is_open = False
+        await self._end()
+
+    async def __aenter__(self) -> Self:
+        if self._blocks and not self._is_shareable:
+            raise RuntimeError(
+                f"this {type(self).__name__} is already in use by another `async with` block. "
+                "Create a separate object for each block"
+            )
+        self._blocks += 1
+        try:
+            return await self
+        except BaseException:
+            self._blocks -= 1
+            raise
+
+    async def __aexit__(self, *_: object) -> None:
+        self._blocks = max(0, self._blocks - 1)  # ``AsyncExitStack.push_async_exit`` exits without entering
+        if not self._blocks:
+            await self.close()
+
+
+class AsyncWatch(AsyncResource):
+    """An asynchronous iterator over the changes of watched keys, returned by ``AsyncClient.watch``.
+
+    The watch starts when you await it, use it in an ``async with`` statement or iterate over it. A closed watch cannot
+    be reopened, not even by another ``async with`` statement.
+    """
+
+    def __init__(self, watching: ResumingWatch) -> None:
+        self._watching = watching
+
+    async def __aenter__(self) -> Self:
+        return await self
+
+    async def _open(self) -> None:
+        await self._watching.open()
+
+    async def close(self) -> None:
+        """Cancel the watch and end any iteration over it."""
+        self._watching.close()
+
+    async def next(self, timeout: float | None = None) -> Change:
+        """Wait for the next change.
+
+        Args:
+            timeout: Maximum number of seconds to wait, or None to wait indefinitely.
+
+        Returns:
+            The next change.
+
+        Raises:
+            TimeoutError: If no change arrives in time. The watch stays open, and no change is lost.
+            Compacted: If undelivered changes were compacted.
+            ClientClosed: If the watch or the client is closed.
+        """
+        await self
+        change = await self._watching.next(timeout)
+        if change is None:
+            raise ClientClosed("the watch is closed")
+        return change
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Change:
+        """Wait for the next change. Raises EtcdError, such as Compacted if undelivered changes were compacted."""
+        await self
+        change = await self._watching.next()
+        if change is None:
+            raise StopAsyncIteration
+        return change
+
+
+class AsyncNewLease(Protocol):
+    """A lease that has not been granted yet, returned by ``AsyncClient.lease``.
+
+    Await it or enter it with ``async with`` to get an ``AsyncLease``, to which keys can be attached.
+    """
+
+    async def open(self) -> AsyncLease:
+        """Grant the lease and return it. The lease expires after its TTL unless it is renewed."""
+
+    async def close(self) -> None: ...
+    def __await__(self) -> Generator[object, None, AsyncLease]: ...
+    async def __aenter__(self) -> AsyncLease: ...
+    async def __aexit__(self, *_: object) -> None: ...
+
+
+class AsyncLease(AsyncReusable):
+    """A lease. Keys attached to a lease are deleted when it expires or is revoked.
+
+    An ``async with`` statement keeps the lease alive and revokes it on exit.
+    """
+
+    _is_shareable = False
+
+    def __init__(self, space: Namespace, ttl: int) -> None:
+        super().__init__(space)
+        self._lost = asyncio.Event()
+        self._seconds = ttl
+        self._latest: Grant | None = None
+
+    async def _start(self) -> None:
+        if self._latest is not None:
+            self._lost = asyncio.Event()
+        grant = Grant(self._session, self._lost.set)
+        await grant.open(self._seconds)
+        self._latest = grant
+
+    async def _end(self) -> None:
+        if self._latest is not None:
+            await self._latest.close()
+
+    def _is_active(self) -> bool:
+        return self._is_open and self._grant.left > 0
+
+    @property
+    def _grant(self) -> Grant:
+        self._session.check_process()
+        return require_granted(self._latest)
+
+    @property
+    def lost(self) -> asyncio.Event:
+        """An event that is set when a lease that is being kept alive is lost.
+
+        The lease is lost if no server can be reached in time, if it is revoked externally, or if the client is closed.
+        """
+        self._session.check_process()
+        return self._lost
+
+    @property
+    def id(self) -> int:
+        """The lease ID."""
+        return self._grant.id
+
+    @property
+    def ttl(self) -> int:
+        """The granted time to live, in seconds."""
+        return self._grant.ttl
+
+    @property
+    def remaining(self) -> float:
+        """The seconds until the lease expires unless it is renewed, or 0 if it has ended. No request is sent."""
+        return self.left
+
+    @property
+    def left(self) -> float:
+        """The seconds until the lease expires. This is an alias of ``remaining``."""
+        return self._grant.left
+
+    def keep_alive(self) -> None:
+        """Renew the lease in a background task until ``close`` is called or the lease is lost."""
+        self.keep()
+
+    def keep(self) -> None:
+        """Renew the lease in the background. This is an alias of ``keep_alive``."""
+        self._grant.keep()
+
+    async def renew(self) -> None:
+        """Renew the lease once, which resets its remaining time to the full TTL.
+
+        Raises:
+            LeaseLost: If the lease has expired or was revoked.
+        """
+        await self._grant.renew()
+
+    async def close(self) -> None:
+        """Revoke the lease, which deletes its keys. If no server can be reached, the lease expires instead."""
+        await super().close()
+
+    async def __aenter__(self) -> Self:
+        (await super().__aenter__()).keep()
+        return self
+
+
+class AsyncLock:
+    """A distributed lock, returned by ``AsyncClient.lock``.
+
+    Use the lock in an ``async with`` statement, or call ``acquire`` and ``release``. The lock can be acquired again
+    after it is released, but it is not reentrant. Tasks that share this object hold the lock one at a time.
+
+    If the lock is lost, the ``async with`` block is cancelled and raises ``LeaseLost``.
+    """
+
+    def __init__(self, space: Namespace, name: Text, value: Text, ttl: int, wait: float | None) -> None:
+        self._locking = ReusableLock(space, name, value, ttl, TaskGate(), asyncio.Event, self._cancel)
+        self._wait = wait
+        self._body: Body | None = None  # the ``async with`` block that holds the lock
+        self._bodies: dict[asyncio.Task[object] | None, Body] = {}
+        self._acquiring_task: asyncio.Task[object] | None = None  # awaited the lock and may still enter it
+        self._creating_task = running_task()
+
+    @property
+    def lost(self) -> asyncio.Event:
+        """An event that is set when the lock is lost.
+
+        The lock is lost if no server can be reached before its lease expires, or if the client is closed.
+        Reading this property before any attempt to acquire the lock issues ``LockNotAcquiredWarning``.
+        """
+        return self._locking.lost
+
+    async def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
+        """Acquire the lock.
+
+        Args:
+            blocking: If false, do not wait for another holder.
+            timeout: Maximum number of seconds to wait, or -1 to wait indefinitely. If None, the ``wait`` argument of
+                ``lock`` or ``campaign`` applies.
+
+        Returns:
+            True if the lock was acquired. False if the timeout expired, or if ``close`` interrupted the wait.
+
+        Raises:
+            ValueError: If ``timeout`` is set although ``blocking`` is false, or if it is negative and not -1.
+        """
+        try:
+            await self._locking.take(resolve_timeout(blocking, timeout, self._wait))
+        except NotAcquired:
+            return False
+        self._acquiring_task = None
+        return True
+
+    async def release(self) -> None:
+        """Release the lock.
+
+        Raises:
+            NotHeld: If the lock is not held.
+            LeaseLost: If the lock was lost before this call.
+        """
+        await self._locking.release()
+
+    def locked(self) -> bool:
+        """Return whether this object currently holds the lock."""
+        return self._locking.is_held
+
+    @property
+    def token(self) -> int:
+        """The fencing token, which is greater than the token of every previous holder.
+
+        Send the token to the protected system, and have that system reject any token lower than the highest it has
+        seen.
+
+        Raises:
+            NotHeld: If the lock has never been acquired.
+        """
+        return self._locking.leader.token
+
+    def held(self) -> Condition:
+        """Return a condition for ``txn().when(...)`` that is true only while this object holds the lock.
+
+        Raises:
+            NotHeld: If the lock has never been acquired.
+        """
+        return self._locking.leader.leads()
+
+    async def close(self) -> None:
+        """Release the lock if it is held, and interrupt the tasks that are waiting for it through this object."""
+        await self._locking.close()
+
+    def __await__(self) -> Generator[object, None, Self]:
+        return self._acquire_once().__await__()
+
+    async def _acquire_once(self) -> Self:
+        if not self._was_awaited_by_current_task():
+            await self._locking.take(self._wait)
+        self._acquiring_task = asyncio.current_task()
+        return self
+
+    def _was_awaited_by_current_task(self) -> bool:
+        """Return whether the current task holds the lock because it ran ``await lock``.
+
+        If the lock is passed to ``asyncio.gather`` (or to ``asyncio.wait_for`` in Python 3.11), asyncio awaits the lock
+        in a separate helper task. After the helper task has finished, this method treats the task that created the lock
+        object as the holder.
+        """
+        acquirer, task = self._acquiring_task, asyncio.current_task()
+        if acquirer is None or not self._locking.is_taken:
+            return False
+        return acquirer is task or (acquirer.done() and task is self._creating_task)
+
+    async def __aenter__(self) -> Self:
+        if not self._was_awaited_by_current_task():
+            await self._locking.take(self._wait)
+        self._acquiring_task, self._locking.inside = None, True
+        self._body = self._bodies[asyncio.current_task()] = body = Body()
+        await body.enter()
+        if self.lost.is_set():  # the lock was lost before the block could be cancelled
+            body.cancel()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        try:
+            await self._bodies.pop(asyncio.current_task()).leave(kind, error, trace)
+        finally:
+            await self._locking.release_if_held()
+
+    def _cancel(self) -> None:
+        if self._body is not None:
+            self._body.cancel()
+
+
+class AsyncOffice(AsyncLock):
+    """Leadership of an election, returned by ``AsyncClient.campaign``. Acquire and release it like an ``AsyncLock``.
+
+    This class is also exported as ``AsyncLeadership``.
+    """
+
+    async def proclaim(self, value: Text) -> None:
+        """Change the leader's value without a new election.
+
+        Args:
+            value: Value that ``leader`` and ``observe`` return from now on.
+
+        Raises:
+            NotHeld: If this candidate has never been elected.
+            LeaseLost: If this candidate is no longer the leader.
+        """
+        await self._locking.leader.proclaim(value)
+
+
+class AsyncObservation(AsyncResource):
+    """An asynchronous iterator over the leaders of an election, returned by ``AsyncClient.observe``."""
+
+    def __init__(self, space: Namespace, name: Text) -> None:
+        self._observing = LeaderWatch(space, name)
+
+    async def _open(self) -> None:
+        await self._observing.open()
+
+    async def close(self) -> None:
+        """Stop watching the election and end any iteration over it."""
+        self._observing.close()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> Item | None:
+        """Wait for the next leader change. Return the leader, or None if there is no leader. Raises EtcdError."""
+        await self
+        found = await self._observing.next()
+        if found is None:
+            raise StopAsyncIteration
+        return found[0]
+
+
+class AsyncRegistration(AsyncReusable):
+    """A registered service instance, returned by ``AsyncClient.register``."""
+
+    def __init__(self, space: Namespace, service: Text, instance: Instance, ttl: int) -> None:
+        super().__init__(space)
+        self._make = partial(RegisteredKey, space, service, instance, ttl)
+        self._registered = self._make()
+
+    async def _start(self) -> None:
+        await self._registered.open()
+
+    async def _end(self) -> None:
+        ended, self._registered = self._registered, self._make()
+        await ended.close()
+
+    async def close(self) -> None:
+        """Deregister the instance."""
+        await super().close()
+
+
+class AsyncLiveMapping(Readable[V], AsyncReusable):
+    """A read-only cache of all keys with a prefix, returned by ``AsyncClient.mapping`` and ``AsyncClient.services``.
+
+    A background task keeps the mapping up to date. Reading the mapping before it is opened raises ``NotHeld``.
+    """
+
+    def __init__(self, space: Namespace, prefix: Text, load: Callable[[bytes], V], on_change: OnChange[V]) -> None:
+        self._changed = asyncio.Event()
+        super().__init__(space)
+        self._make = partial(
+            PrefixCache[V], space, prefix, require_sync_function(load, "load"), on_change, self._notify
+        )
+
+    async def _start(self) -> None:
+        copy = self._make()
+        await copy.open()
+        self._copy = copy
+        copy.follow()
+
+    async def _end(self) -> None:
+        if self._copy is not None:
+            await self._copy.close()
+
+    def _notify(self) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    async def wait_for(self, predicate: Callable[[], bool], timeout: float | None = None) -> bool:
+        """Wait until a condition is true.
+
+        Args:
+            predicate: Function without arguments. It is called immediately and after each change.
+            timeout: Maximum number of seconds to wait, or None to wait indefinitely.
+
+        Returns:
+            True if the condition is true, or False if the timeout expired.
+
+        Raises:
+            TypeError: If ``predicate`` is an ``async def`` function.
+        """
+        require_sync_function(predicate, "predicate")
+        self._session.check_process()
+        try:
+            async with asyncio.timeout(timeout):
+                while not predicate():
+                    await self._changed.wait()
+        except TimeoutError:
+            return predicate()
+        return True
+
+    async def close(self) -> None:
+        """Stop updating the mapping. The last contents remain readable."""
+        await super().close()

@@ -1,0 +1,94 @@
+"""The connection options of all commands that access a cluster (docs/reference/cli.md#connection-options)."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from pyetcd.command_line.passwords import CredentialsError, add_credential_flags, read_credentials
+from pyetcd.command_line.redact_args import without_url_passwords
+
+if TYPE_CHECKING:
+    from pyetcd.remote_cluster.connection_settings import Access
+
+TLS_VARIABLES = {"cacert": "ETCDCTL_CACERT", "cert": "ETCDCTL_CERT", "key": "ETCDCTL_KEY"}
+
+
+def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> None:
+    """Add the TLS and authentication options for a cluster.
+
+    Args:
+        parser: The parser of the command.
+        prefix: Text that is prepended to the option names, such as ``to-``.
+        cluster: What the help calls the cluster, such as "the source".
+    """
+    add_credential_flags(parser, prefix, f"User with the root role, if {cluster} requires authentication")
+    texts = {
+        "cacert": f"CA bundle for verifying {cluster}'s TLS certificates",
+        "cert": f"Client certificate for mutual TLS with {cluster}",
+        "key": f"Private key for --{prefix}cert",
+    }
+    for name, text in texts.items():
+        default = "" if prefix else f" (default: ${TLS_VARIABLES[name]})"
+        parser.add_argument(f"--{prefix}{name}", default="", metavar="FILE", help=f"{text}{default}.")
+    parser.add_argument(
+        f"--{prefix}tls-server-name",
+        default="",
+        metavar="NAME",
+        help=f"Host name that {cluster}'s TLS certificates must be valid for (default: the host in each URL).",
+    )
+
+
+def access_from_args(given: argparse.Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> Access:
+    """Return the credentials and TLS settings from the options of ``access_flags``.
+
+    Environment variables apply only if there is no ``prefix``. Raises SourceError or OSError.
+    """
+    from pyetcd.remote_cluster.connection_settings import Access
+    from pyetcd.remote_cluster.errors import SourceError
+
+    def option(name: str) -> str:
+        value: str = getattr(given, f"{prefix}{name}".replace("-", "_"))
+        return value if value or prefix or name not in TLS_VARIABLES else environ.get(TLS_VARIABLES[name], "")
+
+    try:
+        user, password = read_credentials(given, prefix, environ)
+    except CredentialsError as problem:
+        raise SourceError(str(problem)) from None
+    file = option("password-file")
+    return Access(
+        user=user,
+        password=password,
+        ca=option("cacert"),
+        certificate=option("cert"),
+        key=option("key"),
+        server_name=option("tls-server-name"),
+        password_file=os.path.abspath(file) if _can_be_read_again(file) else "",
+        option_prefix=prefix,
+    )
+
+
+def _can_be_read_again(file: str) -> bool:
+    """Return whether ``file`` is a regular file, and not a pipe or the name of an inherited file descriptor."""
+    return os.path.isfile(file) and not file.startswith(("/dev/fd/", "/dev/stdin", "/proc/self/"))
+
+
+def split_endpoints(text: str) -> list[str]:
+    """Split a comma-separated list of URLs. A password in a URL is redacted, so that the password is neither used nor
+    saved.
+    """
+    return [each for part in without_url_passwords(text).split(",") if (each := part.strip())]
+
+
+def with_credentials(words: Sequence[str], access: Access) -> list[str]:
+    """Return the arguments ``words`` with the credentials appended, so that a restarted process does not prompt again.
+
+    If the password came from a file that still exists, the arguments are returned unchanged. The restarted process then
+    reads that file again, and so picks up any change of the password.
+    """
+    if not access.password or os.path.isfile(access.password_file):
+        return list(words)
+    login = [f"--user={access.user}", f"--password={access.password}", "--password-file="]
+    return [*(each for each in words if each not in login), *login]

@@ -1,0 +1,94 @@
+"""The credentials and TLS settings for a cluster, and the connections that use them."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass, field
+from http.client import HTTPException
+
+from pyetcd.command_line.passwords import CredentialsError, read_password
+from pyetcd.command_line.redact_args import without_url_passwords
+from pyetcd.grpc_client.connection_diagnosis import diagnose
+from pyetcd.grpc_client.credentials import BadCertificate
+from pyetcd.grpc_client.endpoints import Endpoint, parse_endpoints
+from pyetcd.grpc_client.https import GetResponse, http_get, https_context
+from pyetcd.grpc_client.reloading_channels import ReloadingChannels
+
+from .errors import SourceError
+
+HTTP_SECONDS = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """The credentials for a cluster: user, password and TLS files. An unset field is "".
+
+    ``server_name`` is the name to expect in the servers' certificates. ``password_file`` is the file from which
+    ``password`` was read. ``option_prefix`` is added to the option names in error messages. For example, the prefix
+    ``to-`` turns ``--cacert`` into ``--to-cacert``.
+    """
+
+    user: str = ""
+    password: str = field(default="", repr=False)
+    ca: str = ""
+    certificate: str = ""
+    key: str = ""
+    server_name: str = ""
+    password_file: str = ""
+    option_prefix: str = ""
+
+    def current_password(self) -> str:
+        """Return the password that is now in ``password_file``, or ``password`` if that file is unusable."""
+        if self.password_file:
+            with suppress(CredentialsError, OSError):
+                return read_password(self.password_file)
+        return self.password
+
+    def parse_endpoints(self, given: Sequence[str]) -> list[Endpoint]:
+        """Parse endpoints, and apply the TLS settings to them. Raises SourceError."""
+        found = read_endpoints(given, bool(self.ca or self.certificate or self.server_name))
+        return [each._replace(server_name=self.server_name or each.server_name) for each in found]
+
+    def open_channels(self, endpoints: Iterable[Endpoint]) -> ReloadingChannels:
+        """Return the gRPC channels to ``endpoints``. Raises SourceError or OSError."""
+        try:
+            return ReloadingChannels(endpoints, self.ca, self.certificate, self.key)
+        except BadCertificate as problem:
+            raise SourceError(str(problem)) from None
+
+    def context(self) -> ssl.SSLContext:
+        """Return a TLS context with the current contents of the TLS files. Raises SourceError or OSError."""
+        try:
+            return https_context(self.ca, self.certificate, self.key)
+        except BadCertificate as problem:
+            raise SourceError(str(problem)) from None
+
+    def get(self, endpoint: Endpoint, path: str) -> GetResponse | None:
+        """Send an unauthenticated HTTP GET request. Return the response, or None if the request fails."""
+        try:
+            return http_get(endpoint, path, self.context() if endpoint.secure else None, HTTP_SECONDS)
+        except (OSError, HTTPException, UnicodeError, SourceError):
+            return None
+
+    def diagnose(self, endpoints: Sequence[Endpoint]) -> list[str]:
+        """Return for each endpoint the likely reason why it does not respond."""
+        with ThreadPoolExecutor() as pool:
+            return list(pool.map(self._diagnose, endpoints))
+
+    def _diagnose(self, endpoint: Endpoint) -> str:
+        try:
+            context = self.context() if endpoint.secure else None
+        except (SourceError, OSError) as problem:
+            return str(problem)
+        return diagnose(endpoint, context, self.option_prefix)
+
+
+def read_endpoints(given: Sequence[str], certificates: bool = False) -> list[Endpoint]:
+    """Parse endpoints with ``parse_endpoints``. Raises SourceError."""
+    try:
+        return parse_endpoints(given, certificates)
+    except ValueError as problem:
+        raise SourceError(without_url_passwords(str(problem))) from None

@@ -1,0 +1,222 @@
+"""Wrappers that report the messages and the outcome of a request to the access log or to a traffic recording.
+
+gRPC and the JSON gateway use the same wrappers. An interceptor creates the wrappers only while requests are being
+captured, so the server's normal request path contains no code for capturing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from time import monotonic
+from typing import Final, Protocol
+
+from pyetcd.traffic_recording.records import NO_STATUS, Origin
+from pyetcd.transport.http2.call_interface import Call, Observed
+from pyetcd.transport.http2.grpc_method import Code, Inbound, Metadata, Method
+
+_SERVER_ERRORS: Final = {int(Code.DEADLINE_EXCEEDED): "context deadline exceeded", int(Code.INTERNAL): "internal error"}
+
+
+class CaptureSink(Protocol):
+    """The interface of a destination for captured requests, such as the access log or a traffic recording.
+
+    The methods run on the event loop and must not block. traffic_recording/block_encoder.py documents the methods.
+    """
+
+    def call(
+        self, origin: Origin, began: float, ended: float, request: bytes, response: bytes, code: int, error: str, /
+    ) -> None: ...
+
+    def large_call(
+        self, origin: Origin, began: float, request: bytes, size: int, pieces: Iterator[bytes], /
+    ) -> Iterator[bytes]:
+        """Capture a request whose large response is generated while the client reads it.
+
+        ``pieces`` yields the ``size`` bytes of the response. Return an iterator that the caller must use instead of
+        ``pieces`` to send the response to the client.
+        """
+
+    def open_stream(self, origin: Origin, time: float, /) -> int: ...
+    def message(self, stream: int, time: float, body: bytes, is_response: bool, /) -> None: ...
+    def close_stream(self, stream: int, time: float, code: int, error: str, /) -> None: ...
+
+
+class CapturedCall:
+    """A wrapper around a unary request that reports the request and its outcome to a CaptureSink.
+
+    The handler receives this wrapper as its Call, and the wrapper forwards every method call to the wrapped request.
+    The wrapper also registers itself as the observer of the wrapped request, to be notified of cancellations and
+    expired deadlines. The wrapper unregisters itself when it reports the outcome, so the outcome is reported only once.
+    """
+
+    __slots__ = ("_began", "_call", "_origin", "_request", "_sink", "count", "observed")
+
+    count: int
+
+    def __init__(self, call: Call, sink: CaptureSink, origin: Origin, request: bytes) -> None:
+        self._call = call
+        self._sink = sink
+        self._origin = origin
+        self._request = request
+        self._began = monotonic()
+        self.observed: Observed | None = call.observed
+        call.observed = self
+
+    def reply(self, body: bytes) -> None:
+        call = self._call
+        if self.observed is not None:
+            self.observed.ended(Code.OK, len(body), body)
+        if call.observed is self:
+            call.observed = None
+            call.reply(body)
+            self._sink.call(self._origin, self._began, monotonic(), self._request, body, 0, "")
+
+    def reply_rope(self, size: int, pieces: Iterator[bytes]) -> None:
+        if self._detach(Code.OK, size):
+            self._call.reply_rope(size, self._sink.large_call(self._origin, self._began, self._request, size, pieces))
+
+    def finish(self) -> None:
+        if self._detach(Code.OK):
+            self._call.finish()
+            self._report(0, "")
+
+    def fail(self, code: int, text: str) -> None:
+        if self._detach(code):
+            self._call.fail(code, text)
+            self._report(int(code), text)
+
+    def abandon(self, code: int, text: str) -> None:
+        if self._detach(code):
+            self._call.abandon(code, text)
+            self._report(int(code), text)
+
+    def ended(self, code: int, size: int = -1, body: bytes | None = None) -> None:
+        """Report to the sink that the request ended without a response from its handler.
+
+        For example, the client may have canceled the request.
+        """
+        if self._detach(code):
+            self._report(NO_STATUS if code == Code.CANCELLED else int(code), _SERVER_ERRORS.get(code, ""))
+
+    def _detach(self, code: int, size: int = -1) -> bool:
+        """Stop observing the request, and tell any other observer that the request ended with the status ``code``.
+
+        Return True if the outcome has not been reported to the sink yet.
+        """
+        was_waiting = self._call.observed is self
+        self._call.observed = None
+        if self.observed is not None:
+            self.observed.ended(int(code), size)
+        return was_waiting
+
+    def _report(self, code: int, text: str) -> None:
+        self._sink.call(self._origin, self._began, monotonic(), self._request, b"", code, text)
+
+    def send(self, body: bytes) -> None:
+        self._call.send(body)
+
+    def send_many(self, bodies: list[bytes]) -> None:
+        self._call.send_many(bodies)
+
+    def send_pieces(self, pieces: list[bytes]) -> None:
+        self._call.send_pieces(pieces)
+
+    def send_headers(self) -> None:
+        self._call.send_headers()
+
+    @property
+    def open(self) -> bool:
+        return self._call.open
+
+    @property
+    def deadline(self) -> float | None:
+        return self._call.deadline
+
+    @property
+    def metadata(self) -> Metadata:
+        return self._call.metadata
+
+    @property
+    def method(self) -> Method:
+        return self._call.method
+
+    @property
+    def peer(self) -> str:
+        return self._call.peer
+
+    @property
+    def pending(self) -> int:
+        return self._call.pending
+
+    @property
+    def backlogged(self) -> bool:
+        return self._call.backlogged
+
+    @property
+    def on_cancel(self) -> Callable[[], None] | None:
+        return self._call.on_cancel
+
+    @on_cancel.setter
+    def on_cancel(self, callback: Callable[[], None] | None) -> None:
+        self._call.on_cancel = callback
+
+    @property
+    def on_drain(self) -> Callable[[], None] | None:
+        return self._call.on_drain
+
+    @on_drain.setter
+    def on_drain(self, callback: Callable[[], None] | None) -> None:
+        self._call.on_drain = callback
+
+
+class CapturedStream(CapturedCall):
+    """A wrapper around a streaming request that reports each message and the outcome to a CaptureSink."""
+
+    __slots__ = ("_number",)
+
+    def __init__(self, call: Call, sink: CaptureSink, origin: Origin) -> None:
+        super().__init__(call, sink, origin, b"")
+        self._number = sink.open_stream(origin, self._began)
+
+    def received(self, body: bytes) -> None:
+        """Report a message from the client to the sink, unless the stream has already ended."""
+        if self._call.observed is self:
+            self._sink.message(self._number, monotonic(), body, False)
+
+    def send(self, body: bytes) -> None:
+        self._sending([body])
+        self._call.send(body)
+
+    def send_many(self, bodies: list[bytes]) -> None:
+        self._sending(bodies)
+        self._call.send_many(bodies)
+
+    def send_pieces(self, pieces: list[bytes]) -> None:
+        self._sending([b"".join(pieces)])
+        self._call.send_pieces(pieces)
+
+    def _sending(self, bodies: list[bytes]) -> None:
+        if self._call.observed is self:
+            now, message, number = monotonic(), self._sink.message, self._number
+            for body in bodies:
+                message(number, now, body, True)
+
+    def _report(self, code: int, text: str) -> None:
+        self._sink.close_stream(self._number, monotonic(), code, text)
+
+
+class CapturedInbound:
+    """A wrapper around the handler of a bidirectional stream that captures each message from the client."""
+
+    __slots__ = ("_handler", "_stream")
+
+    def __init__(self, stream: CapturedStream, handler: Inbound) -> None:
+        self._stream = stream
+        self._handler = handler
+
+    def message(self, body: bytes) -> None:
+        self._stream.received(body)
+        self._handler.message(body)
+
+    def half_close(self) -> None:
+        self._handler.half_close()

@@ -1,0 +1,272 @@
+"""The interface through which ``pyetcd migrate`` controls a mirror member from other threads.
+
+Each method runs its work on the event loop, and blocks the calling thread until the work has finished. Changes that a
+call reports as applied are on disk.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future
+from functools import partial
+from typing import Any, TypeVar
+
+from pyetcd.errors import EtcdError, Stopped
+from pyetcd.event_loop import run_in_slices
+from pyetcd.member.member import MIRROR
+from pyetcd.pb import mirror_pb2 as mirrorpb
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.server.mirror.forwarding import Forwarding, Outbound
+from pyetcd.server.mirror.member import MirroredMember
+from pyetcd.server.mirror.write_gate import WritePolicy
+from pyetcd.state.apply.kv import query, range_tail
+from pyetcd.state.apply.quota import DEFAULT_BYTES
+from pyetcd.state.apply.result import ApplyResult
+from pyetcd.state.mvcc.hashes import HashResult
+from pyetcd.state.mvcc.key_value_codec import body_of
+from pyetcd.state.mvcc.range_types import Change
+
+T = TypeVar("T")
+CALL_TIMEOUT = 60.0  # seconds that a call waits for the event loop
+PACE_SECONDS = 0.02  # the interval at which WritePolicy.SLOW releases writes
+DEACTIVATE = 2
+
+
+class MirrorControl:
+    """Controls a mirror, which is the member that replicates the source cluster during a migration.
+
+    migrate/mirror_interface.py documents the contract of each method.
+    """
+
+    def __init__(self, mirror: MirroredMember, end: Callable[[], object]) -> None:
+        """Create the control interface. ``end`` is the function that stops the server."""
+        self._mirror = mirror
+        self._parts = mirror.parts
+        self._member = mirror.parts.member
+        self._loop = mirror.parts.loop
+        self._end = end
+        self._is_detached = False
+
+    def detach(self) -> None:
+        """Make all further calls raise Stopped, because the member is about to close its database."""
+        self._is_detached = True
+
+    def _check_attached(self) -> None:
+        if self._is_detached:
+            raise Stopped
+
+    def _do(self, action: Callable[[], T]) -> T:
+        """Run ``action`` on the event loop, wait for it, and return its result."""
+        future: Future[T] = Future()
+
+        def run() -> None:
+            try:
+                self._check_attached()
+                future.set_result(action())
+            except BaseException as error:
+                future.set_exception(error)
+
+        self._check_attached()
+        self._loop.from_thread(run)
+        return future.result(CALL_TIMEOUT)
+
+    # -- replication ------------------------------------------------------------------------------------------------
+
+    @property
+    def revision(self) -> int:
+        """The current revision of the mirror's store.
+
+        Every revision that the ``mirror`` method has reported as applied is on disk, and survives a restart.
+        """
+        return self._member.store.revision
+
+    @property
+    def compact_revision(self) -> int:
+        return self._member.store.compact_revision
+
+    def mirror(self, requests: Sequence[bytes]) -> list[str]:
+        """Apply replicated requests with a single WAL write.
+
+        Return the keys, in hexadecimal, whose resulting state differs from their state in the source cluster.
+        """
+        futures: list[Future[ApplyResult]] = []
+
+        def propose() -> None:
+            for body in requests:
+                future: Future[ApplyResult] = Future()
+                futures.append(future)
+                message = mirrorpb.MirrorRequest.FromString(body)
+                self._member.propose(MIRROR, body, message, partial(_settle, future))
+
+        self._do(propose)
+        bodies = [future.result(CALL_TIMEOUT).body for future in futures]
+        forwarding = self._mirror.forwarding
+        if forwarding is not None:
+            self._loop.from_thread(forwarding.arrived)
+        return [key for body in bodies if body for key in body.decode().split("\n")]
+
+    def compact(self, revision: int) -> None:
+        self._propose("compaction", rpc.CompactionRequest(revision=revision))
+
+    def clear_alarms(self) -> None:
+        for row in self._do(self._member.alarms.get):
+            alarm = rpc.AlarmMember.FromString(row)
+            request = rpc.AlarmRequest(action=DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm)  # type: ignore[arg-type]
+            self._propose("alarm", request)
+
+    def delete(self, key: bytes) -> None:
+        self._propose("delete_range", rpc.DeleteRangeRequest(key=key))
+
+    def status(self) -> rpc.StatusResponse:
+        space, flag = self._parts.space, self._parts.config.quota_backend_bytes
+        alarms = [rpc.AlarmMember.FromString(row).alarm for row in self._do(self._member.alarms.get)]
+        return rpc.StatusResponse(
+            dbSize=space.size(), dbSizeQuota=flag or DEFAULT_BYTES, errors=[rpc.AlarmType.Name(each) for each in alarms]
+        )
+
+    def _propose(self, field: str, message: Any) -> ApplyResult:
+        future: Future[ApplyResult] = Future()
+        body = message.SerializeToString()
+        self._do(lambda: self._parts.guard.propose_as_root(field, body, message, partial(_settle, future)))
+        return future.result(CALL_TIMEOUT)
+
+    # -- leases, users ----------------------------------------------------------------------------------------------
+
+    @property
+    def lease_count(self) -> int:
+        return len(self._member.lessor)
+
+    def leases(self) -> dict[int, int]:
+        lessor = self._member.lessor
+
+        def read() -> dict[int, int]:
+            now = self._loop.now()
+            found = ((each, lessor.time_to_live(each, now)) for each in lessor.leases(now))
+            return {each: known[0] for each, known in found if known is not None}
+
+        return self._do(read)
+
+    def set_remaining(self, seconds: dict[int, float]) -> None:
+        lessor = self._member.lessor
+
+        def write() -> None:
+            now = self._loop.now()
+            for lease_id, remaining in seconds.items():
+                lessor.set_remaining(lease_id, remaining, now)
+
+        self._do(write)
+
+    def auth(self) -> mirrorpb.MirroredAuth:
+        auth = self._member.auth
+        return self._do(
+            lambda: mirrorpb.MirroredAuth(
+                enabled=auth.enabled, revision=auth.revision, users=auth.users.values(), roles=auth.roles.values()
+            )
+        )
+
+    # -- reading ----------------------------------------------------------------------------------------------------
+
+    def range(self, request: rpc.RangeRequest) -> bytes:
+        store = self._member.store
+
+        def read() -> bytes:
+            result = store.range(query(request))
+            return result.kvs.join() + range_tail(result)
+
+        return self._do(read)
+
+    def hash_kv(self, revision: int) -> tuple[int, int]:
+        future: Future[tuple[int, int]] = Future()
+
+        def hashed(result: HashResult | EtcdError) -> None:
+            if isinstance(result, EtcdError):
+                future.set_exception(result)
+            else:
+                future.set_result((result.hash, result.compact_revision))
+
+        def steps() -> Iterator[HashResult | None]:
+            for step in self._member.store.hash_kv_steps(revision):
+                yield step
+                self._check_attached()
+
+        self._do(lambda: run_in_slices(steps(), self._loop.soon, hashed))
+        return future.result(CALL_TIMEOUT)
+
+    def changes(self, after: int, limit: int) -> list[tuple[int, list[tuple[bool, bytes]]]]:
+        store = self._member.store
+
+        def read() -> list[tuple[int, list[Change]]]:
+            return store.changes(after + 1, store.revision + 1, limit, with_prev=False)
+
+        return [(main, [(c.deleted, body_of(c.kv)) for c in each]) for main, each in self._do(read) if main > after]
+
+    # -- the fence --------------------------------------------------------------------------------------------------
+
+    def fence(self, state: str) -> None:
+        self._do(lambda: self._mirror.gate.set(WritePolicy(state)))
+
+    def slow(self, per_second: float) -> None:
+
+        def pass_some(budget: float = 0.0) -> None:
+            gate = self._mirror.gate
+            if gate.state is WritePolicy.SLOW:
+                budget += per_second * PACE_SECONDS
+                gate.allow(int(budget))
+                self._loop.later(PACE_SECONDS, partial(pass_some, budget - int(budget)))
+
+        self.fence("slow")
+        self._do(pass_some)
+
+    def forward_to(self, outbound: Outbound) -> None:
+        self._mirror.forward_to(Forwarding(self._member, outbound, self._loop))
+
+    def forwarded(self) -> int:
+        forwarding = self._mirror.forwarding
+        if forwarding is None:
+            return 0
+        self._do(forwarding.end_waiting)
+        return forwarding.under_way
+
+    def open(self, remaining: dict[int, float]) -> int:
+
+        def take() -> int:
+            if not self._mirror.takes_writes:
+                now, lessor = self._loop.now(), self._member.lessor
+                lessor.promote(now, 0.0)
+                for lease_id, seconds in remaining.items():
+                    lessor.set_remaining(lease_id, seconds, now)
+            revision = self._member.store.revision
+            self._mirror.take_over()
+            return revision
+
+        return self._do(take)
+
+    def close(self, state: str = "refuse") -> int:
+        future: Future[int] = Future()
+
+        def settled() -> None:
+            if self._member.pending:
+                self._loop.later(0.005, settled)
+            else:
+                future.set_result(self._member.store.revision)
+
+        def close() -> None:
+            self._mirror.hand_over(WritePolicy(state))
+            settled()
+
+        self._do(close)
+        return future.result(CALL_TIMEOUT)
+
+    def admit_others(self) -> None:
+        self._do(lambda: setattr(self._mirror, "admits_others", True))
+
+    def stop(self) -> None:
+        if not self._is_detached:
+            self._loop.from_thread(self._end)
+
+
+def _settle(future: Future[ApplyResult], result: ApplyResult | EtcdError) -> None:
+    if isinstance(result, EtcdError):
+        future.set_exception(result)
+    else:
+        future.set_result(result)

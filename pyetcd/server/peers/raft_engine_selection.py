@@ -1,0 +1,150 @@
+"""Selects the Raft engine of a member: the single-node engine or the multi-node engine."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, TypedDict
+
+from pyetcd.consensus.raft.conf_change import ConfChange, bootstrap_entries, decode_conf_change
+from pyetcd.consensus.raft.engine import Engine
+from pyetcd.consensus.raft.rust_extension_check import StaleExtension
+from pyetcd.consensus.raft.single_node_engine import SoloEngine
+from pyetcd.consensus.raft.wal_records import Entry, EntryType, HardState
+from pyetcd.errors import ConfigError, EtcdError
+from pyetcd.member.applier import TERM
+from pyetcd.operations.config.config import Config
+from pyetcd.state.cluster import membership_changes
+from pyetcd.state.cluster.membership import MemberInfo, Membership
+from pyetcd.state.mvcc.backend import Backend, Bucket
+from pyetcd.state.mvcc.memory_backend import MemoryBackend
+
+if TYPE_CHECKING:
+    from pyetcd.consensus.raft.cluster_engine import ClusterEngine
+
+
+Chance = Callable[[int], int]
+"""A function that returns a random number below its argument. The simulation passes a seeded function."""
+
+
+def first_engine(
+    config: Config, own_id: int, members: Sequence[MemberInfo], chance: Chance = random.randrange
+) -> Engine:
+    """Create the Raft engine of a new member.
+
+    The first log entries add ``members`` to the cluster. Raises ConfigError.
+    """
+    entries = bootstrap_entries([(member.id, member.to_json()) for member in members])
+    if len(members) == 1:
+        return SoloEngine.bootstrap(own_id, entries)
+    kind = _cluster_engine()
+    return kind.bootstrap(own_id, entries, **_settings(config, chance))
+
+
+def multi_node_engine(
+    config: Config, membership: Membership, chance: Chance = random.randrange
+) -> Callable[[Engine], Engine]:
+    """Return a function that converts a single-node engine to a multi-node engine. Raises ConfigError."""
+    kind = _cluster_engine()
+    return lambda alone: kind.succeed(alone, membership.conf_state(), **_settings(config, chance))
+
+
+def next_engine(
+    config: Config,
+    own_id: int,
+    hard_state: HardState,
+    entries: Sequence[Entry],
+    applied: int,
+    backend: Backend,
+    *,
+    earlier: Sequence[Entry] = (),
+    chance: Chance = random.randrange,
+) -> Engine:
+    """Create the engine of a restarting or joining member. Raises ConfigError.
+
+    ``entries`` are the entries after the applied index of ``backend``. A joining member has no entries yet, and
+    receives everything from the leader. ``earlier`` are the most recent entries that have already been applied. The
+    engine keeps those entries so that it can send them to a peer that is slightly behind, instead of sending a full
+    snapshot.
+    """
+    membership = Membership(backend, 0, config.max_learners)
+    membership.load()
+    members = membership.conf_state()
+    if not has_others(own_id, (*members.voters, *members.learners), entries):
+        return SoloEngine(own_id, hard_state, entries, applied)
+    try:
+        kind = _cluster_engine()
+    except ConfigError:
+        if not is_only_voter(own_id, membership, entries, hard_state.commit):
+            raise
+        return SoloEngine(own_id, hard_state, entries, applied)
+    return kind(
+        own_id,
+        hard_state,
+        entries,
+        applied,
+        applied_term=int.from_bytes(backend.get(Bucket.META, TERM) or b"", "big"),
+        members=members,
+        earlier=earlier[-config.kept_entries - 1 :],
+        **_settings(config, chance),
+    )
+
+
+class _Settings(TypedDict):
+    """The constructor arguments that every ClusterEngine receives."""
+
+    chance: Chance
+    election_ticks: int
+    pre_vote: bool
+
+
+def _settings(config: Config, chance: Chance) -> _Settings:
+    return {"chance": chance, "election_ticks": config.election_ticks, "pre_vote": config.pre_vote}
+
+
+def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> bool:
+    """Return whether the cluster has other members now, or has other members at any point in ``entries``.
+
+    ``known`` contains the IDs of the current members. The list is empty for a joining member that has learned the Raft
+    term but has not received any entries yet. The result is True in that case as well, so that the member waits for the
+    leader's log.
+    """
+    changes = (decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE)
+    return {*known, *(change.node_id for change in changes)} != {own_id}
+
+
+def _cluster_engine() -> type[ClusterEngine]:
+    try:
+        from pyetcd.consensus.raft.cluster_engine import ClusterEngine
+    except StaleExtension as error:
+        raise ConfigError(str(error)) from None
+    except ImportError:
+        raise ConfigError(
+            "a multi-node cluster requires pyetcd's Raft extension, which is not installed. "
+            "Install Rust 1.85 or later, and then reinstall pyetcd"
+        ) from None
+    return ClusterEngine
+
+
+def is_only_voter(own_id: int, applied: Membership, entries: Sequence[Entry], commit: int) -> bool:
+    """Return whether this member is the only voter from the log index ``commit`` through the end of ``entries``.
+
+    If so, the member can serve its data without the native Raft extension, even if its log mentions other members. For
+    example, the cluster may have a learner, the log may contain a rejected MemberAdd request, or --force-new-cluster
+    may have removed the other members.
+
+    ``applied`` is the membership before ``entries``, and is not modified.
+    """
+    trial = Membership(MemoryBackend(), 0, applied.max_learners, False, dict(applied.members), set(applied.removed))
+    for entry in (entry for entry in entries if entry.type == EntryType.CONF_CHANGE):
+        if entry.index > commit and set(trial.conf_state().voters) - {own_id}:
+            return False
+        _apply_if_valid(trial, decode_conf_change(entry.data))
+    return set(trial.conf_state().voters) == {own_id}
+
+
+def _apply_if_valid(trial: Membership, change: ConfChange) -> None:
+    with suppress(EtcdError):
+        membership_changes.check(trial, change)
+        membership_changes.apply(trial, change)

@@ -1,0 +1,177 @@
+"""Executes a write transaction in short steps (time slices) if the transaction has very many keys or operations.
+
+The result is the same as that of the single-step implementation in txn.py, and the tests run both implementations.
+
+The transaction's compares and the validation of its operations read the store directly. That is safe because no other
+log entry is applied until the transaction has finished. Operations read and write a pending revision (a draft) that
+readers cannot see yet, so no reader sees a partial transaction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator
+from functools import partial
+from itertools import chain
+from typing import TYPE_CHECKING, Final
+
+from pyetcd.pb import rpc_pb2 as rpc
+from pyetcd.pb.varint import varint
+from pyetcd.state.apply import large_requests, txn
+from pyetcd.state.apply.kv import query, range_tail
+from pyetcd.state.apply.requests import Txn
+from pyetcd.state.apply.result import ApplyResult, LongApplyResult, SlicedWork
+from pyetcd.state.mvcc import bulk_delete
+from pyetcd.state.mvcc.bulk_delete import Deletions
+from pyetcd.state.mvcc.pending_revision import RevisionDraft, free_tree
+from pyetcd.state.mvcc.range import range_steps
+from pyetcd.state.mvcc.store import WriteTxn
+
+if TYPE_CHECKING:
+    from pyetcd.state.apply.kv import KVApplier
+    from pyetcd.state.mvcc.store import Store
+
+NOTED: Final = 500
+"""The number of deleted keys that a transaction records in one time slice."""
+
+Path = list[bool]
+
+
+class Body:
+    """An encoded response body that is too large to join in one step.
+
+    ``pieces`` is a list of iterators that yield the body's byte strings in order. ``size`` is the total size in bytes.
+    """
+
+    def __init__(self, *pieces: bytes) -> None:
+        self.size = sum(map(len, pieces))
+        self.pieces: list[Iterator[bytes]] = [iter(pieces)]
+
+    def add(self, size: int, pieces: Iterator[bytes]) -> None:
+        self.size += size
+        self.pieces.append(pieces)
+
+    def add_tagged(self, tag: bytes, body: Body) -> None:
+        """Append ``body`` to this body as a length-delimited protobuf field with the tag ``tag``."""
+        head = tag + varint(body.size)
+        self.add(len(head), iter((head,)))
+        self.size += body.size
+        self.pieces += body.pieces
+
+
+def write(writes: KVApplier, r: Txn) -> SlicedWork:
+    """Return the time-sliced work for a transaction that is too large to execute in one step with txn.write."""
+    return SlicedWork(partial(_write, writes, r))
+
+
+def _write(writes: KVApplier, r: Txn, work: SlicedWork) -> Iterator[ApplyResult | None]:
+    store, operations = writes.store, writes.operations
+    path = yield from _choose_path(store, r)
+    yield from _check(writes, r, iter(path))
+    operations.ranges += len(r.compare)
+    before = operations.total
+    execution = LongExecution(writes, RevisionDraft(store))
+    body = yield from execution.body_steps(r, iter(path))
+    changes = execution.txn.end()
+    operations.txns += operations.total - before > 1
+    work.rest += (free_tree(execution.draft.accept()), large_requests.free_list(changes), execution.txn.free_memory())
+    yield LongApplyResult(store.revision, b"", changes, body.size, chain.from_iterable(body.pieces))
+
+
+def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
+    taken = yield from txn.all_hold(r.compare, [txn.compared_entries(store, c) for c in r.compare])
+    path = [taken]
+    for inner in txn.transactions_in(r, taken):
+        path += yield from _choose_path(store, inner)
+    return path
+
+
+def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
+    """Raise the error that a transaction would fail with, if any, before any of its operations is executed.
+
+    ``path`` yields one value for ``r`` and one for each nested transaction that runs. The value is True if that
+    transaction takes its success branch, and False otherwise. This function performs the same checks as txn.check, but
+    yields between time slices.
+    """
+    store = writes.store
+    for at, op in enumerate(txn.next_branch(r, path), start=1):
+        kind = op.WhichOneof("request")
+        if kind == "request_range":
+            txn.check_revision(store, op.request_range.revision)
+            if 0 < op.request_range.revision < store.revision:
+                for _ in store.range_steps(query(op.request_range)):
+                    yield
+        elif kind == "request_put":
+            writes.put_operands(op.request_put)
+        elif kind == "request_txn":
+            yield from _check(writes, op.request_txn, path)
+        if not at % txn.OPERATIONS:
+            yield
+
+
+class LongExecution(txn.Execution):
+    """Executes the chosen branches of a large transaction on a pending revision that readers cannot see yet."""
+
+    def __init__(self, writes: KVApplier, draft: RevisionDraft) -> None:
+        super().__init__(writes, WriteTxn(draft.store))
+        self.draft = draft
+
+    def body_steps(self, r: Txn, path: Iterator[bool]) -> Generator[None, None, Body]:
+        """Execute the chosen branch in time slices, and return the encoded TxnResponse without its header field."""
+        taken = next(path)
+        body = Body(b"\x10\x01") if taken else Body()
+        for at, op in enumerate(r.success if taken else r.failure, start=1):
+            response = yield from self._response(op, path)
+            body.add_tagged(b"\x1a", response)
+            if not at % txn.OPERATIONS:
+                yield
+            while not self.draft.early.write():
+                yield
+        return body
+
+    def _response(self, op: rpc.RequestOp, path: Iterator[bool]) -> Generator[None, None, Body]:
+        """Execute one operation in time slices, and return its encoded ResponseOp."""
+        kind, response = op.WhichOneof("request"), Body()
+        if kind == "request_range":
+            response.add_tagged(b"\x0a", (yield from self._range(op.request_range)))
+        elif kind == "request_put":
+            response.add_tagged(b"\x12", Body(self.put(op.request_put)))
+        elif kind == "request_delete_range":
+            response.add_tagged(b"\x1a", (yield from self._delete_range(op.request_delete_range)))
+        else:
+            inner = Body(txn.EMPTY_HEADER)
+            rest = yield from self.body_steps(op.request_txn, path)
+            inner.add(rest.size, chain.from_iterable(rest.pieces))
+            response.add_tagged(b"\x22", inner)
+        return response
+
+    def _range(self, r: rpc.RangeRequest) -> Generator[None, None, Body]:
+        for result in range_steps(self.draft.store, query(r), self.txn.revision):
+            if result is not None:
+                break
+            yield
+        assert result is not None
+        self.writes.operations.ranges += 1
+        body = Body(self.header())
+        body.add(result.kvs.size, result.kvs.pieces())
+        tail = range_tail(result)
+        body.add(len(tail), iter((tail,)))
+        return body
+
+    def _delete_range(self, r: rpc.DeleteRangeRequest) -> Generator[None, None, Body]:
+        changes, write_txn = Deletions(self.draft.store.revision + 1), self.txn
+        steps = bulk_delete.erase_steps(self.draft.store, r.key, r.range_end, len(write_txn.changes), changes)
+        yield from large_requests.paced(self.draft, steps)
+        for at in range(0, len(changes), NOTED):
+            write_txn.add_all(changes[at : at + NOTED])
+            yield
+        yield from large_requests.detach(self.writes, changes.keys)
+        self.writes.operations.deletes += 1
+        body = Body(self.header(), b"\x10" + varint(len(changes)) if changes else b"")
+        yield from large_requests.free_list(changes.keys)
+        if r.prev_kv:
+            body.add(
+                (yield from large_requests.total_size(changes.prevs)), large_requests.encode_prev_kvs(changes.prevs)
+            )
+        else:
+            yield from large_requests.free_list(changes.prevs)
+        return body

@@ -1,0 +1,80 @@
+"""Applies the transactions, leases, users and roles that are replicated from another cluster.
+
+Alarms, the quota and permissions do not apply to these entries, because the other cluster has already accepted them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import partial
+from typing import Final
+
+from pyetcd.pb.kv_pb2 import Event
+from pyetcd.pb.mirror_pb2 import MirrorRequest
+from pyetcd.state.apply import large_requests
+from pyetcd.state.apply.kv import KVApplier
+from pyetcd.state.apply.result import ApplyResult, SlicedWork
+from pyetcd.state.auth.store import AuthStore
+from pyetcd.state.mvcc.pending_revision import RevisionDraft, free_tree
+from pyetcd.state.mvcc.range_types import Change
+from pyetcd.state.mvcc.replicated_txns import replay_revision, replay_steps
+
+PROVISIONAL_TTL: Final = 60
+"""The TTL in seconds for a lease that a replicated event mentions before the lease itself has been replicated.
+
+The real TTL replaces this value when the migration next polls the other cluster's leases.
+"""
+
+
+class MirrorApplier:
+    """Applies MirrorRequest entries (mirror.proto), which carry changes replicated from another cluster."""
+
+    def __init__(self, writes: KVApplier, auth: AuthStore) -> None:
+        self.store = writes.store
+        self.lessor = writes.lessor
+        self.writes = writes
+        self.auth = auth
+
+    def apply(self, r: MirrorRequest, now: float) -> ApplyResult | SlicedWork:
+        """Apply a MirrorRequest, but skip its transaction if the store has already reached the request's revision.
+
+        The result's body lists the keys whose state in this store differs from their state in the other cluster. The
+        keys are in hexadecimal, one per line.
+        """
+        for lease in r.leases:
+            self.lessor.mirror(lease.ID, lease.TTL, now)
+        changes: list[Change] = []
+        different: list[bytes] = []
+        if r.revision > self.store.revision:
+            if len(r.events) > large_requests.AT_ONCE:
+                return SlicedWork(partial(self._steps, r, now))
+            changes, different = replay_revision(self.store, r.revision, r.events)
+            self._attach(r.events, now)
+        return self._end(r, changes, different)
+
+    def _steps(self, r: MirrorRequest, now: float, work: SlicedWork) -> Iterator[ApplyResult | None]:
+        """Apply a replicated transaction in several time slices, because it has too many events for one step."""
+        draft = RevisionDraft(self.store)
+        changes: list[Change] = []
+        different: list[bytes] = []
+        yield from large_requests.paced(draft, replay_steps(draft.store, r.revision, r.events, changes, different))
+        for at in range(0, len(r.events), large_requests.DETACHED):
+            self._attach(r.events[at : at + large_requests.DETACHED], now)
+            yield None
+        work.rest += (free_tree(draft.accept()), large_requests.free_list(changes))
+        yield self._end(r, changes, different)
+
+    def _end(self, r: MirrorRequest, changes: list[Change], different: list[bytes]) -> ApplyResult:
+        for lease_id in r.ended_leases:
+            if lease_id in self.lessor and not self.lessor.keys(lease_id):
+                self.lessor.revoke(lease_id)
+        if r.HasField("auth"):
+            self.auth.replace(r.auth)
+        return ApplyResult(self.store.revision, b"\n".join(key.hex().encode() for key in different), changes)
+
+    def _attach(self, events: Iterable[Event], now: float) -> None:
+        for event in events:
+            lease = event.kv.lease  # 0 in a delete
+            if lease and lease not in self.lessor:
+                self.lessor.mirror(lease, PROVISIONAL_TTL, now)
+            self.writes.attach(event.kv.key, lease)

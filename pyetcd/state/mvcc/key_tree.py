@@ -1,0 +1,307 @@
+"""The in-memory tree of all existing keys, in sorted leaves that hold each key's current encoded KeyValue.
+
+Reading a key range takes only a few list slices. Counting the keys in a range adds up the lengths of the leaves. The
+tree consists of four parallel lists, which hold the leaves, the first key of each leaf, the number of keys in each
+leaf, and the size of each leaf in bytes. ``sum`` over plain integers runs in C, so adding up 2,000 leaves (a million
+keys) takes microseconds. The tree therefore does not cache any totals. Cached totals would have to be updated by every
+write.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator
+from itertools import compress
+from typing import Final
+
+from pyetcd.state.mvcc.response_chunks import EMPTY, Chunk, Rope
+
+FULL: Final = 800  # a leaf with more keys is split
+LOADED: Final = 500  # keys per leaf after a load
+SPARSE: Final = 120  # a smaller leaf is merged with a neighbor if both fit in half a leaf
+# Bit flags for Leaf.shared.
+BY_ROPE: Final = 1
+BY_TREE: Final = 2
+
+Position = tuple[int, int]
+"""A position in the tree: the index of a leaf and an index in that leaf, which may be one past its last key."""
+
+
+class Leaf:
+    """A leaf of the tree. Three parallel lists hold its sorted keys, their encoded KeyValues and their revisions.
+
+    ``shared`` is nonzero if a query result (a Rope) refers to the list of KeyValues, or if another tree refers to the
+    leaf. LiveTree.own then copies the shared data before the next write.
+    """
+
+    __slots__ = ("framed", "keys", "revs", "shared")
+
+    def __init__(self, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
+        self.keys = keys
+        self.framed = framed
+        self.revs = revs
+        self.shared = 0
+
+
+class LiveTree:
+    """An ordered map from each existing key to its encoded KeyValue and its mod revision.
+
+    The KeyValues are length-delimited protobuf fields (key_value_codec.py), and the revisions are packed integers
+    (revision.py).
+
+    The tree always has at least one leaf, and the first leaf begins at the empty key.
+    """
+
+    __slots__ = ("counts", "firsts", "leaves", "sizes")
+
+    def __init__(self) -> None:
+        self.firsts: list[bytes] = [b""]
+        self.leaves: list[Leaf] = [Leaf([], [], [])]
+        self.counts: list[int] = [0]
+        self.sizes: list[int] = [0]
+
+    # -- reading
+
+    def __len__(self) -> int:
+        return sum(self.counts)
+
+    def get(self, key: bytes) -> bytes | None:
+        """Return the KeyValue of ``key`` as a length-delimited protobuf field, or None if the key does not exist."""
+        leaf = self.leaves[bisect_right(self.firsts, key) - 1]
+        keys = leaf.keys
+        j = bisect_left(keys, key)
+        if j < len(keys) and keys[j] == key:
+            return leaf.framed[j]
+        return None
+
+    def revision_of(self, key: bytes) -> int:
+        """Return the mod revision and sub-revision of ``key`` packed into one integer, or 0 if the key is missing."""
+        leaf = self.leaves[bisect_right(self.firsts, key) - 1]
+        j = bisect_left(leaf.keys, key)
+        if j < len(leaf.keys) and leaf.keys[j] == key:
+            return leaf.revs[j]
+        return 0
+
+    def position(self, key: bytes) -> Position:
+        """Return the position of the first key >= ``key``."""
+        i = bisect_right(self.firsts, key) - 1
+        return i, bisect_left(self.leaves[i].keys, key)
+
+    def bounds(self, key: bytes, end: bytes) -> tuple[Position, Position]:
+        """Return the positions of both ends of a key range.
+
+        An ``end`` of one zero byte means the end of the keyspace.
+        """
+        start = self.position(key)
+        if end == b"\0":
+            return start, (len(self.leaves) - 1, self.counts[-1])
+        return start, start if end <= key else self.position(end)
+
+    def count(self, start: Position, stop: Position) -> int:
+        """Return the number of keys between two positions."""
+        return sum(self.counts[start[0] : stop[0]]) - start[1] + stop[1]
+
+    def count_between(self, key: bytes, end: bytes | None) -> int:
+        """Return the number of keys in [key, end). An ``end`` of None means the end of the keyspace."""
+        start = self.position(key)
+        if end is None:
+            return sum(self.counts[start[0] :]) - start[1]
+        return self.count(start, self.position(end)) if key < end else 0
+
+    def advance(self, start: Position, n: int) -> Position:
+        """Return the position that is ``n`` keys after ``start``. At least ``n`` keys must follow ``start``."""
+        leaf, at = start
+        n += at
+        counts = self.counts
+        while n > counts[leaf]:
+            n -= counts[leaf]
+            leaf += 1
+        return leaf, n
+
+    def rope(self, start: Position, stop: Position) -> Rope:
+        """Return the entries between two positions.
+
+        If a leaf lies entirely between the positions, the result shares the leaf's list of entries instead of copying
+        it.
+        """
+        leaves, (first, begin), (last, end) = self.leaves, start, stop
+        if first == last:
+            head = leaves[first].framed[begin:end]
+            return Rope(sum(map(len, head)), (head,)) if head else EMPTY
+        head, tail = leaves[first].framed[begin:], leaves[last].framed[:end]
+        chunks: list[Chunk] = [head]
+        for leaf in leaves[first + 1 : last]:
+            leaf.shared |= BY_ROPE
+            chunks.append(leaf.framed)
+        chunks.append(tail)
+        return Rope(sum(map(len, head)) + sum(self.sizes[first + 1 : last]) + sum(map(len, tail)), chunks)
+
+    def items(self) -> Iterator[tuple[bytes, bytes, int]]:
+        """Yield each key with its encoded KeyValue and its mod revision (packed into an int), in key order.
+
+        This is for checks and dumps. The tree must not change during the iteration.
+        """
+        for leaf in self.leaves:
+            yield from zip(leaf.keys, leaf.framed, leaf.revs, strict=True)
+
+    # -- writing (Store.write replaces an existing entry in place, without these methods)
+
+    def draft(self) -> LiveTree:
+        """Return a copy-on-write copy. The original must not be modified while the copy is in use."""
+        draft = LiveTree()
+        draft.firsts, draft.leaves = self.firsts.copy(), self.leaves.copy()
+        draft.counts, draft.sizes = self.counts.copy(), self.sizes.copy()
+        for leaf in draft.leaves:
+            leaf.shared |= BY_TREE
+        return draft
+
+    def own(self, i: int) -> Leaf:
+        """Make leaf ``i`` writable by copying its shared data, and return the leaf.
+
+        The other tree or Rope that shared the leaf keeps the original data.
+        """
+        leaf = self.leaves[i]
+        if leaf.shared & BY_TREE:
+            leaf = self.leaves[i] = Leaf(leaf.keys.copy(), leaf.framed.copy(), leaf.revs.copy())
+        else:
+            leaf.framed = leaf.framed.copy()
+            leaf.shared = 0
+        return leaf
+
+    def insert(self, i: int, j: int, key: bytes, framed: bytes, rev: int) -> None:
+        """Insert a new key at index ``j`` of leaf ``i``."""
+        leaf = self.leaves[i]
+        if leaf.shared:
+            leaf = self.own(i)
+        leaf.keys.insert(j, key)
+        leaf.framed.insert(j, framed)
+        leaf.revs.insert(j, rev)
+        self.sizes[i] += len(framed)
+        self.counts[i] += 1
+        if self.counts[i] > FULL:
+            self._split(i, j)
+
+    def gap(self, first: bytes, last: bytes) -> Position | None:
+        """Return the position at which new keys from ``first`` to ``last`` can be inserted together.
+
+        Return None if the tree already has a key in that range, or if the range spans more than one leaf.
+        """
+        place = i, j = self.position(first)
+        keys = self.leaves[i].keys
+        return place if self.position(last) == place and (j == len(keys) or keys[j] != last) else None
+
+    def insert_all(self, place: Position, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
+        """Insert sorted new keys at one position. The keys must fit in half a leaf."""
+        i, j = place
+        leaf = self.leaves[i]
+        if leaf.shared:
+            leaf = self.own(i)
+        leaf.keys[j:j] = keys
+        leaf.framed[j:j] = framed
+        leaf.revs[j:j] = revs
+        self.sizes[i] += sum(map(len, framed))
+        self.counts[i] += len(keys)
+        if self.counts[i] > FULL:
+            self._split(i, j + len(keys) - 1)
+
+    def _split(self, i: int, j: int) -> None:
+        """Split leaf ``i`` into two leaves after a key was inserted at its index ``j``.
+
+        The leaf is normally split in half. If the new key is the last key of the tree, the left leaf keeps LOADED keys
+        instead, which is more than half. Without this rule, inserting keys in ascending order would leave every leaf
+        half empty.
+        """
+        leaf, count = self.leaves[i], self.counts[i]
+        at = LOADED if j == count - 1 and i == len(self.leaves) - 1 else count // 2
+        right = Leaf(leaf.keys[at:], leaf.framed[at:], leaf.revs[at:])
+        left = Leaf(leaf.keys[:at], leaf.framed[:at], leaf.revs[:at])
+        right_size = sum(map(len, right.framed))
+        self.leaves[i : i + 1] = [left, right]
+        self.firsts.insert(i + 1, right.keys[0])
+        self.counts[i : i + 1] = [at, count - at]
+        self.sizes[i : i + 1] = [self.sizes[i] - right_size, right_size]
+
+    def delete(self, i: int, j: int) -> None:
+        """Remove the key at index ``j`` of leaf ``i``."""
+        self.cut((i, j), (i, j + 1))
+
+    def cut(self, start: Position, stop: Position) -> None:
+        """Remove everything between two positions."""
+        (first, begin), (last, end) = start, stop
+        if first == last:
+            self._cut_leaf(first, begin, end)
+        else:
+            self._cut_leaf(last, 0, end)
+            self._drop_leaves(first + 1, last)
+            self._cut_leaf(first, begin, self.counts[first])
+            self._merge_if_sparse(first + 1)
+        self._merge_if_sparse(first)
+
+    def _cut_leaf(self, i: int, begin: int, end: int) -> None:
+        leaf = self.leaves[i]
+        if leaf.shared:
+            leaf = self.own(i)
+        self.sizes[i] -= sum(map(len, leaf.framed[begin:end]))
+        self.counts[i] -= end - begin
+        del leaf.keys[begin:end], leaf.framed[begin:end], leaf.revs[begin:end]
+
+    def remove_marked(self, i: int, is_deleted: list[bool]) -> None:
+        """Remove from leaf ``i`` each key for which the corresponding item of ``is_deleted`` is true.
+
+        At least one key must remain in the leaf.
+        """
+        leaf = self.leaves[i]
+        stays = [not each for each in is_deleted]
+        keys, framed, revs = compress(leaf.keys, stays), compress(leaf.framed, stays), compress(leaf.revs, stays)
+        rest = Leaf(list(keys), list(framed), list(revs))
+        self.leaves[i] = rest
+        self.counts[i] = len(rest.keys)
+        self.sizes[i] = sum(map(len, rest.framed))
+        self._merge_if_sparse(i)
+
+    def _drop_leaves(self, i: int, stop: int) -> None:
+        del self.leaves[i:stop], self.firsts[i:stop], self.counts[i:stop], self.sizes[i:stop]
+
+    def _merge_if_sparse(self, i: int) -> None:
+        """Merge leaf ``i`` with a neighbor if it has few keys, so that many deletions do not leave one leaf per key."""
+        counts = self.counts
+        if counts[i] >= SPARSE or len(counts) == 1:
+            return
+        left = i - 1 if i and (i + 1 == len(counts) or counts[i - 1] < counts[i + 1]) else i
+        if not counts[i] or counts[left] + counts[left + 1] <= FULL // 2:
+            self._join(left)
+
+    def _join(self, i: int) -> None:
+        left, right = self.leaves[i], self.leaves[i + 1]
+        joined = Leaf(left.keys + right.keys, left.framed + right.framed, left.revs + right.revs)
+        self.leaves[i : i + 2] = [joined]
+        del self.firsts[i + 1]
+        self.counts[i : i + 2] = [self.counts[i] + self.counts[i + 1]]
+        self.sizes[i : i + 2] = [self.sizes[i] + self.sizes[i + 1]]
+
+    def fill(self, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
+        """Replace the contents of the tree with the given parallel lists, which must be in key order.
+
+        This method is used when the store is loaded.
+        """
+        starts = range(0, len(keys), LOADED) if keys else range(1)
+        self.leaves = [Leaf(keys[s : s + LOADED], framed[s : s + LOADED], revs[s : s + LOADED]) for s in starts]
+        self.firsts = [b"" if s == 0 else keys[s] for s in starts]
+        self.counts = [len(leaf.keys) for leaf in self.leaves]
+        self.sizes = [sum(map(len, leaf.framed)) for leaf in self.leaves]
+
+    # -- checking
+
+    def check(self) -> None:
+        """Assert every invariant."""
+        assert self.firsts[0] == b"" and self.leaves
+        assert len(self.firsts) == len(self.leaves) == len(self.counts) == len(self.sizes)
+        previous = None
+        for i, leaf in enumerate(self.leaves):
+            assert len(leaf.keys) == len(leaf.framed) == len(leaf.revs) == self.counts[i] <= FULL
+            assert sum(map(len, leaf.framed)) == self.sizes[i]
+            assert leaf.keys or len(self.leaves) == 1
+            for key in leaf.keys:
+                assert previous is None or previous < key
+                assert key >= self.firsts[i] and (i + 1 == len(self.firsts) or key < self.firsts[i + 1])
+                previous = key

@@ -1,0 +1,130 @@
+"""The filters and sort orders of a Range, as etcd applies them (docs/protocol/kv.md#sort-order)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator, Iterator
+from heapq import merge
+from itertools import islice
+from typing import Any, Final
+
+from pyetcd.go_compat.sort import sort_like_go
+from pyetcd.state.mvcc.key_value_codec import create_of, key_of, mod_of, value_of, version_of
+from pyetcd.state.mvcc.range_types import (
+    ORDER_DESCEND,
+    TARGET_CREATE,
+    TARGET_KEY,
+    TARGET_MOD,
+    TARGET_VALUE,
+    TARGET_VERSION,
+    Query,
+)
+
+RUN: Final = 1000  # the number of entries sorted or merged per slice
+LIKE_GO: Final = 5000  # up to this many entries, ties are ordered as by Go's sort
+
+SORT_KEYS: Final[dict[int, Callable[[bytes], Any]]] = {
+    TARGET_KEY: key_of,
+    TARGET_VERSION: version_of,
+    TARGET_CREATE: create_of,
+    TARGET_MOD: mod_of,
+    TARGET_VALUE: value_of,
+}
+
+
+def filter_by_revision(q: Query, entries: list[bytes]) -> list[bytes]:
+    """Return the entries that satisfy the query's minimum and maximum mod and create revisions.
+
+    The bounds are inclusive, and a bound of 0 is ignored.
+    """
+    if q.max_mod:
+        entries = [e for e in entries if mod_of(e) <= q.max_mod]
+    if q.min_mod:
+        entries = [e for e in entries if mod_of(e) >= q.min_mod]
+    if q.max_create:
+        entries = [e for e in entries if create_of(e) <= q.max_create]
+    if q.min_create:
+        entries = [e for e in entries if create_of(e) >= q.min_create]
+    return entries
+
+
+def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[bytes]]:
+    """Sort ``entries``, which are in key order, by the query's target. Yield between time slices.
+
+    The order NONE is treated as ASCEND.
+    """
+    of = SORT_KEYS[q.target]
+    down = q.order == ORDER_DESCEND
+    if q.limit == 1:
+        first = yield from _first_index(of, entries, down)
+        if first is not None:
+            return [entries[first], *entries[:first], *entries[first + 1 :]]
+    if len(entries) <= LIKE_GO and q.target != TARGET_KEY:
+        return (yield from _with_ties([of(entry) for entry in entries], entries, down))
+    runs: list[list[tuple[Any, bytes]]] = []
+    for at in range(0, len(entries), RUN):
+        run = [(of(entry), entry) for entry in entries[at : at + RUN]]
+        run.sort(key=_first, reverse=down)
+        runs.append(run)
+        if at:
+            yield
+    if len(runs) <= 1:
+        return [entry for run in runs for _, entry in run]
+    result: list[bytes] = []
+    merged = merge(*map(_draining, runs), key=_first, reverse=down)
+    while part := [entry for _, entry in islice(merged, RUN)]:
+        result += part
+        yield
+    return result
+
+
+def _first_index(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -> Generator[None, None, int | None]:
+    """Return the index of the entry that sorts first, or None if there is a tie for first place.
+
+    The function ``of`` returns an entry's sort key, and ``down`` selects descending order.
+
+    A sorted query that needs only one entry uses this function instead of a full sort. For example, a lock client sends
+    such a query to find the oldest key. For 2,000 keys, this function takes 0.7 ms, whereas sorting takes 0.9 ms
+    (`make micro`). If any two entries have equal sort keys, a full sort is slower still, because the sort must emulate
+    Go's algorithm to order those entries as etcd does.
+    """
+    best: Any = None
+    where: int | None = None
+    alone = False
+    for at in range(0, len(entries), RUN):
+        if at:
+            yield
+        keys = list(map(of, entries[at : at + RUN]))
+        first = max(keys) if down else min(keys)
+        if best is None or (first > best if down else first < best):
+            best, where, alone = first, at + keys.index(first), keys.count(first) == 1
+        elif first == best:
+            alone = False
+    return where if alone else None
+
+
+def _with_ties(keys: list[Any], entries: list[bytes], down: bool) -> Generator[None, None, list[bytes]]:
+    """Sort the entries by their sort keys ``keys``, in descending order if ``down`` is true.
+
+    Entries with equal keys end up in the same order as with Go's sort.
+    """
+    ranks = {key: rank for rank, key in enumerate(sorted(set(keys), reverse=down))}
+    pairs = [(ranks[key], entry) for key, entry in zip(keys, entries, strict=True)]
+    if len(ranks) < len(pairs):
+        yield from sort_like_go(pairs)
+    else:
+        pairs.sort()
+    return [entry for _, entry in pairs]
+
+
+def _draining(run: list[tuple[Any, bytes]]) -> Iterator[tuple[Any, bytes]]:
+    """Yield each pair of ``run`` and remove the pair from the list.
+
+    The pairs are thereby freed gradually, which avoids a long pause at the end of a large sort.
+    """
+    run.reverse()
+    while run:
+        yield run.pop()
+
+
+def _first(pair: tuple[Any, bytes]) -> Any:
+    return pair[0]

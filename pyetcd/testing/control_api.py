@@ -1,0 +1,168 @@
+"""The HTTP control API for test suites in other languages (docs/guides/testing/other-languages.md)."""
+
+from __future__ import annotations
+
+import json
+import socket
+from collections.abc import Callable, Mapping
+from http.server import BaseHTTPRequestHandler
+from inspect import signature
+from typing import Any
+from urllib.parse import parse_qsl, urlsplit
+
+from pyetcd import errors
+from pyetcd.api.rpc.errors import status
+from pyetcd.testing.faults.faults import ActiveFault
+from pyetcd.testing.in_process_server import Etcd
+from pyetcd.webui.origin_check import LocalPort
+
+FAULT = "/faults/"
+BODY_BYTES = 1 << 20
+# No public website can have these domains, and containers use them to reach the host.
+PRIVATE_NAMES = (".localhost", ".internal", ".test")
+ACCESS = LocalPort((*PRIVATE_NAMES, socket.gethostname(), ""))  # HTTP/1.0 clients omit Host, but browsers never do
+
+
+def error_by_name(name: str) -> errors.EtcdError:
+    """Return an instance of the named exception in pyetcd.errors. Raises ValueError for an unknown name."""
+    kind = getattr(errors, name, None)
+    if not (isinstance(kind, type) and issubclass(kind, errors.EtcdError)):
+        raise ValueError(f"{name} is no error of pyetcd.errors")
+    return kind()
+
+
+FROM_TEXT: Mapping[str, Callable[[str], object]] = {
+    "seconds": float,
+    "share": float,
+    "seed": int,
+    "error": error_by_name,
+}
+"""Parsers by argument name. All other arguments are strings."""
+
+
+class Control:
+    """The implementation of the HTTP control API, which runs actions on a test server and injects faults into it.
+
+    Each URL path names one action, such as stopping the server, or one fault. The argument ``make`` is a function that
+    creates a new test server, always on the same address.
+    """
+
+    def __init__(self, make: Callable[[], Etcd]) -> None:
+        self._make = make
+        self._active_faults: dict[str, ActiveFault] = {}
+        self.etcd = make().start()
+
+    def state(self) -> dict[str, object]:
+        running = self.etcd.is_running
+        waiting = self.etcd.waiting_calls if running else 0
+        return {"url": self.etcd.url, "running": running, "waiting_calls": waiting, "faults": list(self._active_faults)}
+
+    def begin(self, path: str, arguments: Mapping[str, str]) -> None:
+        """Run an action or inject a fault.
+
+        Raises LookupError for an unknown path, and ValueError or TypeError for invalid arguments.
+        """
+        work = self._faults()[path] if path.startswith(FAULT) else self._actions()[path]
+        bound = signature(work).bind(**{name: FROM_TEXT.get(name, str)(text) for name, text in arguments.items()})
+        self.end(path)
+        done = work(*bound.args, **bound.kwargs)
+        if isinstance(done, ActiveFault):
+            self._active_faults[path] = done
+
+    def end(self, path: str) -> None:
+        """End the fault that the URL path ``path`` names, if that fault is active.
+
+        The path "/faults/" ends all active faults. Raises LookupError for an unknown path.
+        """
+        if path not in (FAULT, *self.paths()):
+            raise LookupError
+        for name in [name for name in self._active_faults if path in (FAULT, name)]:
+            self._active_faults.pop(name).end()
+
+    def paths(self) -> list[str]:
+        return [*self._actions(), *self._faults()]
+
+    def reset(self) -> None:
+        """Replace the server with a new server that has no keys and no faults."""
+        self.etcd.close()
+        self._active_faults.clear()
+        self.etcd = self._make().start()
+
+    def _actions(self) -> dict[str, Callable[..., object]]:
+        etcd = self.etcd
+        return {
+            "/reset": self.reset,
+            "/advance": etcd.advance,
+            "/load": etcd.load,
+            "/stop": etcd.stop,
+            "/start": etcd.start,
+            "/restart": etcd.restart,
+        }
+
+    def _faults(self) -> dict[str, Callable[..., object]]:
+        faults = self.etcd.faults
+        return {FAULT + name: getattr(faults, name) for name in dir(faults) if not name.startswith("_")}
+
+
+class ControlRequest(BaseHTTPRequestHandler):
+    """Handles the control API. GET returns the state, POST runs an action or injects a fault, and DELETE ends a fault.
+
+    Arguments are form-encoded, in the query string or in the body.
+    """
+
+    timeout = 2.0  # seconds; connections are served one at a time, and browsers open some that stay idle
+
+    def __init__(self, control: Control, *connection: Any) -> None:
+        self._control = control
+        super().__init__(*connection)
+
+    def do_GET(self) -> None:
+        """Respond with the state of the test server.
+
+        A GET request must not change anything, because an image or a link on any website can make a browser send a GET
+        request to this API.
+        """
+        self._do(lambda body: None)
+
+    def do_POST(self) -> None:
+        url = urlsplit(self.path)
+        self._do(lambda body: self._control.begin(url.path, dict(parse_qsl(url.query) + parse_qsl(body))))
+
+    def do_DELETE(self) -> None:
+        self._do(lambda body: self._control.end(self.path))
+
+    def _do(self, work: Callable[[str], object]) -> None:
+        try:
+            body = self._body()  # read first, because closing a connection with unread data loses the response
+            if refusal := ACCESS.refusal(self.headers):
+                self._respond(refusal.status, {"error": refusal.reason})
+                return
+            work(body)
+        except LookupError:
+            self._respond(
+                404, {"error": f"unknown path {self.path}. The valid paths are: {' '.join(self._control.paths())}"}
+            )
+        except errors.EtcdError as error:
+            self._respond(400, {"error": status(error)[1]})
+        except (TypeError, ValueError, OSError, RuntimeError) as error:
+            self._respond(400, {"error": str(error)})
+        else:
+            self._respond(200, self._control.state())
+
+    def _body(self) -> str:
+        """Return the request body. Raises ValueError if it is too large or is not valid UTF-8."""
+        size = int(self.headers.get("Content-Length", 0))
+        if not 0 <= size <= BODY_BYTES:
+            raise ValueError(f"invalid request body size {size}: the limit is {BODY_BYTES} bytes")
+        return self.rfile.read(size).decode()
+
+    def _respond(self, code: int, content: dict[str, object]) -> None:
+        body = json.dumps(content).encode() + b"\n"
+        self.send_response(code)
+        self.send_header("Content-Type", "application/json")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, format: str, *arguments: Any) -> None:
+        """Disable the request log. A failing test reports its own error."""

@@ -1,0 +1,242 @@
+"""Create a recording, and write its blocks on a background thread, so that a slow or full disk delays no caller."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections import deque
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from pyetcd.encryption_keys import key_check
+from pyetcd.errors import naming
+
+from .block_encoder import CallLog, ChangeLog, encode_end
+from .block_format import CALLS_FILE, CHANGES_FILE, ENCRYPTED_SNAPSHOT_FILE, SNAPSHOT_FILE, BlockEncoder
+from .manifest import MANIFEST, Manifest, write_manifest
+from .records import RecordingError
+
+BLOCK_BYTES: Final = 1 << 20
+MAX_QUEUED_BYTES: Final = 32 << 20
+CALLS_SHARE: Final = 0.9
+"""The share of the size limit at which requests are no longer written. The remainder is for the changes that the
+recorded requests caused, which arrive later."""
+END_BYTES: Final = 1024  # reserved for the last record of both files
+SIZE_LIMIT: Final = "the recording reached its size limit"
+
+
+class RecordingWriter:
+    """Writes one recording. Call ``save_snapshot``, then ``start``, and finally ``close``.
+
+    Records can be appended to the logs ``calls`` and ``changes`` at any time before ``close``, by one thread for each
+    log. The records are queued until ``start`` is called. The caller must check the attribute ``ending`` regularly, and
+    call ``close`` once that attribute is set.
+
+    Args:
+        directory: A directory that is empty or does not exist.
+        key: The encryption key, or empty bytes for no encryption.
+        max_bytes: The size limit of all files together, or 0 for no limit. The snapshot is always written in full.
+        compress: Whether to compress the blocks.
+
+    Attributes:
+        ending: The reason why the writer has stopped recording requests, or "" while it is still recording.
+        has_failed: Whether a failure has shortened the recording.
+        size: The number of bytes that have been written.
+
+    Raises:
+        RecordingError: If the directory is not empty.
+        OSError: If the directory cannot be created.
+    """
+
+    def __init__(self, directory: Path, *, key: bytes = b"", max_bytes: int = 0, compress: bool = True) -> None:
+        self.directory = directory
+        self.ending = ""
+        self.has_failed = False
+        self.size = 0
+        self._id = os.urandom(16).hex()
+        self._key = key
+        self._max_bytes = max_bytes
+        self._queue: deque[tuple[_File, bytes]] = deque()
+        self._queued_bytes = 0
+        self._is_closing = False
+        self._changed = threading.Condition()
+        self._thread = threading.Thread(target=self._run, name="recording writer", daemon=True)
+        self._calls, self._changes = (
+            _File(directory / name, BlockEncoder(key, self._id, name, compress=compress))
+            for name in (CALLS_FILE, CHANGES_FILE)
+        )
+        block_bytes = min(BLOCK_BYTES, max_bytes // 32) if max_bytes else BLOCK_BYTES
+        self.calls = CallLog(partial(self._submit, self._calls), block_bytes)
+        self.changes = ChangeLog(partial(self._submit, self._changes), block_bytes)
+        self._claim_directory()
+
+    def save_snapshot(self, chunks: Iterable[bytes]) -> None:
+        """Write the snapshot, including its trailing SHA-256 digest, and overwrite any earlier incomplete download.
+
+        This method blocks until the file is synced. Raises OSError.
+        """
+        path = self.directory / (ENCRYPTED_SNAPSHOT_FILE if self._key else SNAPSHOT_FILE)
+        encoder = BlockEncoder(self._key, self._id, path.name, compress=False)
+        with naming(path), open(path, "wb", opener=partial(os.open, mode=0o600)) as file:
+            if self._key:
+                file.write(encoder.header)
+                chunks = (encoder.frame(encoder.pack(chunk)) for chunk in chunks)
+            file.writelines(chunks)
+            file.flush()
+            os.fsync(file.fileno())
+
+    def start(self, *, recorder: str, server_version: str, revision: int) -> None:
+        """Write the manifest, which makes the recording readable, and start the thread that writes the records.
+
+        This method blocks on disk I/O. ``manifest.Manifest`` describes the arguments. Raises OSError.
+        """
+        self._calls.sync()
+        self._changes.sync()
+        check = key_check(self._key, self._id) if self._key else ""
+        manifest = Manifest(self._id, check, recorder, server_version, revision, time.time(), time.monotonic())
+        write_manifest(self.directory, manifest)
+        self.size = sum(path.stat().st_size for path in self.directory.iterdir())
+        if self._exceeds(CALLS_SHARE, 0):
+            self._stop(self._calls, SIZE_LIMIT)
+        self._thread.start()
+
+    def close(self, reason: str, *, complete: bool = True) -> None:
+        """Write the remaining records and sync the files. This method blocks on disk I/O, but raises no exception.
+
+        ``reason`` is recorded as the reason why the recording ended, unless the attribute ``ending`` already holds a
+        reason. Pass ``complete=False`` after a failure. If ``start`` has not succeeded, the files are deleted instead,
+        so that the directory can be used again.
+        """
+        if self._is_closing:
+            return
+        self.calls.flush()
+        self.changes.flush()
+        with self._changed:
+            self._is_closing = True
+            self._changed.notify()
+        if self._thread.ident is None:
+            self._discard()
+            return
+        self._thread.join()
+        self._stop(self._calls, reason, is_failure=not complete)
+        for file in (self._changes, self._calls):
+            try:
+                if not file.is_torn:
+                    file.write(file.encoder.frame(file.encoder.pack(encode_end(not self.has_failed, self.ending))))
+                file.sync()
+            except OSError as problem:
+                self._fail(file, problem)
+            file.close()
+
+    def _claim_directory(self) -> None:
+        self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        if any(path.name != "lost+found" for path in self.directory.iterdir()):
+            raise RecordingError(f"cannot record to {self.directory}: the directory is not empty. Use a new directory")
+        self._calls.create()  # Only one of two recorders that start together can create this file.
+        try:
+            self._changes.create()
+        except OSError:
+            self._discard()
+            raise
+
+    def _discard(self) -> None:
+        self._calls.close()
+        self._changes.close()
+        for name in (MANIFEST, SNAPSHOT_FILE, ENCRYPTED_SNAPSHOT_FILE, CHANGES_FILE, CALLS_FILE):
+            with suppress(OSError):
+                (self.directory / name).unlink()
+
+    def _submit(self, file: _File, data: bytes) -> None:
+        with self._changed:
+            if file.is_stopped or self._is_closing:
+                return
+            if self._queued_bytes > MAX_QUEUED_BYTES:
+                self._stop(file, f"the disk of {self.directory} is too slow for the traffic", is_failure=True)
+                return
+            self._queue.append((file, data))
+            self._queued_bytes += len(data)
+            self._changed.notify()
+
+    def _run(self) -> None:
+        while True:
+            with self._changed:
+                self._changed.wait_for(lambda: self._queue or self._is_closing)
+                if not self._queue:
+                    return
+                file, data = self._queue.popleft()
+                self._queued_bytes -= len(data)
+            if not (file.is_full or file.is_torn):
+                self._write(file, data)
+
+    def _write(self, file: _File, data: bytes) -> None:
+        packed = file.encoder.pack(data)
+        if self._exceeds(CALLS_SHARE, len(packed)):
+            self._stop(self._calls, SIZE_LIMIT)
+            if file is self._calls or self._exceeds(1.0, len(packed)):
+                file.is_full = file.is_stopped = True
+                return
+        try:
+            self.size += file.write(file.encoder.frame(packed))
+        except OSError as problem:
+            self._fail(file, problem)
+
+    def _exceeds(self, share: float, added: int) -> bool:
+        return bool(self._max_bytes) and self.size + added + END_BYTES > self._max_bytes * share
+
+    def _fail(self, file: _File, problem: OSError) -> None:
+        file.is_torn = True
+        self._stop(file, f"cannot write {file.path}: {problem.strerror or problem}", is_failure=True)
+
+    def _stop(self, file: _File, reason: str, *, is_failure: bool = False) -> None:
+        """Stop accepting blocks for ``file``, and store ``reason`` in the attribute ``ending``.
+
+        If ``ending`` already has a reason, that reason is replaced only by the reason for the first failure.
+        """
+        with self._changed:
+            file.is_stopped = True
+            if not self.ending or (is_failure and not self.has_failed):
+                self.has_failed, self.ending = is_failure, reason
+
+
+class _File:
+    """A file of the recording that is being written.
+
+    Once a block has been dropped, all later blocks are dropped too.
+    """
+
+    def __init__(self, path: Path, encoder: BlockEncoder) -> None:
+        self.path = path
+        self.encoder = encoder
+        self.is_stopped = False  # New blocks are dropped.
+        self.is_full = False  # Queued blocks are also dropped.
+        self.is_torn = False  # A write has failed, so not even the last record can follow.
+        self._descriptor = -1
+
+    def create(self) -> None:
+        self._descriptor = os.open(self.path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        try:
+            self.write(self.encoder.header)
+        except OSError:
+            self.close()
+            self.path.unlink()
+            raise
+
+    def write(self, data: bytes) -> int:
+        remaining = memoryview(data)
+        with naming(self.path):
+            while remaining:
+                remaining = remaining[os.write(self._descriptor, remaining) :]
+        return len(data)
+
+    def sync(self) -> None:
+        with naming(self.path):
+            os.fsync(self._descriptor)
+
+    def close(self) -> None:
+        with suppress(OSError):
+            os.close(self._descriptor)
+        self._descriptor = -1

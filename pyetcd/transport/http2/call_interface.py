@@ -1,0 +1,119 @@
+"""The interface that a handler uses for an RPC, whether it arrived over HTTP/2 or through the JSON gateway.
+
+GrpcCall and GatewayCall are the two implementations.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final, Protocol
+
+from pyetcd.transport.http2.grpc_method import Inbound, Metadata, Method
+
+BACKLOG_BYTES: Final = 16 * 1024 * 1024
+"""The number of buffered bytes above which a connection counts as backlogged.
+
+Handlers then postpone their responses, or send them lazily instead of copying the data.
+"""
+
+
+class Observed(Protocol):
+    """The interface of an observer that is notified when a call ends (see transport/http2/call_observer.py).
+
+    If the call is a range request, the attribute ``count`` is the number of keys that the request found.
+    """
+
+    count: int
+
+    def ended(self, code: int, size: int = -1, body: bytes | None = None) -> None:
+        """Record that the call is ending. ``size`` and ``body`` describe its response."""
+
+
+class Call(Protocol):
+    """The interface through which a handler responds to an RPC.
+
+    The methods do nothing once the attribute ``open`` is False.
+
+    This class is a Protocol so that handlers compiled with mypyc also accept the fake calls that tests use. The real
+    implementations, GrpcCall and GatewayCall, inherit from this class. Both subclasses repeat the type annotations of
+    the fields. Without the annotations, mypy would infer each type from the first assigned value, which is often None.
+    """
+
+    __slots__ = ("deadline", "inbound", "observed", "on_cancel", "on_drain", "open")
+
+    deadline: float | None
+    """The deadline in loop time."""
+    open: bool
+    """True while the handler may still respond. It becomes False when the call ends or the client disconnects."""
+    inbound: Inbound | None
+    """Receives the request messages of a stream."""
+    on_cancel: Callable[[], None] | None
+    """Called once when the call is canceled."""
+    on_drain: Callable[[], None] | None
+    """Called when ``pending`` has fallen to a low level."""
+    observed: Observed | None
+
+    @property
+    def metadata(self) -> Metadata:
+        raise NotImplementedError
+
+    @property
+    def method(self) -> Method:
+        raise NotImplementedError
+
+    @property
+    def peer(self) -> str:
+        """The client's address as ``host:port``."""
+        raise NotImplementedError
+
+    @property
+    def pending(self) -> int:
+        """The number of response bytes that are buffered because flow control or a full socket blocks them."""
+        raise NotImplementedError
+
+    @property
+    def backlogged(self) -> bool:
+        """True while this call's connection has more than BACKLOG_BYTES of unsent data, counting all of its calls."""
+        raise NotImplementedError
+
+    def reply(self, body: bytes) -> None:
+        """Respond to a unary call with headers, one message and OK trailers."""
+        raise NotImplementedError
+
+    def reply_rope(self, size: int, pieces: Iterator[bytes]) -> None:
+        """Respond with a large body from the iterator ``pieces``, which is consumed as the client reads the response.
+
+        The sizes of ``pieces`` must add up to ``size``. If the iterator ends early or raises, the call is aborted.
+        """
+        raise NotImplementedError
+
+    def send(self, body: bytes) -> None:
+        """Send one message of a stream. The response headers are sent first if they have not been sent yet."""
+        raise NotImplementedError
+
+    def send_many(self, bodies: list[bytes]) -> None:
+        """Send several messages of a stream, combining them into fewer frames where possible."""
+        raise NotImplementedError
+
+    def send_pieces(self, pieces: list[bytes]) -> None:
+        """Send one message of a stream. The message is the concatenation of the byte strings in ``pieces``.
+
+        Use this method for a message that is so large that joining the byte strings would block the event loop.
+        """
+        raise NotImplementedError
+
+    def send_headers(self) -> None:
+        """Send only the response headers, for a call that has no message to send yet."""
+        raise NotImplementedError
+
+    def finish(self) -> None:
+        """End the call with status OK, after any pending data."""
+        raise NotImplementedError
+
+    def fail(self, code: int, text: str) -> None:
+        """End the call with the gRPC status ``code`` and the message ``text``."""
+        raise NotImplementedError
+
+    def abandon(self, code: int, text: str) -> None:
+        """Abort the call from outside its handler. The client receives the status, and the handler is canceled."""
+        raise NotImplementedError

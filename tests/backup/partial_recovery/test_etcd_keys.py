@@ -1,0 +1,96 @@
+"""Recovering keys to a running server."""
+
+import json
+from contextlib import closing
+
+import pytest
+from pyetcd.backup.partial_recovery.etcd_keys import KeyRecovery
+
+from pyetcd.cli.backup.command import build_parser
+from pyetcd.cli.backup.partial_recovery import recover
+from pyetcd.cli.backup.partial_recovery_flags import usage_problem
+from pyetcd.pb.kv_pb2 import KeyValue
+from pyetcd.remote_cluster.client import ClusterClient
+from pyetcd.testing import Etcd
+from tests.backup.recorded import Recording, Source
+from tests.migrate.workload import Client
+
+
+@pytest.fixture
+def server():
+    with Etcd() as running:
+        yield running
+
+
+@pytest.fixture
+def target(server):
+    with closing(ClusterClient([server.endpoint])) as client:
+        yield client
+
+
+def stored(client):
+    return {kv.key: kv.value for kv in client.get_all().kvs}
+
+
+@pytest.mark.parametrize(
+    ("flags", "actions", "expected"),
+    [
+        (["--dry-run"], ["skip", "create", "unchanged"], {b"/a/changed": b"new"}),
+        ([], ["skip", "create", "unchanged"], {b"/a/changed": b"new", b"/a/deleted": b"1"}),
+        (["--overwrite"], ["overwrite", "create", "unchanged"], {b"/a/changed": b"1", b"/a/deleted": b"1"}),
+    ],
+)
+def test_recovery_creates_missing_keys_and_overwrites_changed_keys_only_if_asked_to(
+    server, tmp_path, capsys, flags, actions, expected
+):
+    recording, client = Recording(Source(), tmp_path / "archive"), Client(server.endpoint)
+    recording.second(*((key, b"1") for key in (b"/a/changed", b"/a/deleted", b"/a/same", b"/a/earlier", b"/b")))
+    recording.second((b"/a/earlier", None))
+    recording.second((b"/a/deleted", None))
+    untouched = {b"/a/same": b"1", b"/a/later": b"2"}
+    client.txn({b"/a/changed": b"new", **untouched}, [])
+    argv = ["recover", str(tmp_path / "archive"), "--revision=3", "--prefix=/a/", f"--to={server.endpoint}", "--json"]
+    assert recover(build_parser().parse_args([*argv, *flags])) == 0
+    assert [each["action"] for each in json.loads(capsys.readouterr().out)["items"]] == actions
+    assert stored(client) == expected | untouched
+
+
+def test_recovery_does_not_overwrite_a_value_that_another_client_writes_concurrently(server, target, monkeypatch):
+    client, read = Client(server.endpoint), target.range
+    monkeypatch.setattr(target, "range", lambda request: (read(request), client.put(b"key", b"concurrent"))[0])
+    (outcome,) = KeyRecovery(target, {}, overwrite=True).run([KeyValue(key=b"key", value=b"old")])
+    assert (outcome.action, stored(client)) == ("fail", {b"key": b"concurrent"})
+
+
+@pytest.mark.parametrize(("leased_keys", "ttls"), [("skip", []), ("permanent", [0, 0]), ("new-lease", [900, 900])])
+def test_recovered_key_keeps_an_existing_lease_and_the_leased_keys_option_decides_what_replaces_an_expired_lease(
+    server, target, leased_keys, ttls
+):
+    client = Client(server.endpoint)
+    existing = client.grant(600)
+    keys = [KeyValue(key=b"a", lease=existing), KeyValue(key=b"b", lease=5), KeyValue(key=b"c", lease=5)]
+    assert all("lease" in each.detail for each in KeyRecovery(target, {5: 900}, leased_keys=leased_keys).run(keys))
+    first, *others = client.get_all().kvs
+    assert first.lease == existing
+    assert [client.time_to_live(kv.lease).grantedTTL for kv in others] == ttls
+    assert len({kv.lease for kv in others}) <= 1
+
+
+def test_value_that_is_too_large_fails_without_stopping_the_recovery(target):
+    keys = [KeyValue(key=b"a", value=bytes(1_700_000)), KeyValue(key=b"b")]
+    assert [each.action for each in KeyRecovery(target, {}).run(keys)] == ["fail", "create"]
+
+
+@pytest.mark.parametrize(
+    ("flags", "expected"),
+    [
+        ("", "pass --prefix and --to"),
+        ("--prefix=/a", "pass --prefix and --to"),
+        ("--prefix=/a --namespace=shop", "use only one of them"),
+        ("--namespace=shop", "requires --kubeconfig"),
+        ("--kubeconfig=file", "requires --namespace or --kind"),
+        ("--kubeconfig=file --namespace=shop --name=web", "--name requires --kind"),
+    ],
+)
+def test_incomplete_or_conflicting_recover_options_produce_an_explanatory_usage_error(flags, expected):
+    assert expected in usage_problem(build_parser().parse_args(["recover", "archive", "--at=latest", *flags.split()]))

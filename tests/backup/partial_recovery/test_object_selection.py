@@ -1,0 +1,117 @@
+"""The objects that a recovery selects, their order, and the manifests that it sends."""
+
+import pytest
+from pyetcd.backup.errors import BackupError
+from pyetcd.backup.partial_recovery.kubernetes_manifests import (
+    in_creation_order,
+    skip_reason,
+    to_manifest,
+    with_generation,
+)
+from pyetcd.backup.partial_recovery.object_selection import ObjectQuery, ObjectSelector
+
+from tests.backup.partial_recovery.stored_objects import as_json, as_protobuf
+
+DEFINITION = {
+    "group": "example.com",
+    "version": "v1",
+    "names": {"kind": "Widget"},
+    "versions": [{"name": "v1"}],
+    "validation": {"openAPIV3Schema": {}},
+    "additionalPrinterColumns": [{"JSONPath": ".spec"}],
+}
+STORED = {
+    "namespaces/kube-system": as_json("v1", "Namespace", "kube-system"),
+    "namespaces/shop": as_json("v1", "Namespace", "shop"),
+    "deployments/shop/web": as_json("apps/v1", "Deployment", "web", "shop", status={"replicas": 1}),
+    "deployments/other/web": as_json("apps/v1", "Deployment", "web", "other"),
+    "replicasets/shop/web-1": as_json("apps/v1", "ReplicaSet", "web-1", "shop", "web"),
+    "pods/shop/web-1-a": as_json("v1", "Pod", "web-1-a", "shop", "web-1", spec={}),
+    "events/shop/started": as_json("v1", "Event", "started", "shop"),
+    "resourcequotas/shop/limit": as_json("v1", "ResourceQuota", "limit", "shop"),
+    "persistentvolumeclaims/shop/data": as_json(
+        "v1", "PersistentVolumeClaim", "data", "shop", spec={"volumeName": "disk"}
+    ),
+    "persistentvolumes/disk": as_json("v1", "PersistentVolume", "disk", spec={}),
+    "persistentvolumes/unused": as_json("v1", "PersistentVolume", "unused", spec={}),
+    "example.com/widgets/shop/w": as_json("example.com/v1", "Widget", "w", "shop", status={"size": 1}),
+    "apiextensions.k8s.io/customresourcedefinitions/widgets.example.com": as_json(
+        "apiextensions.k8s.io/v1beta1", "CustomResourceDefinition", "widgets.example.com", spec=DEFINITION
+    ),
+}
+
+
+def selector_for(query, more=(), prefixes=("/registry",), etcd_prefix=""):
+    stored = {
+        f"{prefix}/{path}".encode(): value for prefix in prefixes for path, value in (STORED | dict(more)).items()
+    }
+    return ObjectSelector({key: value for key, value in stored.items() if query.may_need(key)}, etcd_prefix, [])
+
+
+def select(query, **options):
+    return {each.id.name: each for each in in_creation_order(selector_for(query, **options).select(query))}
+
+
+def test_namespace_recovery_orders_prerequisites_first_and_dependents_before_their_owners():
+    assert list(select(ObjectQuery("shop"))) == [
+        *("widgets.example.com", "shop", "disk", "data"),
+        *("web-1-a", "web-1", "web", "w", "limit"),
+    ]
+
+
+@pytest.mark.parametrize("kind", ["Deployment", "deployment", "deployments", "deployments.apps"])
+def test_selecting_an_object_by_kind_and_name_includes_its_dependents_and_its_namespace(kind):
+    assert list(select(ObjectQuery("shop", kind, "web"))) == ["shop", "web-1-a", "web-1", "web"]
+
+
+def test_selecting_an_object_by_name_fails_if_several_namespaces_have_an_object_with_that_name():
+    with pytest.raises(BackupError, match=r"several objects match.*Pass --namespace"):
+        select(ObjectQuery("", "Deployment", "web"))
+
+
+def test_etcd_prefix_is_detected_unless_several_clusters_share_the_archive():
+    assert "web" in select(ObjectQuery("shop"), prefixes=["/clusters/prod"])
+    with pytest.raises(BackupError, match=r"\(/a, /a2\). Pass --etcd-prefix"):
+        select(ObjectQuery("shop"), prefixes=["/a", "/a2"])
+    assert "web" in select(ObjectQuery("shop"), prefixes=["/a", "/a2"], etcd_prefix="a/")
+
+
+@pytest.mark.parametrize(
+    ("value", "reason"),
+    [
+        (b"k8s:enc:aescbc:v1:key:data", "--encryption-provider-config"),
+        (b"k8s:enc:kms:v2:data", "kms provider"),
+        (b"\xd9\xd9\xf7", "not a Kubernetes object"),
+        (as_protobuf("example.com/v1", "Route", (1, b""), (2, "spec")), "does not know the fields of Route"),
+    ],
+)
+def test_object_that_cannot_be_decoded_is_reported_with_the_reason(value, reason):
+    selector = selector_for(ObjectQuery("shop"), {"secrets/shop/password": value})
+    selector.select(ObjectQuery("shop"))
+    assert reason in selector.unreadable["/registry/secrets/shop/password"]
+
+
+def test_stored_custom_resource_definition_is_converted_to_the_served_api_version():
+    manifest = to_manifest(select(ObjectQuery("shop"))["widgets.example.com"])
+    assert manifest["apiVersion"] == "apiextensions.k8s.io/v1"
+    assert manifest["spec"]["versions"] == [
+        {"name": "v1", "schema": {"openAPIV3Schema": {}}, "additionalPrinterColumns": [{"jsonPath": ".spec"}]}
+    ]
+
+
+def test_manifest_omits_server_assigned_fields_and_keeps_the_status_only_for_custom_resources():
+    objects = select(ObjectQuery("shop"))
+    assert to_manifest(objects["web-1"])["metadata"] == {"name": "web-1", "namespace": "shop"}
+    assert "status" not in to_manifest(objects["web"])
+    assert to_manifest(objects["w"])["status"] == {"size": 1}
+
+
+def test_recovery_skips_workload_owned_pods_and_finished_jobs():
+    status = {"conditions": [{"type": "Complete", "status": "True"}]}
+    objects = select(ObjectQuery("shop"), more={"jobs/shop/j": as_json("batch/v1", "Job", "j", "shop", status=status)})
+    assert [name for name, each in objects.items() if skip_reason(each, {})] == ["web-1-a", "j"]
+
+
+def test_observed_generation_is_up_to_date_after_recovery_only_if_it_was_up_to_date_in_the_archive():
+    status = {"observedGeneration": 7, "conditions": [{"observedGeneration": 6}]}
+    assert with_generation(status, 7, 1) == {"observedGeneration": 1, "conditions": [{"observedGeneration": 0}]}

@@ -1,0 +1,26 @@
+"""A command may begin with a path that has spaces, quoted or not."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+
+import pytest
+
+from pyetcd.launch.split_command import words_of
+
+
+@pytest.mark.parametrize("folder", ["plain", "my  programs", "o'brien"])
+@pytest.mark.parametrize("written", [str, shlex.quote])
+def test_binary_path_with_spaces_or_quotes_is_not_split(tmp_path: Path, folder: str, written) -> None:
+    program = tmp_path / folder / "etcd"
+    program.parent.mkdir()
+    program.touch()
+    assert words_of(written(str(program))) == [str(program)]
+    assert words_of(f"{written(str(program))} --name 'a b'") == [str(program), "--name", "a b"]
+
+
+def test_other_commands_are_split_as_by_a_shell() -> None:
+    assert words_of("/bin/sh /bin/sh 'a b'") == ["/bin/sh", "/bin/sh", "a b"]
+    assert words_of("/no such/etcd") == ["/no", "such/etcd"]
+    assert words_of("") == []

@@ -1,0 +1,38 @@
+"""The connection options fall back to etcdctl's environment variables."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from pyetcd.remote_cluster.connection_flags import access_flags, access_from_args, with_credentials
+from pyetcd.remote_cluster.connection_settings import Access
+
+ENVIRONMENT = {"ETCDCTL_CACERT": "ca.crt", "ETCDCTL_CERT": "own.crt", "ETCDCTL_KEY": "own.key"}
+
+
+def access(*arguments: str, prefix: str = "") -> Access:
+    parser = argparse.ArgumentParser()
+    access_flags(parser, prefix, "the cluster")
+    return access_from_args(parser.parse_args(arguments), prefix, ENVIRONMENT)
+
+
+def test_tls_file_paths_are_read_from_environment_variables_unless_a_command_line_option_overrides_them() -> None:
+    assert access() == Access(ca="ca.crt", certificate="own.crt", key="own.key")
+    assert access("--cacert=other.crt").ca == "other.crt"
+
+
+def test_connection_settings_from_the_environment_do_not_apply_to_the_export_target() -> None:
+    assert access("--to-tls-server-name=etcd", prefix="to-") == Access(server_name="etcd", option_prefix="to-")
+
+
+def test_restarted_process_rereads_the_password_file_and_falls_back_to_the_saved_password_if_the_file_is_gone(
+    tmp_path: Path,
+) -> None:
+    file = tmp_path / "password"
+    file.write_text("secret\n")
+    words = ["--user=root", f"--password-file={file}"]
+    found = access(*words)
+    assert with_credentials(words, found) == words
+    file.unlink()
+    assert access(*with_credentials(words, found)).current_password() == "secret"

@@ -1,0 +1,169 @@
+"""Run a three-node cluster in one terminal, like etcd's Procfile (``make cluster``). Ctrl-C stops all members.
+
+The members log only warnings and errors, unless the arguments include ``--log-level``.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from importlib.util import find_spec
+from typing import NamedTuple
+from urllib.request import Request, urlopen
+
+from pyetcd.launch.proxies import exceptions
+from tools import build_mypyc
+
+QUIET = ("--log-level=warn", "--log-format=console")
+POLL_SECONDS, TIMEOUT_SECONDS = 0.2, 2.0
+LAST_SECONDS = 1.0  # the wait for the last member to exit after the others have
+NO_ENGINE = (
+    "cannot start a cluster because the Raft extension is not built: "
+    "install Rust 1.85 or later from https://rustup.rs, and run 'make cluster' again"
+)
+
+
+class Member(NamedTuple):
+    name: str
+    client_url: str
+    peer_url: str
+
+
+MEMBERS = (
+    Member("infra1", "http://127.0.0.1:2379", "http://127.0.0.1:12380"),
+    Member("infra2", "http://127.0.0.1:22379", "http://127.0.0.1:22380"),
+    Member("infra3", "http://127.0.0.1:32379", "http://127.0.0.1:32380"),
+)
+
+
+def command(member: Member, members: Sequence[Member], flags: Sequence[str]) -> list[str]:
+    """Return the command line for one of ``members``. ``flags`` can override any of the other flags."""
+    return [
+        build_mypyc.server(),
+        f"--name={member.name}",
+        f"--data-dir={member.name}.etcd",
+        f"--listen-client-urls={member.client_url}",
+        f"--advertise-client-urls={member.client_url}",
+        f"--listen-peer-urls={member.peer_url}",
+        f"--initial-advertise-peer-urls={member.peer_url}",
+        "--initial-cluster-token=etcd-cluster-1",
+        f"--initial-cluster={','.join(f'{each.name}={each.peer_url}' for each in members)}",
+        *QUIET,
+        *flags,
+    ]
+
+
+class Terminal:
+    """Runs several members and prints their output to the current terminal."""
+
+    def __init__(self, members: Sequence[Member], flags: Sequence[str]) -> None:
+        self._members = members
+        self._flags = flags
+        self._running: dict[str, subprocess.Popen[str]] = {}
+        self._is_stopping = False
+
+    def run(self) -> int:
+        """Run the members until all have exited. Return 0 if they were stopped by a signal to this process."""
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            signal.signal(number, self._stop)
+        threading.Thread(target=self._print_summary, daemon=True).start()
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(self._follow, self._members))
+        return 0 if self._is_stopping else 1
+
+    def _stop(self, *_: object) -> None:
+        self._is_stopping = True
+        for process in list(self._running.values()):
+            process.terminate()
+
+    def _follow(self, member: Member) -> None:
+        """Run one member and print its output until it exits."""
+        argv = command(member, self._members, self._flags)
+        with subprocess.Popen(
+            argv,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            errors="replace",
+            process_group=0,  # otherwise the member would be signaled twice on Ctrl-C
+        ) as process:
+            self._running[member.name] = process
+            if self._is_stopping:
+                process.terminate()
+            assert process.stdout is not None
+            try:
+                for line in process.stdout:
+                    print_line(f"{member.name} | {line.rstrip()}")
+            except OSError:  # the terminal was closed
+                self._stop()
+        del self._running[member.name]
+        if self._is_stopping:
+            self._kill_lingering_member()
+        else:
+            print_line(
+                f"{member.name} | exited with status {process.returncode}. "
+                f"To restart this member, run:\n{shlex.join(argv)}"
+            )
+
+    def _kill_lingering_member(self) -> None:
+        """Kill the last member if it lingers, as a leader without a successor does.
+
+        All acknowledged writes are on disk.
+        """
+        if len(self._running) == 1:
+            (last,) = self._running.values()
+            timer = threading.Timer(LAST_SECONDS, last.kill)
+            timer.daemon = True
+            timer.start()
+
+    def _print_summary(self) -> None:
+        """Once there is a leader, print the role and address of each running member, and a command to try."""
+        roles: dict[Member, str] = {}
+        while not roles or not all(roles.values()):
+            time.sleep(POLL_SECONDS)
+            roles = {member: role(member) for member in self._members if member.name in self._running}
+        for member, each in roles.items():
+            print_line(
+                f"{member.name} is ready at {member.client_url} ({each}), with data directory {member.name}.etcd"
+            )
+        print_line(
+            f"try: etcdctl --endpoints={','.join(member.client_url for member in roles)} endpoint status -w table"
+        )
+
+
+def print_line(text: str) -> None:
+    """Print a line with a single write, because several threads print."""
+    print(f"{text}\n", end="", flush=True)
+
+
+def role(member: Member) -> str:
+    """Return ``leader`` or ``follower``, or an empty string if the member is not serving or has no leader."""
+    try:
+        with urlopen(Request(f"{member.client_url}/v3/maintenance/status", b"{}"), timeout=TIMEOUT_SECONDS) as response:
+            status = json.load(response)
+    except (OSError, ValueError):
+        return ""
+    if "leader" not in status:
+        return ""
+    return "leader" if status["leader"] == status["header"]["member_id"] else "follower"
+
+
+def main(members: Sequence[Member] = MEMBERS) -> int:
+    if find_spec("pyetcd.consensus.raft.raftcore") is None:
+        print(NO_ENGINE, file=sys.stderr)
+        return 1
+    os.environ.update(exceptions(os.environ))
+    return Terminal(members, sys.argv[1:]).run()
+
+
+if __name__ == "__main__":
+    sys.exit(main())
