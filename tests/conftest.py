@@ -14,10 +14,9 @@ import pytest
 from pyetcd.launch.proxies import exceptions
 from tests import fast_start
 from tests.examples import load_profiles
-from tests.offline import Offline
 from tests.servers import GO_GC_ENVIRONMENT
 
-pytest_plugins = ["tests.plugins.cleanup", "tests.plugins.hangs", "tests.plugins.leaks"]
+pytest_plugins = ["tests.plugins.cleanup", "tests.plugins.hangs", "tests.plugins.leaks", "tests.plugins.offline"]
 
 load_profiles()
 os.environ.update(exceptions(os.environ))  # Test servers run on localhost, so they must bypass any proxy.
@@ -39,12 +38,6 @@ START_WITHIN = {"conformance": 0.3, "migrate": 0.5, **dict.fromkeys(IO_BOUND_DIR
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite", action="store_true", help="Record new expected output for data-driven scripts.")
-    parser.addoption("--offline", action="store_true", help="Skip tests that start a process or use a socket.")
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    if config.getoption("--offline"):
-        config.pluginmanager.register(Offline())
 
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)

@@ -90,6 +90,9 @@ def pytest_fixture_setup(fixturedef):
 
 @pytest.fixture(scope="module", autouse=True)
 def _check_for_leaks(request):
+    if request.config.getoption("--offline", False):  # This option interrupts tests before they can clean up.
+        yield
+        return
     before = _resources()
     yield
     deadline = time.monotonic() + request.config.getini("leak_timeout")

@@ -30,15 +30,18 @@ MODULES = {
 }
 
 
+def run_pytest(directory, *arguments):
+    start = f"import sys, pytest; sys.path.append({str(ROOT)!r}); sys.exit(pytest.main())"
+    options = ["--disable-plugin-autoload", "-p", "tests.plugins.leaks", "-o", "leak_timeout=0"]
+    return subprocess.run([sys.executable, "-c", start, *options, *arguments], cwd=directory, capture_output=True)
+
+
 @pytest.fixture(scope="module")
 def suite(tmp_path_factory):
     directory = tmp_path_factory.mktemp("suite")
     for name, code in MODULES.items():
         (directory / f"test_{name}.py").write_text(f"{PREAMBLE}\n{code}\n")
-    plugins = ["-p", "timeout", "-p", "tests.plugins.hangs", "-p", "tests.plugins.leaks", "--disable-plugin-autoload"]
-    options = ["--timeout=200", "-o", "leak_timeout=0", "--junitxml=report.xml"]
-    start = f"import sys, pytest; sys.path.append({str(ROOT)!r}); sys.exit(pytest.main())"
-    done = subprocess.run([sys.executable, "-c", start, *plugins, *options], cwd=directory, capture_output=True)
+    done = run_pytest(directory, "-p", "timeout", "-p", "tests.plugins.hangs", "--timeout=200", "--junitxml=report.xml")
     assert done.returncode == pytest.ExitCode.TESTS_FAILED, done.stdout + done.stderr
     return directory
 
@@ -73,3 +76,10 @@ def test_no_child_process_outlives_the_suite(suite):
     pids = [int(line) for line in (suite / "pids").read_text().split()]
     assert len(pids) == 4
     assert not [pid for pid in pids if psutil.pid_exists(pid)]
+
+
+def test_no_leak_is_reported_if_offline_mode_skips_a_test_before_its_cleanup(tmp_path):
+    code = "def test():\n    descriptor = os.open(os.devnull, os.O_RDONLY)\n    child()\n    os.close(descriptor)"
+    (tmp_path / "test_interrupted.py").write_text(f"{PREAMBLE}\n{code}\n")
+    done = run_pytest(tmp_path, "-p", "tests.plugins.offline", "--offline")
+    assert done.returncode == pytest.ExitCode.OK and b"1 skipped" in done.stdout, done.stdout + done.stderr

@@ -13,6 +13,15 @@ import pytest
 _BLOCKED_EVENTS = {"subprocess.Popen", "os.fork", "os.posix_spawn", "socket.bind", "socket.connect"}
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--offline", action="store_true", help="Skip tests that start a process or use a socket.")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if config.getoption("--offline"):
+        config.pluginmanager.register(Offline())
+
+
 class Offline:
     """A pytest plugin that is active from the first test until the process exits. Audit hooks cannot be removed."""
 
