@@ -434,7 +434,7 @@ def _add_connection_options(parser: argparse.ArgumentParser) -> None:
 
 
 def _command(name: str) -> Callable[[argparse.Namespace], int]:
-    """Import and return the function of a subcommand. The late import keeps grpcio out of ``--help``."""
+    """Import and return the function of a subcommand. The import is late so that ``--help`` does not load grpcio."""
     from . import run_and_record
 
     handler: Callable[[argparse.Namespace], int] = getattr(run_and_record, name)

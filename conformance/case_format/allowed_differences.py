@@ -36,8 +36,9 @@ class AllowedDifference:
     def permits(self, old: int, new: int, live: bool) -> bool:
         """Return whether the actual number ``new`` is close enough to the expected number ``old``.
 
-        If this entry of declared.toml says ``up to N less``, then ``new`` may be up to N below ``old``. If ``live`` is
-        true, both numbers come from running servers, and ``new`` may also be up to N above ``old``.
+        This object is one entry of declared.toml, the list of permitted differences. If the entry's rule has the form
+        ``up to N less``, then ``new`` may be up to N below ``old``. If ``live`` is true, both numbers come from running
+        servers, and ``new`` may also be up to N above ``old``.
         """
         slack = int(self.how.split()[2]) if self.how.startswith("up to ") else 0
         return (-slack if live else 0) <= old - new <= slack
@@ -48,8 +49,8 @@ class ComparisonContext:
     """The properties of a test run that determine which differences a comparison permits.
 
     Attributes:
-        rebased: Whether the server's counters, such as the revision, are offset from the recordings.
-        captured: Whether the case has captured variables.
+        rebased: Whether the server's counters, such as the revision, differ from those in etcd's recorded responses.
+        captured: Whether the case has saved a value from a response, such as a lease ID, in a variable.
         live: Whether two running servers are compared, as opposed to one server and a recording.
         several: Whether the cluster has several members.
         tls: Whether TLS is used.
@@ -71,9 +72,9 @@ def entries() -> tuple[AllowedDifference, ...]:
 def apply_allowed_differences(
     recorded: Message, actual: Message, context: ComparisonContext
 ) -> list[AllowedDifference]:
-    """Hide the permitted differences by copying those fields from ``recorded`` to ``actual``.
+    """Copy each field that is allowed to differ from ``recorded`` to ``actual``, so that the field compares equal.
 
-    Returns the entries of declared.toml that were used.
+    The file declared.toml lists the fields that are allowed to differ. Return the entries of that file that were used.
     """
     known = {entry.path: entry for entry in entries() if entry.applies(context)}
     used: list[AllowedDifference] = []

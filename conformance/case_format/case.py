@@ -55,7 +55,7 @@ class ResponseMessage:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """The status that ended a call. ``text`` is None if the client ended the call, so the server sent no status."""
+    """The status that ended a call. If the client ended the call, the server sent no status and ``text`` is None."""
 
     code: str
     text: str | None = None
@@ -144,8 +144,8 @@ class Case:
     def needs(self) -> set[str]:
         """What this case requires of the server under test.
 
-        ``fresh`` means a newly started server. ``managed`` means a server that this tool can restart or start with
-        flags.
+        The set can contain ``fresh``, which means a newly started server, and ``managed``, which means a server that
+        this tool can restart or start with flags.
         """
         found = set(self.headers.get("needs", "").split())
         if self.flags or self.members > 1 or any(step.verb is StepKind.RESTART for step in self.steps):

@@ -18,7 +18,7 @@ from .id_mapping import NumberMapping
 class Difference:
     """One difference between the expected and the actual response.
 
-    ``where`` is a field path, ``status``, ``messages`` or ``bytes``.
+    ``where`` is either the path of the field that differs, or one of the words ``status``, ``messages`` and ``bytes``.
     """
 
     where: str
@@ -49,8 +49,9 @@ def compare(
     """Compare the expected and the actual outcome of a test step.
 
     Each outcome consists of response messages and a status. ``kind`` is the message class, or None for HTTP bodies. If
-    ``any_order`` is true, the actual messages are sorted by watch ID first. Set ``live`` if both outcomes come from
-    running servers, and set ``tls`` if a server was reached over TLS.
+    ``any_order`` is true, the actual messages are sorted by watch ID before they are compared. Set ``live`` if both
+    outcomes come from running servers, and set ``tls`` if a server was reached over TLS. Both options permit additional
+    differences.
     """
     several = bool(numbers.members) or numbers.one_of_several
     where = ComparisonContext(numbers.shifted, bool(numbers.variables), live, several, tls)

@@ -1,8 +1,9 @@
 """Translate between the IDs and counters of the server under test and those in etcd's recorded responses.
 
 The responses were recorded from a new etcd member. Another server has its own IDs, and a store that has been used
-starts at a higher revision, Raft term and log index. ``COUNTER_FIELDS`` lists the fields that hold these counters. Each
-counter's offset is added in requests and subtracted in responses, so that the bytes can be compared exactly.
+starts at a higher revision, Raft term and log index. ``COUNTER_FIELDS`` lists the fields that hold these counters. A
+counter's offset is how far the server's value is ahead of the recorded value. The offset is added in requests and
+subtracted in responses, so that the bytes can be compared exactly.
 """
 
 from __future__ import annotations
@@ -90,7 +91,8 @@ class Variable:
 class NumberMapping:
     """Maps the IDs and counters in etcd's recorded responses to those of the server under test.
 
-    All offsets are zero for a new member that the test suite has started.
+    The attribute for each counter, such as ``revision``, is an offset: the server's value minus the recorded value. All
+    offsets are zero for a new member that the test suite has started.
     """
 
     cluster_id: int = CLUSTER_ID
@@ -106,7 +108,7 @@ class NumberMapping:
 
     @property
     def shifted(self) -> bool:
-        """Whether any counter, such as the revision, is offset from the recordings.
+        """Whether any counter, such as the revision, differs from its value in etcd's recorded responses.
 
         In that case, hashes that include revisions cannot match the recorded hashes.
         """
@@ -147,7 +149,7 @@ class NumberMapping:
         return message
 
     def answer(self, body: bytes, kind: type[Message]) -> bytes:
-        """Return a serialized response with the server's IDs and counters replaced by the recorded values.
+        """Return a serialized response with the server's IDs and counters replaced by those in etcd's recordings.
 
         If ``body`` is not a valid message of the class ``kind``, return ``body`` unchanged.
         """
@@ -164,7 +166,10 @@ class NumberMapping:
         return message.SerializeToString()
 
     def text(self, text: str) -> str:
-        """Translate the IDs, the captured values and the cluster member names in a JSON body or a status message."""
+        """Replace the server's values in a JSON body or a status message with those in etcd's recorded responses.
+
+        The replaced values are IDs, cluster member names, and the values of the case's variables, such as lease IDs.
+        """
         for actual, recorded in self._texts():
             text = text.replace(actual, recorded)
         return self._translate_cluster_json(text) if self.members else text

@@ -192,7 +192,9 @@ def _stream(name: str, verb: str, rest: str) -> Step:
     elif step.verb is StepKind.EXPECT:
         match = re.fullmatch(r"(\d*)\s*(any order)?", rest)
         if match is None:
-            raise ValueError("invalid expect step. Use this form: NAME expect 2 any order")
+            raise ValueError(
+                "invalid expect step. Use the form 'STREAM expect [COUNT] [any order]', such as 'w expect 2'"
+            )
         step.count, step.any_order = int(match[1] or 1), bool(match[2])
     elif rest:
         raise ValueError(f"{verb} takes no arguments, got {rest!r}")

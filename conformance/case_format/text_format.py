@@ -1,6 +1,7 @@
 """Parse and format messages in protobuf's text format, extended with ``$name`` variables and ``"x"*1000`` repetition.
 
-``$cluster`` and ``$member`` are the IDs of the member in the recordings. Other variables are captured by a case.
+``$cluster`` and ``$member`` are the cluster ID and the member ID in etcd's recorded responses. A test case defines
+other variables with ``capture``, which saves a value from a response.
 """
 
 from __future__ import annotations
@@ -93,14 +94,14 @@ def pieces(message: Message) -> list[str]:
 
 
 def _names(text: str) -> str:
-    """Replace the recorded cluster ID and member ID in ``text`` with ``$cluster``, ``$member`` or ``$ids``."""
+    """Replace the recorded cluster ID with ``$cluster``, the member ID with ``$member``, and the pair with ``$ids``."""
     text = text.replace(IDS, "$ids")
     return text.replace(f": {CLUSTER_ID}", ": $cluster").replace(f": {MEMBER_ID}", ": $member")
 
 
 def _set(part: Message, field: FieldDescriptor, item: Any) -> None:
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
-        raise TypeError("a map field cannot be split into separate values")
+        raise TypeError(f"cannot format the map field {field.name} one value at a time")
     if is_repeated(field):
         getattr(part, field.name).append(item)
     elif field.message_type is not None:
@@ -111,7 +112,9 @@ def _set(part: Message, field: FieldDescriptor, item: Any) -> None:
 
 
 def format_message(message: Message) -> str:
-    """Format a message as text, wrapped between field values. The recorded member's IDs appear as variables.
+    """Format a message as text, with line breaks only between field values.
+
+    The cluster ID and the member ID of etcd's recorded responses are written as variables, such as ``$ids``.
 
     >>> from pyetcd.pb import rpc_pb2
     >>> format_message(rpc_pb2.PutRequest(key=b"a", lease=3))

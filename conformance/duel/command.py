@@ -74,7 +74,8 @@ def _target(name: str, arguments: argparse.Namespace) -> Target:
         return ManagedTarget(name, name, arguments.members)
     if arguments.members > 1:
         raise CannotTest(
-            f"--members {arguments.members} requires server commands for --reference and --endpoint, got the URL {name}"
+            f"cannot use the URL {name} with --members {arguments.members}, because the test must start the members "
+            "itself. For both --reference and --endpoint, pass a command that starts a server"
         )
     (target,) = remote_targets([name], arguments)
     target.check(arguments.allow_dirty)
@@ -136,7 +137,7 @@ def run_random_script(
 def _run_move(
     lockstep: SideBySideRunner, script: Blocks, at: int, grammar: ScriptGenerator | None
 ) -> Divergence | None:
-    """Run the group of related steps at index ``at`` of the script on both servers.
+    """Run the steps in ``script[at]`` on both the reference server and the server under test.
 
     Return the difference between the responses, or None if there is no difference. Raises UnexpectedElection.
     """
@@ -154,7 +155,10 @@ def _run_move(
 def minimize_script(
     script: Blocks, servers: ServerPair, attempts: int, divergence: Divergence
 ) -> tuple[Blocks, Divergence]:
-    """Minimize a script that shows a difference, and return it with the last difference that was observed."""
+    """Remove steps from a script for as long as the two servers still respond differently.
+
+    Return the shortened script, and the difference from the most recent run that showed a difference.
+    """
     last = divergence
 
     def differs(blocks: Blocks) -> int | None:
@@ -181,7 +185,10 @@ def replay(blocks: Blocks, servers: ServerPair) -> Divergence | None:
 
 
 def format_script(seed: int, blocks: Blocks, divergence: Divergence) -> str:
-    """Format a script as a test case, with both servers' responses to the last step as comments."""
+    """Format the generated steps ``blocks`` as a test case.
+
+    Comments show how the reference server and the server under test responded to the last step.
+    """
     lines = [f"# Found by differential testing with seed {seed}", "rule: duel", ""]
     lines += [line for block in blocks for line in block]
     lines += ["", f"# {divergence.where()}", "# reference:"]

@@ -43,7 +43,8 @@ class SideBySideRunner:
     def step(self, step: Step, at: int) -> tuple[Outcome | None, Divergence | None]:
         """Run one step on both servers, and return the reference server's outcome and the difference, if any.
 
-        In the returned outcome, IDs and counters are replaced with the values that the recorded test cases use.
+        In the returned outcome, the cluster ID, the member IDs and counters such as the revision are replaced with the
+        values in etcd's recorded responses.
         """
         left_step, right_step = _copy(step), _copy(step)
         # Both servers run the step concurrently, and the next step waits for both.
@@ -81,8 +82,10 @@ class SideBySideRunner:
     def _mapping_to_reference(self) -> NumberMapping:
         """Return the mapping that is applied to the responses of the server under test before they are compared.
 
-        The mapping replaces IDs and counters with the values that the recorded test cases use. It replaces each
-        captured variable, such as a lease ID, with the value that the reference server returned.
+        The mapping gives those responses the same values as the reference server's normalized responses. The cluster
+        ID, the member IDs and counters such as the revision become the values in etcd's recorded responses. A value
+        that the script has saved in a variable, such as a lease ID, becomes the value that the reference server
+        returned.
         """
         numbers = self._endpoint.numbers
         for name, variable in numbers.variables.items():

@@ -19,10 +19,10 @@ def member_for_stream(stream: str) -> int:
 
 
 class RequestGenerator:
-    """Generates the script lines of random requests.
+    """Generates random requests as lines of a test script.
 
     The attribute ``v`` generates random field values, and the attribute ``world`` is a model of the servers' current
-    state. ``streams`` says whether the script uses watch streams.
+    state. The attribute ``streams`` is true if the script uses watch streams.
     """
 
     def __init__(self, random: Random, members: int, streams: bool) -> None:
@@ -45,7 +45,10 @@ class RequestGenerator:
         return [f"{name} settle" for name in sorted(self.world.watchers)]
 
     def client(self) -> str:
-        """Return a script line prefix, such as ``@b2``, that selects a random client and a random running member."""
+        """Return the prefix of a script line that selects a random client and a random running member.
+
+        For example, ``@b2`` sends the request from client b to member 2.
+        """
         who = self.random.choice(["", "", "@b "])
         return who if self.world.members == 1 else f"@{who[1:2] or 'a'}{self.random.choice(self.world.running())} "
 

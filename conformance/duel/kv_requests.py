@@ -63,7 +63,8 @@ def lease(g: RequestGenerator) -> Lines:
 def _chosen_lease(g: RequestGenerator) -> Lines:
     """Generate steps that grant a lease with a server-chosen ID and revoke it immediately.
 
-    No key is attached to the lease, because the two servers choose different IDs and their hashes would then differ.
+    No key is attached to the lease. The two servers choose different IDs, so an attached key would make the hashes of
+    their stores differ.
     """
     g.world.chosen += 1
     name = f"L{g.world.chosen}"
@@ -79,7 +80,8 @@ def _chosen_lease(g: RequestGenerator) -> Lines:
 def watch(g: RequestGenerator) -> Lines:
     """Generate steps that create or cancel a watcher.
 
-    The steps read all pending watch responses before and after the request, so that both servers stay in sync.
+    The steps read all pending watch responses before and after the create or cancel request, so that both servers stay
+    in sync.
     """
     name = g.random.choice(sorted(g.world.watchers))
     ids = g.world.watchers[name]
@@ -116,7 +118,10 @@ def _unsynced(g: RequestGenerator, name: str) -> Lines:
 
 
 def lock(g: RequestGenerator) -> Lines:
-    """Generate a Lock or Unlock request. Each lease uses its own lock name, so no request has to wait."""
+    """Generate a Lock or Unlock request.
+
+    The lock name is derived from the lease ID, so two leases never compete for a lock and no request has to wait.
+    """
     number = g.random.choice(LEASES)
     if g.v.chance(0.6):
         return [g.call("Lock.Lock", f'name: "lock{number}" lease: {number}')]

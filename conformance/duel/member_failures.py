@@ -12,9 +12,9 @@ from ..case_format.case import Step, StepKind
 MIN_MEMBERS_FOR_KILL = 3
 """The smallest cluster that keeps its quorum when one member is down."""
 NEEDS_ALL_MEMBERS = {
-    "Auth.Authenticate": "a restarted member may have lost tokens, depending on when it last saved its database",
-    "Cluster.MemberAdd": "the new member never starts, and a quorum may require all other members",
-    "Cluster.MemberRemove": "a quorum requires both of the two remaining members",
+    "Auth.Authenticate": "a restarted member may have lost auth tokens, depending on when it last saved its database",
+    "Cluster.MemberAdd": "the added member is never started, so killing another member could cost the quorum",
+    "Cluster.MemberRemove": "the removal can leave two members, and a quorum then requires both",
 }
 """The requests that rule out killing a member during their case, with the reasons."""
 
@@ -42,9 +42,10 @@ def distribute_steps(steps: list[Step], members: int, random: Random) -> list[St
 
 
 def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
-    """Find the stretches of a test case during which ``member`` has no open stream.
+    """Find the runs of consecutive steps during which no streaming RPC, such as a watch, is open on ``member``.
 
-    Yield a list of step indexes for each stretch of at least two steps. The first step of the case is never included.
+    The caller kills and restarts the member within one run. Yield a list of step indexes for each run of at least two
+    steps. The first step of the case is never included, so the member is never killed before that step.
     """
     streams: set[str] = set()
     busy: list[bool] = []

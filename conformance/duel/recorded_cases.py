@@ -1,4 +1,4 @@
-"""Run recorded cases as differential tests of two clusters, with each request sent to a random member."""
+"""Run the conformance test cases on two clusters and compare the responses. Each request goes to a random member."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ SAME, DIFFERENT, SKIPPED, ENDED = "no difference", "different", "skipped", "clus
 """The possible results of a case. ENDED means that a member did not start or that there was no leader."""
 
 SKIPPED_CASES = {
-    "kv/request_size_exact": "the request size depends on IDs, which differ between the two clusters",
-    "traps/25_error_texts": "the case removes the leader, and the next leader is random",
-    "txn/very_deep": "the responses are nested too deeply to translate their IDs",
+    "kv/request_size_exact": "the request size depends on server-chosen IDs, which differ between the two clusters",
+    "traps/25_error_texts": "the case removes the leader from the cluster, and the next leader is random",
+    "txn/very_deep": "the responses are nested too deeply to normalize their cluster and member IDs",
     "cluster/member_urls": "etcd members crash when a member is updated with a missing or invalid URL",
 }
 DEPENDS_ON_MEMBER_IDS = ("Maintenance.Hash", "POST /v3/maintenance/hash")
@@ -50,7 +50,10 @@ def run_recorded_cases(names: list[str], seed: int, servers: ServerPair, console
     if DIFFERENT in outcomes.values():
         return True
     if ended := [name for name, outcome in outcomes.items() if outcome == ENDED]:
-        raise CannotTest(f"a cluster did not start or had no leader in these cases: {', '.join(ended)}")
+        raise CannotTest(
+            f"one of the two clusters did not start or had no leader in these cases: {', '.join(ended)}. "
+            "See the error that was printed for each case"
+        )
     if SAME not in outcomes.values():
         raise CannotTest("none of the selected cases could run. The lines above give the reasons")
     return False
@@ -100,7 +103,7 @@ def _outcome(case: Case, seed: int, servers: ServerPair, console: Console) -> st
 
 
 def compare_case(case: Case, servers: ServerPair, seed: int) -> Divergence | None:
-    """Run a case, and return the first difference. Raises UnexpectedElection."""
+    """Run a case on both clusters, and return the first difference in their responses. Raises UnexpectedElection."""
     random = Random(f"{seed} {case.name}")
     with servers.open_session(case) as lockstep:
         for at, step in enumerate(distribute_steps(case.steps, servers.members, random)):

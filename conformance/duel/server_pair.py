@@ -33,9 +33,9 @@ class UnexpectedElection(Exception):
 class ServerPair:
     """The two servers of a differential test: the reference server and the server under test.
 
-    Before each run, each server is either newly started or emptied. If a server was already running before the test,
-    steps that are unsafe for that server are skipped. ``left_out`` maps each reason for skipping to the number of times
-    that a group of steps was skipped for that reason.
+    Before each run, each server is either newly started or emptied. A server that was already running before the test
+    may have other users, so steps that could harm that server are skipped. ``left_out`` counts the skips for each
+    reason. Steps that were generated together count as one skip.
     """
 
     reference: Target
@@ -47,20 +47,24 @@ class ServerPair:
     def external_surveys(self) -> list[Survey]:
         """The inspection results (Survey) of the servers in this pair that the test did not start itself.
 
-        The test inspects each such server before writing to it, to determine which requests are safe.
+        The test inspects each such server before writing to it, to determine which requests could harm the server or
+        its other clients.
         """
         sides = (self.reference, self.endpoint)
         return [each.borrowed.survey for each in sides if isinstance(each, RemoteTarget) and each.borrowed is not None]
 
     def permits(self, steps: list[Step]) -> bool:
-        """Return whether ``steps`` are safe to send to both servers. If not, count the reason in ``left_out``."""
+        """Return whether ``steps`` can be sent without harming a server that was already running before the test.
+
+        If not, increment the counter for the skip reason in ``left_out``.
+        """
         reasons = (skip_reason(survey, step) for survey in self.external_surveys for step in steps)
         reason = next(filter(None, reasons), "")
         self.left_out.update([reason] if reason else [])
         return not reason
 
     def select_steps(self, case: Case) -> StepSelection:
-        """Return the steps of a case that may be sent to both servers."""
+        """Select the steps of ``case`` that are safe to send to both servers."""
         found = StepSelection(case.steps)
         for target in (self.reference, self.endpoint):
             found = found if found.skipped else select_steps(replace(case, steps=found.steps), target)

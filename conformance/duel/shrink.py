@@ -1,4 +1,4 @@
-"""Shrink a long script that ends with a difference to a short script that still shows a difference."""
+"""Shrink a long script on which two servers respond differently to a short script on which they still do."""
 
 from __future__ import annotations
 
@@ -37,8 +37,9 @@ def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: in
 def _tail(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> tuple[Blocks, int]:
     """Try to shorten a script to its last steps, plus the earlier steps that open streams.
 
-    This shortcut is fast, and the last steps often reproduce the difference. Return the shortened script, or the
-    original script if the shortcut fails, together with the number of attempts that remain.
+    The last steps often reproduce the difference, so trying them first saves time. ``attempts`` is the maximum number
+    of trial runs. Return the shortened script, or the original script if no trial run shows a difference, together with
+    the number of unused attempts.
     """
     opening = [block for block in blocks if block[0].startswith("open ")]
     size = 16

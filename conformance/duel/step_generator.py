@@ -39,7 +39,9 @@ Permits = Callable[[list[Step]], bool]
 
 
 class ScriptGenerator(RequestGenerator):
-    """Generates a random test script from the selected request groups, a few related steps at a time.
+    """Generates a random test script, a few related steps at a time.
+
+    ``groups`` selects the kinds of requests, such as ``kv``, ``lease`` and ``watch``.
 
     Call ``learn`` to update the generator with the reference server's responses. The callback ``permits`` returns
     whether the generated steps may be sent. If ``permits`` is None, all steps may be sent.
@@ -61,7 +63,8 @@ class ScriptGenerator(RequestGenerator):
     def next(self) -> Lines:
         """Generate the next random test step, or a few related steps, and return them as script lines.
 
-        Raises CannotTest if ``permits`` rejects the generated steps ``MAX_ATTEMPTS`` times in a row.
+        Raises CannotTest if the constructor's ``permits`` callback rejects the generated steps ``MAX_ATTEMPTS`` times
+        in a row.
         """
         if self._permits is None:
             return self._draw()

@@ -72,7 +72,7 @@ class StepRunner:
         }
 
     def step(self, step: Step) -> StepResult | None:
-        """Run one step, and return its result if the step has responses to compare."""
+        """Run one step and return its result, or None for a step that has no expected response, such as ``sleep``."""
         self.session.before(step, self._callers.get(step.name, step.client))
         outcome = self._handlers[step.verb](step)
         if step.verb not in RECORDED_KINDS:
@@ -255,9 +255,10 @@ class StepRunner:
         step.captured = {name: self.numbers.variables[name].recorded for name in step.captures}
 
     def _normalize_for_recording(self, answer: ResponseMessage, kind: type[Message] | None) -> ResponseMessage:
-        """Return the response in the form in which it is recorded.
+        """Return the response in the form in which it is saved in the test case file.
 
-        In a response from a multi-node cluster, IDs and URLs are replaced with the values that recordings use.
+        In a response from a multi-node cluster, IDs and URLs are replaced with the fixed values that all test case
+        files use.
         """
         return normalize(answer, kind, replace(self.numbers, variables={})) if self.numbers.members else answer
 

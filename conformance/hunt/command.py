@@ -55,15 +55,15 @@ def _plan(given: argparse.Namespace) -> Plan:
 def _check_servers(commands: list[str], members: int) -> None:
     if members == 2 or not len(commands) <= members <= len(NAMES):
         raise CannotTest(
-            f"--members must be 1, or 3 to {len(NAMES)}, but got {members}. The value must also be at least the "
-            "number of --server options"
+            f"--members is {members}, but must be 1 or a number from 3 to {len(NAMES)}. The value must also be at "
+            "least the number of --server options"
         )
     for command in commands:
         _check_command(command)
         if has_placeholders(command) and members > 1 and not ("{host}" in command and "{cluster}" in command):
             raise CannotTest(
-                f"--server `{command}` lacks a placeholder that a multi-node cluster requires: add {{host}} and "
-                "{cluster} for the member's address and the list of all members"
+                f"--server `{command}` must contain two placeholders for a multi-node cluster: {{host}} for the "
+                "member's address, and {cluster} for the list of all members"
             )
 
 
@@ -73,7 +73,10 @@ def _check_command(command: str) -> None:
     except ValueError as error:
         raise CannotTest(f"--server `{command}`: {error}") from None
     if not argv or "://" in argv[0]:
-        raise CannotTest(f"--server must be a command, got `{command}`: this command tests only servers that it starts")
+        raise CannotTest(
+            f"--server must be a command that starts a server, got `{command}`. "
+            "The fault-injection test cannot use a server that is already running"
+        )
 
 
 def _restrict_to_supported(plan: Plan, executor: RoundExecutor, verdict: HuntResult) -> Plan:

@@ -8,8 +8,8 @@ DURABLE, CONSISTENT, LINEARIZABLE, RELIABLE, STARTS = "durable", "consistent", "
 LEASE_TTL, LEASE_REVOKED, LEASE_FOUND, LEASE_EXPIRES = "lease_ttl", "lease_revoked", "lease_found", "lease_expires"
 MUTUAL_EXCLUSION = "mutual_exclusion"
 LEASE_MEANINGS = {
-    LEASE_TTL: "a lease lasts for its TTL after the last acknowledged renewal was sent",
-    LEASE_REVOKED: "a revoked or expired lease is not renewed",
+    LEASE_TTL: "a lease lasts at least its TTL, counted from the sending of the last acknowledged renewal",
+    LEASE_REVOKED: "a revoked or expired lease cannot be renewed",
     LEASE_FOUND: "a live lease is not reported as missing",
     LEASE_EXPIRES: "a lease that is not renewed expires",
     MUTUAL_EXCLUSION: "two clients never hold the same lock at the same time",
@@ -18,17 +18,17 @@ MEANINGS = {
     DURABLE: "acknowledged writes survive a crash",
     CONSISTENT: "all members have the same revisions and data",
     LINEARIZABLE: "each request takes effect once, between its start and its response",
-    "log": "each revision follows from the previous revision",
-    STARTS: "a member keeps running, and serves requests again after a fault",
+    "log": "the version, create revision and previous value in each event match the earlier events",
+    STARTS: "a member does not exit unexpectedly and serves requests again after a fault",
     "ordered": "a watch delivers events in revision order",
     "unique": "a watch delivers no event twice",
     "atomic": "a watch delivers all events of a revision in one response",
     RELIABLE: "a watch delivers exactly the events that occurred",
     "resumable": "a resumed watch misses no event",
-    "bookmarkable": "a watch reports progress, and only after the events up to that revision",
+    "bookmarkable": "a watch sends progress responses, each only after all events up to the response's revision",
     "filtered": "a watch delivers only the requested events",
-    "prev_kv": "an event carries the key-value pair that it replaced",
-    "is_create": "an event shows whether it created its key",
+    "prev_kv": "the prev_kv of a watch event is the key-value pair from before the change",
+    "is_create": "a watch event shows correctly whether the put created the key",
     **LEASE_MEANINGS,
 }
 

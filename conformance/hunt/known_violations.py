@@ -30,7 +30,10 @@ class KnownViolations:
 
 
 def _text(file: str) -> str:
-    """Read the file as UTF-8 or UTF-16. All names are ASCII, so decoding errors in comments do not matter."""
+    """Read the file as UTF-8 or UTF-16, replacing the bytes that cannot be decoded.
+
+    The names of guarantees and faults are ASCII, so a valid file can have such bytes only in its comments.
+    """
     data = Path(file).read_bytes() if file else b""
     wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     return data.decode("utf-16" if wide else "utf-8-sig", "replace")

@@ -23,7 +23,8 @@ class Plan:
         load: When to add background load: always, never or sometimes.
         kubernetes: Whether the clients send only the requests of a Kubernetes API server.
         leases: Whether to run the lease and lock workload.
-        strict_leases: Whether to also check the lease renewals that a paused member acknowledges right after resuming.
+        strict_leases: Whether the lease guarantees also apply to the renewals that a member acknowledges right after
+            its process was paused and resumed.
     """
 
     servers: tuple[str, ...]
@@ -62,9 +63,9 @@ class Plan:
     def rounds(self) -> Iterator[Plan]:
         """Yield the settings of each test round, indefinitely.
 
-        Each fault first gets a round of its own. The next rounds each combine several faults. This cycle then repeats
-        with the faults in a new random order. If ``load`` is "sometimes", each fault runs with background load in every
-        second cycle.
+        A cycle begins with one round for each fault, followed by rounds that combine several faults. The cycle then
+        repeats with the faults in a new random order. If ``load`` is "sometimes", each fault runs with background load
+        in every second cycle.
         """
         random = Random(self.seed)
         for turn in count(self.seed):

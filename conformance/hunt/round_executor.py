@@ -52,9 +52,9 @@ class RoundExecutor:
         return test_round
 
     def _ready(self, plan: Plan) -> Cluster:
-        """Return the running cluster, or start a new cluster if there is none.
+        """Return the running cluster, or start a new cluster if there is no healthy cluster.
 
-        Raises CannotTest if the servers fail to start the first time.
+        Raises CannotTest if the servers of a new cluster fail to start.
         """
         if self._cluster is None or not self._healthy:
             self.close()
@@ -90,7 +90,7 @@ def _unmet_requirements(plan: Plan, nodes: list[Node]) -> dict[Requirement, str]
             "the server does not accept etcd's flags",
         ),
         Requirement.DEFRAGMENT: (any(map(_cannot_defragment, nodes)), "the server does not implement Defragment"),
-        Requirement.ALL_CALLS: (kubernetes, "the workload is limited to the requests of Kubernetes"),
+        Requirement.ALL_CALLS: (kubernetes, "the fault needs requests that --kubernetes excludes"),
         Requirement.LEASES: (kubernetes or any(map(_cannot_renew, nodes)), "the workload does not use leases"),
     }
     return {requirement: reason for requirement, (lacking, reason) in checks.items() if lacking}

@@ -1,4 +1,4 @@
-"""Run rounds until the time limit, and minimize and reproduce each violation."""
+"""Run test rounds until the time limit. For each violation, look for a smaller round that reproduces it."""
 
 from __future__ import annotations
 
@@ -85,7 +85,9 @@ class HuntRunner:
             self._print(f"  logs and data: {self._executor.save(self._artifacts_dir, violations[0].guarantee)}")
         for violation in violations:
             if self._repro_attempts:
-                self._print(f"  minimizing the faults and the workload that violate {violation.guarantee}")
+                self._print(
+                    f"  looking for fewer faults and a smaller workload that still violate {violation.guarantee}"
+                )
                 self._repeat(violation, minimize_plan(plan, partial(self._reproduces, violation)))
             self._print(f"  {violation.guarantee}: {violation.certainty()}\n  {violation.command}")
 
@@ -96,7 +98,7 @@ class HuntRunner:
             violation.rounds += 1
 
     def _reproduces(self, violation: Violation, plan: Plan) -> bool:
-        """Run a round on new servers, and return whether it violates the same guarantee."""
+        """Run ``plan`` once on new servers, and return whether the guarantee of ``violation`` is violated again."""
         self._executor.close()
         with closing(self._executor):
             return any(broken.guarantee == violation.guarantee for broken in self._play(plan).broken)

@@ -40,7 +40,7 @@ class Violation:
     def certainty(self) -> str:
         """Describe how reproducible the violation is, in the form ``likelihood: details``.
 
-        User scripts read the text before the colon from the JSON report, so that text must not change.
+        User scripts read the likelihood from the JSON report, so the wording of the likelihood must not change.
         """
         if not self.rounds:
             return "seen once, and not tried again"
@@ -54,10 +54,10 @@ class HuntResult:
 
     Attributes:
         planned: The faults that were selected and that the machine and the servers support.
-        left_out: The reason for each fault that is not supported.
+        left_out: Maps each unsupported fault to the reason why it cannot be injected.
         leases: Whether the lease workload ran.
         faults: How often each fault was injected.
-        known: How often each guarantee was violated in a way that ``--known-violations`` accepts.
+        known: For each guarantee, the number of violations that the ``--known-violations`` file excuses.
     """
 
     name: str

@@ -27,8 +27,8 @@ class Workload:
     """The clients and watchers that use the cluster during one round of the fault-injection test.
 
     Attributes:
-        fault_client: The key-value client through which faults send their own requests.
-        leases: The lease and lock clients.
+        fault_client: The key-value client that the fault-injection functions use for their own requests.
+        leases: The clients that use leases and locks.
         compacted: The revision of the latest compaction.
     """
 
@@ -117,7 +117,7 @@ class Workload:
         return self._cluster.retry(lambda: self._cluster.nodes[0].put(self.load.mark), "no write was acknowledged")
 
     def read_to(self, last: int) -> int:
-        """Read and save the store's revision history up to revision ``last``, and return ``last``.
+        """Add the store's events up to revision ``last`` to this workload's revision history. Return ``last``.
 
         Revision ``last`` must contain exactly one event, because the read stops at the first event of that revision.
         Raises NotReady or Violated.
@@ -149,7 +149,8 @@ class Workload:
     def watches(self) -> list[WatchHistory]:
         """Wait until the watchers have received the entire revision history, and return what each watcher received.
 
-        Call ``calls`` first, because that method reads the revision history.
+        The method ``calls`` must have run before, because it reads the revision history from the store. The watchers
+        need that history to know which events to wait for.
         """
         self._write_mark()  # otherwise a watcher that resumed after the last revision gets no progress response
         for watcher in self._watcher_threads:

@@ -20,8 +20,9 @@ class Cell:
 def matrix(report: Report) -> tuple[dict[str, Cell], dict[str, str], dict[tuple[str, str], Cell]]:
     """Count the test steps in a matrix with one row for each RPC and one column for each page of docs/protocol.
 
-    Return three dictionaries. The first has the total counts of each RPC. The second has the headings that the cases
-    cite on each page. The third has the counts for each (RPC, page) pair.
+    Return three dictionaries. The first has one Cell for each RPC, which counts all steps and the steps whose responses
+    matched. The second lists, for each page, the section headings that the test cases name in their ``rule`` headers.
+    The third has one Cell for each (RPC, page) pair.
     """
     rows: dict[str, Cell] = {}
     columns: dict[str, set[str]] = {}

@@ -113,7 +113,7 @@ def run_workload(
 
 
 def default_watchers(load: Load, start: int) -> list[WatchHistory]:
-    """Return one watcher of each kind."""
+    """Return watchers that differ in their key range, their event filter, prev_kv and whether they reconnect."""
     one = load.prefix + b"1"
     return [
         WatchHistory("all keys", load.prefix, load.end, start, prev_kv=True),
@@ -136,8 +136,9 @@ def revision(members: Members, load: Load) -> int:
 def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> int:
     """Write the key that marks the end of the workload, and return the revision of that write.
 
-    Without this extra write, a watcher that resumed after the last change would receive no progress response. The
-    function closes the cluster client ``members`` afterward.
+    etcd sends no progress response until the store has reached a watcher's start revision. A watcher that resumed after
+    the last change starts at the next revision, and therefore needs this extra write. The function closes the cluster
+    client ``members`` afterward.
     """
     with closing(members):
         put = rpc_pb2.PutRequest(key=load.mark)

@@ -8,7 +8,7 @@ NEVER = float("inf")
 
 
 def format_bytes(data: bytes) -> str:
-    """Format a key or a value for display, without its padding."""
+    """Format a key or a value for display, without the trailing dots that the workload adds to enlarge values."""
     return repr(data.rstrip(b".").decode("utf-8", "backslashreplace"))
 
 

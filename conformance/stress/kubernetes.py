@@ -1,4 +1,4 @@
-"""A workload like that of the Kubernetes API server, for servers that support no other requests."""
+"""A workload like that of the Kubernetes API server, for servers that implement only what Kubernetes needs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from .workload import Client, Load
 class KubernetesClient(Client):
     """A client that writes only with transactions that compare the key's revision.
 
-    A failed transaction is omitted from the history, because the API server ignores the revision in its response.
+    A transaction whose comparison fails is omitted from the operation history. The checker orders operations by the
+    revision in the response header. The Kubernetes API server ignores that revision for a failed transaction, so the
+    server under test is not required to report it correctly.
     """
 
     KINDS: ClassVar[dict[str, int]] = {"get": 25, "delete": 10, "cas": 55, "list": 10}

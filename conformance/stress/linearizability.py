@@ -31,7 +31,7 @@ def find_violation(history: list[Operation], log: Log) -> str:
         before, state = state, _apply_events(state, log.get(revision, ()))
         for op in at_revision:
             if op.end < latest.start:
-                return f"{op} is ordered after {latest}, although the first request finished before the second began"
+                return f"{op} finished before {latest} began, but the revisions put them in the opposite order"
             if op.seen is not None and (wrong := _describe_mismatch(op, before, state)):
                 return f"{op}: {wrong}"
             latest = max(latest, op, key=lambda operation: operation.start)

@@ -23,7 +23,7 @@ GUARANTEES = (
 
 
 def check_watch(watched: WatchHistory, log: Log, last: int, compacted: int = 0) -> dict[str, str]:
-    """Check one watcher's responses, and return a description of each violated guarantee, keyed by its name.
+    """Check one watcher's responses, and map the name of each violated guarantee to a description of the violation.
 
     The watcher is expected to have received all events up to revision ``last``. ``compacted`` is the revision of the
     latest compaction. Events at or below that revision are allowed to have no previous value (prev_kv).
@@ -42,8 +42,8 @@ def check_watch(watched: WatchHistory, log: Log, last: int, compacted: int = 0) 
 def _order(watched: WatchHistory, broken: dict[str, str]) -> None:
     """Check the three watch guarantees that concern the order of events.
 
-    Revisions must never decrease ("ordered") or be repeated ("unique"). No event may arrive after a progress response
-    that already covered its revision ("bookmarkable").
+    Revisions must never decrease ("ordered"). A response must not repeat the last revision of an earlier response
+    ("unique"). No event may arrive after a progress response that already covered its revision ("bookmarkable").
     """
     newest, promised = 0, 0
     for report in watched.reports:

@@ -44,7 +44,7 @@ class Load:
 
     @property
     def end(self) -> bytes:
-        """The range end for all keys of the workload."""
+        """The ``range_end`` that, together with ``prefix``, selects the workload's keys."""
         return self.prefix[:-1] + b"0"
 
     @property
@@ -191,8 +191,9 @@ class Watcher:
     def expect(self, log: dict[int, tuple[ObservedEvent, ...]]) -> None:
         """Tell the watcher which events it should receive, according to the store's revision history ``log``.
 
-        The watcher then waits up to OWED_SECONDS for those events, even after a progress response. Without the wait,
-        the checks would report a late event as lost.
+        Normally, the watcher stops at a progress response that covers the last revision. After this call, the watcher
+        waits up to OWED_SECONDS for any expected events that are still missing. Without the wait, the checks would
+        report a late event as lost.
         """
         self._expected_revision = max(
             (at for at, events in log.items() if any(map(self.watched.wants, events))), default=0
@@ -227,7 +228,10 @@ class Watcher:
         self._members.close()
 
     def _session(self, stop: threading.Event, last: list[int]) -> bool:
-        """Watch on one stream until it ends. Return True if all events have arrived."""
+        """Watch on one stream until the stream ends or the watcher leaves it.
+
+        Return True if the workload has stopped and all events up to its last revision, ``last[0]``, have arrived.
+        """
         requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         requests.put(self._create())
         call = self._call = self._members.channel.stream_stream("/etcdserverpb.Watch/Watch")(_iterate_queue(requests))
@@ -305,9 +309,9 @@ def _request_progress(requests: queue.SimpleQueue[bytes | None], ask: bytes, fin
 def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, tuple[ObservedEvent, ...]]:
     """Return the workload's events from revision ``start`` to revision ``last``, grouped by revision.
 
-    The function does not rely on progress responses, and stops at the first event of revision ``last``. That revision
-    must therefore contain exactly one event. Events that do not arrive within READ_SECONDS are omitted, and the checks
-    report them as missing.
+    The function does not rely on progress responses, and stops at the first event of revision ``last``. The caller must
+    therefore choose a revision that contains exactly one event. Events that do not arrive within READ_SECONDS are
+    omitted, and the checks report them as missing.
     """
     return read_changes(members, load, start, last)[0]
 

@@ -36,7 +36,8 @@ LINEARIZABLE_METHODS = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange"
 def is_served_locally(step: Step) -> bool:
     """Return whether a member might respond to the step's request from its local state, without asking the leader.
 
-    This applies to RPCs that are not linearizable, to serializable requests and to empty transactions.
+    The result is True for every RPC that is not in LINEARIZABLE_METHODS. For the RPCs in that set, the result is True
+    if the request may be serializable or is an empty transaction.
     """
     is_empty = step.method == "KV.Txn" and "request_" not in step.request
     may_be_serializable = "serializable" in step.request or step.request.startswith("raw")
@@ -101,7 +102,7 @@ class ClusterSession:
     # -- the Session interface ---------------------------------------------------------------------------------------
 
     def address_of(self, client: str) -> str:
-        """Return the address of the client's member, or of the first running member if that member is down."""
+        """Return the address of the client's member. If that member is down, use the first running member instead."""
         wanted = self._members[_number(client) - 1]
         return wanted.endpoint if wanted.process else self._members[self._running()[0] - 1].endpoint
 
@@ -119,7 +120,7 @@ class ClusterSession:
     def _catch_up(self, address: str) -> None:
         """Send a linearizable read to the member at ``address``, so that the member applies all committed writes.
 
-        Errors are ignored, because the member catches up even if it then rejects the read.
+        Errors are ignored. A member catches up before it rejects a read, for example for lack of an auth token.
         """
         with suppress(grpc.RpcError):
             call_rpc(
@@ -136,8 +137,8 @@ class ClusterSession:
     def change(self, step: Step) -> None:
         """Kill a member, start a member, or make a member the leader, as ``step`` specifies.
 
-        A kill step is ignored while any member is down, because the behavior of clusters without a quorum cannot be
-        compared.
+        A kill step is ignored while any member is down, because a second kill could cost the quorum. The responses of
+        two clusters without a quorum cannot be compared with each other.
         """
         self._caught_up_member, member = 0, self._members[step.member - 1]
         if step.verb is StepKind.LEAD:

@@ -32,7 +32,8 @@ def has_placeholders(command: str) -> bool:
 class ServerProcess(EtcdProcess):
     """The process of a server under test.
 
-    etcd's flags are added to its command, unless the command has placeholders.
+    If the command has placeholders, such as ``{port}`` or ``{data}``, they are filled in. Otherwise, etcd's flags are
+    added to the command.
     """
 
     @property

@@ -35,7 +35,7 @@ class InitialState:
         self.peer_urls = {member.ID: list(member.peerURLs) for member in list_members(self.channel)}
 
     def restore(self) -> None:
-        """Disable authentication, restore the members, cancel any downgrade and empty the store.
+        """Disable authentication, undo membership changes, cancel any downgrade and empty the store.
 
         Raises grpc.RpcError.
         """
@@ -102,7 +102,7 @@ class SharedClusterSession(ClusterSession):
 
 
 class SharedClusterTarget:
-    """A server under test that runs test cases on a shared cluster.
+    """A test target that reuses one cluster of the server under test for many test cases.
 
     A case that needs its own flags, restarts or a new cluster does not use the shared cluster.
     """

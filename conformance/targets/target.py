@@ -39,10 +39,10 @@ class Session(Protocol):
     numbers: NumberMapping
 
     def address_of(self, client: str) -> str:
-        """Return the address this client connects to."""
+        """Return the address that the client named ``client`` connects to."""
 
     def before(self, step: Step, client: str) -> None:
-        """Prepare for a step before it runs."""
+        """Run before each step, for example to check that the step is safe or to let a member catch up."""
 
     def restart(self) -> None: ...
     def change(self, step: Step) -> None:
@@ -121,7 +121,7 @@ class ManagedTarget:
 class RemoteSession:
     """A test session that runs one test case on an already running server.
 
-    The session empties the server before and after the case.
+    The session deletes all keys and leases on the server before and after the case.
     """
 
     credentials: Credentials | None
@@ -154,7 +154,7 @@ class RemoteSession:
         return False
 
     def close(self) -> None:
-        """Empty the server. Raises CannotTest if that fails."""
+        """Delete the keys, leases, users and roles that the case has left behind. Raises CannotTest if that fails."""
         self._external.clean_up()
 
 
@@ -216,9 +216,9 @@ def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget
 
 @contextmanager
 def restore_external_servers(*targets: Target) -> Iterator[None]:
-    """Print a description of the already running servers, and verify their state when the ``with`` block exits.
+    """Describe the already running servers, and check on exit from the ``with`` block that their state is as before.
 
-    The verification also runs after Ctrl-C. Raises CannotTest if the state of a server has changed.
+    The check also runs after Ctrl-C. Raises CannotTest if the state of a server has changed.
     """
     external_servers = [
         each.borrowed for each in targets if isinstance(each, RemoteTarget) and each.borrowed is not None

@@ -70,7 +70,7 @@ def probe(channel: grpc.Channel) -> Probe:
 
 
 def _names(member: rpc_pb2.Member) -> dict[str, str]:
-    """Map the member's actual name and URLs to the name and URLs in the recorded responses of the test cases.
+    """Map the member's actual name and URLs to the values that appear in etcd's recorded responses.
 
     Values that are already the same as in the recorded responses are omitted.
     """
@@ -103,7 +103,7 @@ def call_rpc(
 ) -> Answer:
     """Send a unary request, and return the response as a message of the class ``kind``.
 
-    If the request fails with a status code in ``none_if``, return an empty message. Otherwise a failure raises
+    If the request fails with a status code in ``none_if``, return an empty message (not None). Any other failure raises
     grpc.RpcError.
     """
     metadata = [("token", token)] if token else []
@@ -129,7 +129,10 @@ def serves_only_kubernetes(channel: grpc.Channel) -> bool:
 
 
 def is_unimplemented(error: grpc.RpcError) -> bool:
-    """Return whether the server does not implement the RPC. kine reports this as Unknown, with a message."""
+    """Return whether the server does not implement the RPC.
+
+    kine reports such an RPC with the gRPC status Unknown and a message that contains "is not supported".
+    """
     reported_as_unknown = error.code() is grpc.StatusCode.UNKNOWN and "is not supported" in (error.details() or "")
     return reported_as_unknown or error.code() in UNIMPLEMENTED
 

@@ -1,7 +1,7 @@
 """Read all pending responses of a watch stream.
 
 The module sends a progress request and reads until the response arrives, because the server sends that response after
-all earlier events. This method also works on a busy machine, where a fixed timeout would be too short.
+all earlier events. This approach also works on a busy machine, where a fixed timeout would be too short.
 """
 
 from __future__ import annotations
@@ -45,9 +45,11 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
 def next_response(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
     """Return the next message of a watch stream, or None if no message arrives within ``timeout`` seconds.
 
-    A progress response is skipped if it could be a late response to a request that the function ``settle`` sent.
-    However, the test case may have requested progress too. If ``or_late`` is true and no other message arrives, the
-    function therefore returns the last skipped response.
+    The function ``settle`` sends progress requests, and their responses can arrive after it has returned. This function
+    skips one progress response for each such unanswered request.
+
+    A skipped response may instead belong to a progress request of the test case itself. If ``or_late`` is true and no
+    other message arrives, the function therefore returns the last skipped response.
     """
     late = None
     while (body := call.next(timeout)) is not None and call.unanswered and is_progress(body):

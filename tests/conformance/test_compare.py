@@ -102,7 +102,7 @@ def test_ids_and_revisions_that_differ_from_the_recording_are_translated_before_
     assert request == rpc_pb2.RangeRequest(revision=104, max_mod_revision=-1)
 
 
-def test_lease_id_captured_from_an_earlier_response_is_translated_in_both_keys_and_integer_fields() -> None:
+def test_comparison_maps_a_server_chosen_lease_id_to_the_recorded_id_in_lock_keys_and_id_fields() -> None:
     numbers = NumberMapping(variables={"L": Variable(recorded=0x1234567890, actual=0x9876543210)})
     here = lock_pb2.LockResponse(key=b"name/1234567890")
     there = lock_pb2.LockResponse(key=b"name/9876543210")
@@ -124,7 +124,9 @@ def test_fields_that_are_allowed_to_differ_are_recorded_but_do_not_fail_the_comp
 @pytest.mark.parametrize(
     ("applied", "differs"), [(7, []), (6, []), (5, ["raftAppliedIndex"]), (8, ["raftAppliedIndex"])]
 )
-def test_status_comparison_allows_the_applied_index_to_lag_by_one_entry(applied: int, differs: list[str]) -> None:
+def test_applied_index_in_a_status_response_may_be_one_less_than_the_recorded_index(
+    applied: int, differs: list[str]
+) -> None:
     recorded, response = (
         rpc_pb2.StatusResponse(header=HEADER, raftIndex=7, raftAppliedIndex=each) for each in (7, applied)
     )

@@ -97,7 +97,7 @@ def alone(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ExternalCl
         yield cluster
 
 
-def test_run_leaves_membership_unchanged_when_strict_reconfig_check_is_disabled(
+def test_conformance_suite_leaves_membership_unchanged_when_strict_reconfig_check_is_disabled(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Without --strict-reconfig-check, a single member accepts its own removal and voters that do not exist."""
@@ -119,7 +119,7 @@ def test_cluster_with_auth_is_tested_as_root_and_left_unchanged(
         assert main([*run, *cluster.tls]) == 0, capsys.readouterr().err
         output = capsys.readouterr().err
         assert "TLS, authenticated as root" in output
-        assert "the cluster has existing users or roles" in output
+        assert "the cluster already has users or roles of its own" in output
         assert cluster.read_state(*root) == before
 
 
@@ -162,7 +162,7 @@ def test_run_on_a_nonempty_server_keeps_existing_users_and_roles(
     assert alone.read_state() == before
 
 
-def test_run_rejects_cluster_with_alarm_and_keeps_the_alarm(
+def test_conformance_suite_rejects_a_cluster_with_an_alarm_and_keeps_the_alarm(
     alone: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     id = alone.id_of("a")

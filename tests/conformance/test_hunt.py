@@ -56,7 +56,7 @@ def test_fault_injection_detects_lost_writes_when_fsync_is_disabled(power_cuts: 
 
 
 @pytest.mark.all
-def test_power_loss_run_on_a_durable_server_finds_no_violation_and_removes_its_files(
+def test_hunt_with_power_loss_finds_no_violation_in_a_durable_server_and_deletes_its_work_directory(
     power_cuts: None, tmp_path: Path
 ) -> None:
     done = hunt("--only=power_cut", folder=tmp_path)
@@ -100,11 +100,11 @@ def test_fault_injection_run_prints_its_report_and_removes_its_files_on_sigterm(
     ("words", "said"),
     [
         (["x", "--only=earthquake"], "unknown fault earthquake; choose from kill, power_cut"),
-        (["x", "--members=2"], "--members must be 1, or 3 to 7"),
+        (["x", "--members=2"], "--members is 2, but must be 1 or a number from 3 to 7"),
         (["x", "--keys=0"], "--keys must be at least 1"),
         (["x --port {port}"], "{data} is missing"),
-        (["x {port} {data}", "--members=3"], "add {host} and {cluster}"),
-        (["http://127.0.0.1:1"], "only servers that it starts"),
+        (["x {port} {data}", "--members=3"], "{host} for the member's address, and {cluster}"),
+        (["http://127.0.0.1:1"], "cannot use a server that is already running"),
         (["x 'y"], "No closing quotation"),
     ],
 )
@@ -116,7 +116,7 @@ def test_error_message_says_which_fault_injection_option_is_invalid(
     assert said in capsys.readouterr().err
 
 
-def test_private_linux_namespace_is_not_assumed_when_a_process_has_only_inherited_the_marker_environment_variable(
+def test_child_that_only_inherits_the_environment_is_not_treated_as_owning_private_linux_namespaces(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv(MARK, "mounts network")

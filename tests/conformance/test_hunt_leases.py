@@ -43,7 +43,9 @@ def recorded(name: str) -> LeaseHistory:
         ("etcd_pause_leader", []),
     ],
 )
-def test_recorded_history_has_the_expected_violations(name: str, guarantees: list[str]) -> None:
+def test_checker_finds_violations_in_histories_from_faulty_servers_and_none_in_those_from_etcd(
+    name: str, guarantees: list[str]
+) -> None:
     assert [broken.guarantee for broken in violations(recorded(name))] == guarantees
 
 
@@ -64,11 +66,11 @@ def test_ttl_is_measured_from_the_renewal_request_and_not_from_its_slow_response
     assert violated(call(Action.RENEW, 3.0, True, end=9.0), call(Action.READ, 7.0, False)) == []
 
 
-def test_missing_key_is_not_a_violation_if_the_read_finished_after_the_ttl() -> None:
+def test_missing_leased_key_is_not_a_violation_if_the_read_finished_after_the_lease_ttl_ran_out() -> None:
     assert violated(call(Action.READ, 1.0, False, end=4.5)) == []
 
 
-def test_unacknowledged_renewal_does_not_extend_the_lease() -> None:
+def test_checker_does_not_expect_an_unacknowledged_renewal_to_extend_the_lease() -> None:
     assert violated(call(Action.RENEW, 3.0, None), call(Action.READ, 4.0, False)) == []
 
 
@@ -106,11 +108,11 @@ def test_tolerance_for_renewals_by_a_former_leader_grows_with_the_election_timeo
     assert [len(violations(LeaseHistory(calls, election_seconds=seconds))) for seconds in (1, 3)] == [1, 0]
 
 
-def test_renewal_after_an_expiry_is_a_violation() -> None:
+def test_successful_renewal_after_an_expiry_is_a_violation() -> None:
     assert violated(call(Action.READ, 5.0, False), call(Action.RENEW, 6.0, True)) == ["lease_revoked"]
 
 
-def test_renewing_a_lease_without_keys_just_after_the_lease_is_revoked_is_not_a_violation() -> None:
+def test_successful_renewal_just_after_a_revoke_is_tolerated_if_no_key_shows_that_it_was_applied() -> None:
     assert violations(LeaseHistory([GRANT, call(Action.REVOKE, 1.0, True), call(Action.RENEW, 1.2, True)])) == []
 
 
@@ -154,7 +156,7 @@ def test_lease_that_expires_early_is_reported_as_a_ttl_violation_and_not_also_as
         pytest.param(Action.READ, 250, 0.1, 250, [], id="during faults"),
     ],
 )
-def test_lease_that_does_not_expire_is_a_violation_only_long_after_its_ttl(
+def test_unexpired_lease_is_a_violation_only_if_polls_in_one_term_find_it_far_beyond_its_ttl(
     action: Action, count: int, interval: float, polls_per_term: int, expected: list[str]
 ) -> None:
     polls = (call(action, 1 + number * interval, True, term=2 + number // polls_per_term) for number in range(count))

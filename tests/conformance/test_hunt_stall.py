@@ -27,7 +27,7 @@ with open(sys.argv[1], "wb") as file:
 """A fake server that syncs a file for each line of input."""
 
 
-def test_disk_stall_fault_is_rejected_without_private_namespaces() -> None:
+def test_disk_stall_fault_is_rejected_without_private_linux_namespaces() -> None:
     with pytest.raises(UnsupportedHost, match="namespaces are not available"):
         check_stalls()
     with pytest.raises(AssertionError, match="own PID namespace"), stalled_syncs(0):
@@ -35,7 +35,7 @@ def test_disk_stall_fault_is_rejected_without_private_namespaces() -> None:
 
 
 @pytest.mark.parametrize("ending", [None, signal.SIGINT, signal.SIGKILL], ids=["normal", "ctrl-c", "kill"])
-def test_disk_stall_fault_blocks_fsync_and_ends_when_the_fault_injector_exits(
+def test_disk_stall_blocks_fsync_and_does_not_outlive_the_process_that_started_the_stall(
     ending: signal.Signals | None, tmp_path: Path
 ) -> None:
     if not (shutil.which("strace") and possible(network=False)):

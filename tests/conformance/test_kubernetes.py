@@ -60,7 +60,9 @@ def test_fields_that_kubernetes_does_not_read_are_ignored(limited: Limited, caps
     assert "skipped because Kubernetes does not send these requests" in output
 
 
-def test_report_shows_effect_of_difference_and_command_to_reproduce(limited: Limited, tmp_path: Path) -> None:
+def test_report_shows_how_a_difference_affects_kubernetes_and_how_to_reproduce_it(
+    limited: Limited, tmp_path: Path
+) -> None:
     limited.dropped.add("more")
     assert main(["run", "--endpoint", limited.url, "--only=kubernetes/list_pages", f"--html={tmp_path}/page"]) == 1
     page = (tmp_path / "page").read_text("utf-8")
@@ -68,7 +70,7 @@ def test_report_shows_effect_of_difference_and_command_to_reproduce(limited: Lim
 
 
 @pytest.mark.all
-def test_server_that_does_not_accept_etcd_flags_is_tested_with_restart_cases_but_not_with_cases_that_need_the_flags(
+def test_server_without_etcd_flags_is_tested_across_a_restart_and_cases_that_need_flags_are_skipped(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     assert main(["run", "--server", placeholder_command(), "--only=kubernetes/restart", "--only=kv/quota"]) == 0

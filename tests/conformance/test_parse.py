@@ -76,7 +76,7 @@ def test_every_kind_of_step_is_parsed() -> None:
         ("what is this", "invalid step: what is this"),
         ("  continued", "unexpected indentation"),
         ("= 0a", "a recorded response appears before the first step"),
-        ("w expect many", "Use this form: NAME expect"),
+        ("w expect many", "Use the form 'STREAM expect"),
         ("w end now", "end takes no arguments"),
         ("fill a KV.Put", "Use this form: fill"),
         ("http NOWHERE", "Use this form: http"),

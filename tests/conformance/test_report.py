@@ -61,7 +61,7 @@ def test_progress_bar_is_erased_before_a_message_is_printed(
     ("header", "tls", "same"),
     [("Grpc-Metadata-Trailer", True, True), ("Grpc-Metadata-Trailer", False, False), ("Server", True, False)],
 )
-def test_comparison_ignores_grpc_headers_in_json_gateway_responses_only_when_tls_is_used(
+def test_extra_grpc_metadata_header_from_the_json_gateway_is_a_difference_only_without_tls(
     header: str, tls: bool, same: bool
 ) -> None:
     bodies = (b"200 OK\n\n{}", f"200 OK\n{header}: x\n\n{{}}".encode())

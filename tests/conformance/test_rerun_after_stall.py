@@ -24,7 +24,7 @@ CASE = Case(Path("c"), "c", "", {}, [], [])
         (["a difference"] * 9, 3.0, runner.TRIES),
     ],
 )
-def test_failed_case_is_rerun_only_if_the_test_machine_was_paused(
+def test_failed_case_is_rerun_only_if_the_machine_froze_while_the_case_ran(
     monkeypatch: pytest.MonkeyPatch, outcomes: list[str], late: float, played: int
 ) -> None:
     results = [CaseResult(CASE, broken=broken) for broken in outcomes]

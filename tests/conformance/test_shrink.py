@@ -23,7 +23,7 @@ def test_minimization_keeps_exactly_the_steps_needed_to_reproduce_the_difference
     assert shrink(script, differs, 5000) == [[line] for line in wanted]
 
 
-def test_steps_after_the_difference_are_removed() -> None:
+def test_shrinking_removes_the_steps_after_the_step_on_which_the_servers_differ() -> None:
     replays = []
 
     def differs(blocks: Blocks) -> int | None:

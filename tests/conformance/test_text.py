@@ -29,12 +29,12 @@ def test_error_for_an_unknown_variable_includes_its_name() -> None:
         expand("lease: $nobody", {})
 
 
-def test_parse_error_includes_the_protobuf_message_type() -> None:
+def test_error_for_an_unknown_field_names_the_type_that_was_being_parsed() -> None:
     with pytest.raises(TextError, match="PutRequest"):
         parse("kee: 5", rpc_pb2.PutRequest)
 
 
-def test_default_cluster_and_member_ids_are_formatted_as_a_placeholder() -> None:
+def test_recorded_cluster_id_and_member_id_are_formatted_as_one_variable() -> None:
     header = rpc_pb2.ResponseHeader(cluster_id=CLUSTER_ID, member_id=MEMBER_ID, revision=7, raft_term=2)
     assert format_message(rpc_pb2.PutResponse(header=header)) == "header { $ids revision: 7 raft_term: 2 }"
 

@@ -83,7 +83,7 @@ def test_create_event_for_an_existing_key_is_a_violation() -> None:
     assert "is_create" in check_watch(watcher([WatchReport(3, false[3])], start=3), false, 3)
 
 
-def test_every_watch_guarantee_is_tested() -> None:
+def test_this_file_has_a_test_for_every_watch_guarantee() -> None:
     assert {name for name, _ in STREAM_ERRORS} | {"resumable", "is_create"} == set(GUARANTEES)
 
 

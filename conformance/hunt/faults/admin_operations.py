@@ -38,7 +38,7 @@ def replace(target: FaultTarget) -> None:
 def authentication_while_behind(target: FaultTarget) -> None:
     """Enable authentication and add a user while the target member lags, so that a snapshot delivers both changes.
 
-    After installing the snapshot, the member must apply the new user's writes.
+    The function then writes a key as the new user. The member, which has installed the snapshot, must apply that write.
     """
     with target.crowd.silent():
         user = f"writer-{check_revisions(target.cluster)}"

@@ -35,9 +35,10 @@ def compact_at_a_delete(target: FaultTarget) -> None:
 
 
 def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
-    """Kill and restart a member during a compaction at the revision of a deletion, then watch from that revision.
+    """Delete a key, compact at the deletion's revision, and kill and restart the member during the compaction.
 
-    The member is killed before it has saved to disk that the compaction is finished.
+    The member is killed before it has recorded the end of the compaction on disk. After the restart, the function
+    watches from the deletion's revision.
     """
     with target.crowd.silent():
         target.crowd.leases.revoke_all(target.node)
@@ -51,7 +52,9 @@ def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
 
 
 def _fill_a_batch(target: FaultTarget, but: int) -> None:
-    """Write keys so that ``but`` more revisions will exactly fill a batch of etcd's next compaction.
+    """Write keys until the last batch of etcd's next compaction is a given number of revisions short of full.
+
+    The argument ``but`` is that number. The caller writes the remaining revisions.
 
     etcd compacts revisions in fixed-size batches, and sleeps after each full batch. The sleep leaves time to kill the
     member before the compaction finishes.

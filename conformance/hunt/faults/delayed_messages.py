@@ -1,9 +1,12 @@
 """A fault that tests whether a former leader serves a stale read when it receives delayed Raft messages.
 
-The fault pauses the leader until another member is elected. When the former leader resumes, it receives a client read
-and the messages from before the pause. Those messages include a ReadIndex request that a follower repeated, and the
-follower's confirmation of the original request. A faulty server mistakes that old confirmation for a new confirmation,
-assumes that it is still the leader, and serves a stale read.
+Before a leader serves a linearizable read (a ReadIndex request), it asks its followers to confirm that it is still the
+leader. This fault makes a follower send the same ReadIndex request twice. It delays the second copy, and also the
+follower's confirmation of leadership for the first copy.
+
+The fault then pauses the leader until another member is elected. When the former leader resumes, it receives a client
+read and the two delayed messages. A faulty server mistakes the old confirmation for a new confirmation, assumes that it
+is still the leader, and serves a stale read.
 """
 
 from __future__ import annotations
@@ -42,8 +45,9 @@ def pause_with_late_messages(target: FaultTarget) -> None:
 def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:
     """Make a follower send the same ReadIndex request twice, and delay the follower's later messages to the leader.
 
-    Two messages are delayed: the repeated request, and then the follower's confirmation of the original request. The
-    messages are delivered when the caller closes the exit stack ``links``.
+    The leader reacts to the first request by asking the follower to confirm that it is still the leader. Two messages
+    are delayed: the repeated request, and then that confirmation. The messages are delivered when the caller closes the
+    exit stack ``links``.
     """
     with cut([(leader, follower)], Machine.delay_packets_to):
         send_in_background(follower.get)
@@ -53,9 +57,9 @@ def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> Non
 
 
 def _read_as_messages_arrive(leader: Node, follower: Node) -> int:
-    """Read from the old leader as the delayed messages arrive, and return the revision in its response.
+    """Send a read to the old leader, and then deliver the follower's delayed Raft messages to that leader.
 
-    Raises grpc.RpcError if there is no response.
+    Return the revision in the response to the read. Raises grpc.RpcError if there is no response.
     """
     with ThreadPoolExecutor(1) as pool:
         read = pool.submit(leader.get, seconds=1)

@@ -27,7 +27,7 @@ def stall_disk(target: FaultTarget) -> None:
 def stall_leader_disk(target: FaultTarget) -> None:
     """Stall the leader's disk for longer than a lease TTL, while a client holds a lock through another member.
 
-    The fault tests two rules. The stalled leader must not renew a lease that the new leader has revoked. When the disk
+    Two rules are checked. The stalled leader must not renew a lease that the new leader has revoked. When the disk
     recovers, the old leader must not revoke the lock's lease, which the client has kept renewing.
     """
     target.cluster.settle()

@@ -31,8 +31,9 @@ def refuse_leader_connections(target: FaultTarget) -> None:
     """Refuse the followers' connections to the leader, while the leader keeps running and serving its clients.
 
     A follower may conclude that the leader's process has exited, and start an election early. Even then, a lease must
-    last for a full TTL after the last renewal that the old leader acknowledged. A long election timeout makes a
-    premature lease expiry easier to detect, because the old leader keeps acknowledging renewals for longer.
+    last for a full TTL after the last renewal that the old leader acknowledged. A premature expiry is easier to detect
+    if the server command sets a long election timeout, because the old leader then keeps acknowledging renewals for
+    longer.
     """
     target.cluster.settle()
     leader, leases = target.cluster.leader(), target.crowd.leases
@@ -143,7 +144,8 @@ def busy_leader(target: FaultTarget) -> None:
 def _bulk_watchers(node: Node) -> Iterator[None]:
     """Open many watchers on a member, so that the member is slow to apply a large deletion.
 
-    The watchers filter out delete events, so they use CPU time but cause no network traffic.
+    The member spends CPU time on matching each deleted key against each watcher. The watchers filter out delete events,
+    so they cause no network traffic.
     """
     create = rpc_pb2.WatchRequest(create_request={"key": BULK, "range_end": BULK_END, "filters": ["NODELETE"]})
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()

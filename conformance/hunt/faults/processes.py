@@ -90,7 +90,7 @@ def defragment(target: FaultTarget) -> None:
 
 
 def kill_in_defragmentation(target: FaultTarget) -> None:
-    """Start a defragmentation of the target member, kill the member during or just after it, and restart the member.
+    """Start defragmenting the target member, kill the member during or just after that work, and restart the member.
 
     The member is killed as soon as its data files change, or up to 0.1 seconds later.
     """

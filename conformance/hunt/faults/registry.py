@@ -27,8 +27,8 @@ LEASES = (Requirement.MEMBERS, Requirement.LEASES)
 class Fault(NamedTuple):
     """A fault that can be injected, and what the fault requires of the machine and the server.
 
-    ``hurt`` is the function that injects the fault. When a test round uses only this fault, the round injects the fault
-    at least ``times`` times. ``times`` is higher for faults that expose a bug only with the right timing.
+    ``hurt`` is the function that injects the fault. ``times`` is the minimum number of injections in a test round that
+    uses only this fault. The number is higher for faults that expose a bug only with the right timing.
     """
 
     hurt: Callable[[FaultTarget], None]

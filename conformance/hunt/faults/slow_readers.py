@@ -26,7 +26,10 @@ STREAM_SECONDS, READ_SECONDS = 7.0, 0.003
 
 @contextmanager
 def narrow_channel(node: Node) -> Iterator[grpc.Channel]:
-    """Open a channel with a fixed flow control window, so that the server quickly notices a stalled reader."""
+    """Open a channel whose flow control window does not grow.
+
+    The window fills quickly when the client stops reading, and the server then cannot send any more data.
+    """
     channel = open_channel(Endpoint(node.endpoint, False, ""), None, {"grpc.http2.bdp_probe": 0})
     try:
         yield channel

@@ -17,7 +17,10 @@ SNAPSHOT_SECONDS = 6.0  # the wait for reconnection and a snapshot, if the membe
 
 
 def write_past_log_retention(target: FaultTarget) -> None:
-    """Write through the other members until their Raft logs no longer have the entries that this member needs."""
+    """Write through the other members until their Raft logs no longer have the entries that the target member lacks.
+
+    The target member then needs a snapshot to catch up.
+    """
     leader = target.cluster.leader(besides=target.node)
     flood(leader.channel, range(leader.log_entries))
 
@@ -66,10 +69,13 @@ def _send_snapshots_while_defragmenting(target: FaultTarget, count: int) -> None
 def _send_a_snapshot(target: FaultTarget) -> None:
     """Make the target member fall behind, and then have a newly elected leader send the member a snapshot.
 
-    The caller keeps a defragmentation running on the member. The leader must change for two reasons. First, the change
-    discards the entries that the old leader had queued for the member. Those entries would otherwise arrive before the
-    snapshot, and the defragmentation would block them. Second, an etcd leader keeps its Raft log for 30 seconds after
-    sending a snapshot. The same leader would therefore send log entries instead of a second snapshot.
+    The caller keeps a defragmentation running on the member, and may call this function twice to send two snapshots.
+    The leader must change for two reasons:
+
+    - The change discards the log entries that the old leader had queued for the member. Otherwise, those entries would
+      arrive first and wait for the defragmentation, and the snapshot would have to wait behind them.
+    - An etcd leader keeps its Raft log for 30 seconds after sending a snapshot. On a second call, the same leader would
+      therefore send log entries instead of another snapshot.
     """
     leader = target.cluster.leader(besides=target.node)
     rest = [other for other in target.others if other is not leader]
@@ -84,7 +90,8 @@ def _send_a_snapshot(target: FaultTarget) -> None:
 def _defragmenting(node: Node) -> Iterator[None]:
     """Keep a defragmentation in progress on the member for the duration of the ``with`` block.
 
-    The function opens a snapshot stream and never reads it, because etcd's defragmentation waits for such streams.
+    The function opens a Snapshot stream, stops reading it after the first message, and then starts a defragmentation.
+    etcd's defragmentation cannot finish while a Snapshot stream is open.
     """
     node.put(b"ballast", bytes(1_000_000))  # larger than the stream's flow control window
     with narrow_channel(node) as channel:

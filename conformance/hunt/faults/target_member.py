@@ -35,10 +35,10 @@ class FaultTarget:
         time.sleep(self.random.uniform(shortest, longest))
 
     def start(self, *nodes: Node, told: int = 0) -> None:
-        """Start the members ``nodes``, and check that each member has every revision that a client has seen.
+        """Start the given members, and check that each member has every revision that a client has seen.
 
-        If the fault itself received an acknowledgment for a write, pass the revision of that write as ``told``. The
-        members must have that revision too. Raises Violated or NotReady.
+        The check covers the workload's clients. If the caller has made an acknowledged write of its own, pass the
+        revision of that write as ``told``. The members must have that revision too. Raises Violated or NotReady.
         """
         told = max(told, self.crowd.latest_revision_seen())
         for node in nodes:

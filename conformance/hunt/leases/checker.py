@@ -6,7 +6,7 @@ deleted only after a response has reported the deletion. A slow machine therefor
 cannot cause a false violation.
 
 The leader renews leases without contacting a quorum, so even upstream etcd can respond from outdated state during a
-leader change. The tolerances in this module allow only for those outdated responses.
+leader change. The checks tolerate those outdated responses, and no other deviation.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ def overdue(calls: Sequence[LeaseCall]) -> str:
         if seconds > 2 * ttl + OVERDUE_SECONDS and len(polls) >= OVERDUE_POLLS:
             return (
                 f"lease {calls[0].lease:x} with a TTL of {ttl} s still existed after {seconds:.1f} s without a "
-                f"renewal, all in term {term}"
+                f"renewal, although the Raft term stayed at {term}"
             )
     return ""
 
@@ -106,9 +106,12 @@ class _Lease:
     def renewed_after_deletion(self) -> Iterator[str]:
         """Yield a message for each renewal that wrongly succeeded after the lease was deleted.
 
-        A renewal that was sent after the deletion was confirmed is a violation in two cases. In the first case, the
-        responding member had already applied the deletion. In the second case, the member responded in an outdated Raft
-        term, after the time by which a replaced leader must have stepped down.
+        Only renewals that were sent after a response had confirmed the deletion are checked. Such a renewal is a
+        violation in two cases:
+
+        - The responding member had already applied the deletion.
+        - The member responded in an older Raft term than the deletion, and the renewal was sent more than
+          ``step_down_seconds`` after the confirmation. By then, a former leader must have stepped down.
         """
         deletion = next((call for call in self._deletions if call.term), None)
         if deletion is None:
@@ -151,11 +154,11 @@ class _Lease:
                 yield call.lock, _Hold(call.end, min(lost, expiry - TICK_SECONDS - self._history.lag), call.lease)
 
     def _contradicted_renewal(self, absence: LeaseCall) -> LeaseCall | None:
-        """Return the grant or renewal which proves that this lease expired too early, or None.
+        """Find a grant or renewal that shows that this lease expired too early.
 
-        ``absence`` is a request whose response reported the lease as missing. The result is the latest grant or renewal
-        whose TTL had not run out at the time of that response. The result is None if there is no such grant or renewal,
-        or if a revoke request can explain why the lease is missing.
+        The argument ``absence`` is a recorded request whose response reported the lease as missing. The result is the
+        latest grant or renewal whose TTL had not run out at the time of that response. The result is None if there is
+        no such grant or renewal, or if a revoke request can explain why the lease is missing.
         """
         if self._revoke_sent < absence.end and not self._is_the_first_revoke(absence):
             return None
@@ -166,7 +169,7 @@ class _Lease:
         return None
 
     def _is_the_first_revoke(self, absence: LeaseCall) -> bool:
-        """Return whether ``absence`` is the first request to revoke this lease, and its response was "lease not found".
+        """Return whether the given request is the first LeaseRevoke for this lease and failed with "lease not found".
 
         In that case, no earlier revocation can explain why the lease is missing.
         """
@@ -176,9 +179,10 @@ class _Lease:
         """Return whether the leader that responded to the request ``call`` must have known that the lease was granted.
 
         A leader can be unaware of a lease for two reasons. A former leader does not know the leases that its successor
-        granted. A new leader can respond to LeaseTimeToLive before it has learned which entries are committed. For
-        LeaseTimeToLive, the method therefore returns True only if a later request shows that the Raft term has not
-        changed since the grant.
+        granted. A new leader can respond to LeaseTimeToLive before it has learned which entries are committed.
+
+        For a renewal, the method therefore returns True if the response's Raft term is not older than the grant's term.
+        For LeaseTimeToLive, the response and the response to a later request must both have the grant's term.
         """
         if call.action is Action.RENEW:
             return call.term >= self._grant.term
@@ -206,8 +210,8 @@ def _proves_deletion(call: LeaseCall) -> bool:
 def _describe_early_absence(absence: LeaseCall, renewal: LeaseCall) -> str:
     request = "grant" if renewal.action is Action.GRANT else "renewal"
     return (
-        f"{absence.end - renewal.start:.1f} s after a {request} was sent that member {renewal.member} "
-        f"(term {renewal.term}) acknowledged with a TTL of {renewal.ttl} s"
+        f"{absence.end - renewal.start:.1f} s after a {request} was sent; member {renewal.member} "
+        f"(term {renewal.term}) had acknowledged that {request} with a TTL of {renewal.ttl} s"
     )
 
 

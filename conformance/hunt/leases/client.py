@@ -71,7 +71,7 @@ class LeaseClient:
     def attach(self, node: Node, lease: int) -> bool | None:
         """Put a key with the lease ``lease``, so that the ``read`` method can check whether the lease still exists.
 
-        Return whether the lease exists according to the response, or None if the outcome is unknown.
+        Return whether the lease exists according to the response to the put, or None if the outcome is unknown.
         """
 
         def send() -> tuple[Any, dict[str, Any]]:
@@ -110,7 +110,8 @@ class LeaseClient:
         """Try to acquire the lock ``name`` through etcd's Lock service, and return whether the attempt succeeded.
 
         Do not retry with the same lease. After a failed attempt, the server deletes that lease's lock key in the
-        background, and a second attempt would use the same key.
+        background, and a second attempt would use the same key. The deletion could then remove the key of the second
+        attempt.
         """
         request = lock_pb2.LockRequest(name=LOCKS + self._namespace + name.encode(), lease=lease)
 

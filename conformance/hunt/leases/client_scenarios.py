@@ -28,7 +28,10 @@ class Scripts:
         return self._random.choice(self._nodes)
 
     def revoke_at_once(self) -> Steps:
-        """Grant a lease and use it immediately. Then revoke the lease, and immediately try to renew it."""
+        """Grant a lease, immediately renew it or read its TTL, and attach a key.
+
+        Then revoke the lease, and immediately try to renew it.
+        """
         client, node = self._client, self._any()
         if lease := client.grant(node, SHORT_TTL):
             self._random.choice([client.renew, client.time_to_live])(self._random.choice([node, self._any()]), lease)
@@ -51,7 +54,7 @@ class Scripts:
                     return
 
     def keep_alive(self) -> Steps:
-        """Keep renewing a lease for a period that is longer than the duration of most faults."""
+        """Keep renewing a lease for 5 to 20 seconds, so that the lease usually has to survive an entire fault."""
         client, node = self._client, self._any()
         if (lease := client.grant(node, LONG_TTL)) and client.attach(node, lease):
             yield from self._keep_alive(lease, self._random.uniform(5.0, 20.0), attached=True)
@@ -64,7 +67,7 @@ class Scripts:
         return self._lock(self._client.lock_by_transaction, "transaction")
 
     def _lock(self, acquire: Callable[[Node, int, str], bool], name: str) -> Steps:
-        """Try to acquire a lock and hold it.  Sometimes leave without releasing it, as a crashed client does."""
+        """Try to acquire a lock and hold it. Sometimes never release the lock, like a client that has crashed."""
         if not (lease := self._client.grant(self._any(), LONG_TTL)):
             return
         yield 0.0

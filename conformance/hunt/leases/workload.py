@@ -69,13 +69,16 @@ class LeaseWorkload:
             yield
 
     def revoke_all(self, node: Node) -> None:
-        """Revoke the leases of the suspended clients, so that no lease expires and deletes keys during a fault."""
+        """Revoke all remaining leases, so that no lease expires and deletes keys during a fault.
+
+        Call this method while the workload's clients are paused.
+        """
         for lease in self._remaining():
             if self._long_timeout_client.revoke(node, lease) is None:
                 return
 
     def finish(self) -> LeaseHistory:
-        """Wait until the short leases have expired, and return the history.
+        """Wait until the leases with a TTL of at most SHORT_TTL have expired, and return the history.
 
         The clients must have stopped and all faults must be over.  Raises NotReady.
         """
@@ -89,7 +92,8 @@ class LeaseWorkload:
     def grant_with_key(self, node: Node, ttl: int) -> int:
         """Return a new lease with an attached key.  Raises NotReady.
 
-        On an overloaded machine, a lease can expire before its key is written.  The next attempt doubles the TTL.
+        On an overloaded machine, a lease can expire before its key is written. This method then tries again with twice
+        the TTL.
         """
 
         def attempt() -> int | None:
@@ -106,8 +110,9 @@ class LeaseWorkload:
     def await_expiry(self, node: Node, leases: Iterable[int]) -> None:
         """Wait for ``leases``, which no client renews, to expire. The method polls their keys through ``node``.
 
-        The wait ends early if a lease has outlived its TTL. It also ends after EXPIRY_WAIT_SECONDS, because each
-        election restarts the TTLs, so repeated elections could keep the leases alive indefinitely.
+        The wait ends early if a lease has outlived its TTL by so much that the checker will report a violation. The
+        wait also ends after EXPIRY_WAIT_SECONDS. That limit is needed because each election restarts the TTLs, and
+        repeated elections could keep the leases alive indefinitely.
         """
         end = time.monotonic() + EXPIRY_WAIT_SECONDS
         for lease in leases:
@@ -117,7 +122,7 @@ class LeaseWorkload:
                 time.sleep(POLL_SECONDS)
 
     def _remaining(self) -> dict[int, int]:
-        """Return the TTL of each lease that no response has reported as deleted."""
+        """Return the granted TTL of each lease that no response has reported as deleted."""
         deleted = {
             call.lease for call in self.calls if call.exists is False or (call.action is Action.REVOKE and call.exists)
         }

@@ -104,7 +104,8 @@ class Cluster:
 def _overload() -> float:
     """Return the ratio of the machine's current load to the load that this test normally causes.
 
-    Timeouts are multiplied by this ratio, so that a member on an overloaded machine is not considered dead.
+    If the ratio is above 1, the recovery timeout is multiplied by the ratio, so that a member on an overloaded machine
+    is not considered dead.
     """
     return os.getloadavg()[0] / (os.cpu_count() or 1) / USUAL_LOAD
 

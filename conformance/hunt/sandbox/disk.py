@@ -32,7 +32,7 @@ class Disk:
 
     @contextmanager
     def full(self) -> Iterator[None]:
-        assert self.path.is_mount(), "only a disk that this test has mounted may be filled"
+        assert self.path.is_mount(), f"cannot fill {self.path}, because it is not a disk that this test has mounted"
         ballast = self.path / "ballast"
         try:
             _fill(ballast)
@@ -45,7 +45,7 @@ class Disk:
 
 
 class PoweredDisk(Disk):
-    """An ext4 file system in an image file in ``folder``. After a simulated power loss, it has only synced data."""
+    """An ext4 file system in an image file in ``folder``. Only synced data survives a simulated power loss."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir(parents=True, exist_ok=True)
@@ -66,7 +66,7 @@ class PoweredDisk(Disk):
 
     def cut_power(self) -> None:
         """Shut the file system down, so that no further writes reach the disk."""
-        assert self.path.is_mount(), "only a disk that this test has mounted may be shut down"
+        assert self.path.is_mount(), f"cannot shut down {self.path}, because it is not a disk that this test mounted"
         directory = os.open(self.path, os.O_RDONLY)
         try:
             fcntl.ioctl(directory, EXT4_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))

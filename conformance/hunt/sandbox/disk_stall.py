@@ -25,7 +25,7 @@ LONGEST_MICROSECONDS = 600_000_000
 def check_stalls() -> None:
     """Raise UnsupportedHost unless this machine allows the test to stall the disk writes of its own processes."""
     if not has_private_namespace("mounts"):
-        raise UnsupportedHost("namespaces are not available")
+        raise UnsupportedHost("Linux namespaces are not available")
     with subprocess.Popen(["sleep", "60"], process_group=0) as sleeper:
         try:
             with stalled_syncs(sleeper.pid):

@@ -42,7 +42,7 @@ def _make_switch() -> None:
 
 
 def _new_namespace() -> int:
-    """Return the PID of a process that holds a new network namespace."""
+    """Start a process that keeps a new network namespace alive, and return its PID."""
     holder = os.posix_spawnp("unshare", ["unshare", "--net", "sleep", "infinity"], os.environ)
     while os.readlink(f"/proc/{holder}/ns/net") == os.readlink("/proc/self/ns/net"):
         time.sleep(0.001)
@@ -88,7 +88,8 @@ class Machine:
         """Reset this machine's connections to ``other`` and refuse new connections, like a firewall's REJECT rule.
 
         The method routes the address of ``other`` to this machine's loopback interface, where no process listens.
-        Packets from ``other`` are still accepted, because this machine's replies to those packets trigger the resets.
+        Packets from ``other`` are still accepted. This machine's replies to those packets go to the loopback interface,
+        where the kernel responds with a TCP reset.
         """
         run(*self.prefix, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/conf/eth0/accept_local")
         self._run(f"ip route add local {other.address} dev lo")

@@ -34,7 +34,7 @@ HELP_SECONDS = 60.0
 class Node(ServerProcess):
     """One member of the cluster under test, which runs in its own sandbox.
 
-    Signals go to its entire process group, because the command may be a script.
+    Signals go to the member's entire process group, because the server command may be a script that starts the server.
     """
 
     process_group = 0
@@ -72,7 +72,7 @@ class Node(ServerProcess):
 
     @property
     def election_seconds(self) -> float:
-        """The election timeout that the command sets, or etcd's default."""
+        """The election timeout in seconds that the server's command line sets, or etcd's default."""
         timeouts = re.findall(r"-election-timeout[= ](\d+)", " ".join(self.command))
         return int(timeouts[-1]) / 1000 if timeouts else 1.0
 

@@ -63,7 +63,7 @@ class Sandbox:
         for requirement, kind in ((Requirement.POWER, PoweredDisk), (Requirement.DISK, Disk)):
             with self._record_if_unsupported(requirement, "mounting this kind of disk requires root on Linux"):
                 if not has_private_namespace("mounts"):
-                    raise UnsupportedHost("namespaces are not available")
+                    raise UnsupportedHost("Linux namespaces are not available")
                 return kind(folder)
         return None
 

@@ -1,4 +1,4 @@
-"""Read the state of an already running server before the test and again afterward, to detect changes."""
+"""Detect whether a test has changed the members, users or other state of a server that was already running."""
 
 from __future__ import annotations
 
@@ -42,19 +42,25 @@ class ServerBaseline:
 
 
 ADVICE = {
-    "members": "the tests sent no membership changes; check the members with `etcdctl member list`",
-    "authentication": "restore the setting with `etcdctl --user root:PASSWORD auth disable` or `etcdctl auth enable`",
+    "members": "the tests did not cause this change; check the members with `etcdctl member list`",
+    "authentication": (
+        "if authentication was off before, run `etcdctl --user root:PASSWORD auth disable`; "
+        "otherwise, run `etcdctl auth enable`"
+    ),
     "users": "delete a user with `etcdctl user delete NAME`, or restore it with `user add` and `user grant-role`",
     "roles": "delete a role with `etcdctl role delete NAME`, or restore it with `role add` and `role grant-permission`",
     "alarms": "clear the alarms with `etcdctl alarm disarm`",
-    "downgrade": "the tests sent no downgrade requests; to cancel a downgrade, run `etcdctl downgrade cancel`",
+    "downgrade": "the tests did not cause this change; to cancel an unwanted downgrade, run `etcdctl downgrade cancel`",
     "leases": "revoke a lease with `etcdctl lease revoke ID`",
     "keys": "list the keys with `etcdctl get --prefix --keys-only ''`, and delete those that you do not need",
 }
 
 
 def read_baseline(channel: grpc.Channel) -> ServerBaseline:
-    """Read the entire state. This requires root permissions if authentication is enabled. Raises grpc.RpcError."""
+    """Read the server's members, auth status, users, roles, alarms, downgrade status, leases and key count.
+
+    This requires root permissions if authentication is enabled. Raises grpc.RpcError.
+    """
     alarms = call_rpc(channel, "Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse, none_if=UNIMPLEMENTED)
     auth = call_rpc(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse, none_if=UNIMPLEMENTED)
     status = call_rpc(channel, "Maintenance/Status", rpc.StatusRequest(), rpc.StatusResponse)
@@ -71,7 +77,7 @@ def read_baseline(channel: grpc.Channel) -> ServerBaseline:
 
 
 def read_store(channel: grpc.Channel) -> ServerBaseline:
-    """Read only the key count and the leases. Raises grpc.RpcError."""
+    """Return a baseline that contains just the key count and the leases. Raises grpc.RpcError."""
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
     leases = call_rpc(
         channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=UNIMPLEMENTED

@@ -29,10 +29,7 @@ def _always_allowed(survey: Survey, request: Message | None) -> str:
 
 
 def unclassified(survey: Survey, request: Message | None) -> str:
-    """Return the reason for skipping an RPC that is not known to be safe.
-
-    This function is the fallback safety rule for an RPC that has no rule of its own.
-    """
+    """Return the skip reason for a Cluster or Maintenance RPC that ``TABLE`` does not list by name."""
     return skip_reasons.UNKNOWN
 
 
@@ -100,7 +97,10 @@ TABLE: Mapping[str, Condition] = {
 
 
 def skip_reason(survey: Survey, step: Step) -> str:
-    """Return why this step is not safe to run on the server, or an empty string if it is safe."""
+    """Return why ``step`` must be skipped on an already running server, or an empty string if the step may run.
+
+    ``survey`` describes the server, for example whether other clients use it.
+    """
     if step.verb is StepKind.HTTP and (survey.user or survey.unix):
         return skip_reasons.NO_HTTP
     if survey.user and "token" in step.options:

@@ -31,7 +31,10 @@ Result = TypeVar("Result")
 
 
 class ExternalServer:
-    """An already running server under test, which is emptied between cases and checked for changes at the end."""
+    """An already running server under test, whose store is emptied between cases.
+
+    At the end, its other state, such as members, users and alarms, is compared with the state before the test.
+    """
 
     def __init__(self, survey: Survey) -> None:
         self.survey = survey
@@ -43,11 +46,17 @@ class ExternalServer:
         self._begun = self._unreachable = False
 
     def begin(self) -> NumberMapping:
-        """Prepare for a case. Raises ServerInUse if other clients have written since the last case, or CannotTest."""
+        """Prepare for a case.
+
+        Raises ServerInUse if other clients have written since the last case, and CannotTest for other failures.
+        """
         return self._with_retries(self._begin)
 
     def _begin(self, channel: grpc.Channel) -> NumberMapping:
-        """Empty the store before a case, and return the mapping of the server's IDs and counters to the recordings.
+        """Empty the store before a case, and return a NumberMapping for the server.
+
+        The mapping translates the server's IDs and counters, such as the revision, to the values in etcd's recorded
+        responses.
 
         Before the first case, the store may contain the keys that the initial inspection found and that the user agreed
         to delete. At any later time, unexpected keys mean that another client is writing, and ServerInUse is raised.
@@ -75,7 +84,8 @@ class ExternalServer:
         """Record that a case is about to send ``step``, so that the cleanup can undo the step.
 
         If the step blocks other clients, return a warning that contains the command to undo the step. Otherwise, return
-        an empty string. The result is also empty if the previous warning for this RPC contained the same command.
+        an empty string. The result is also empty if the last warning about a step with the same RPC contained the same
+        command.
         """
         self._created.note(step)
         if "authenticate" not in step.method.lower():
