@@ -28,13 +28,13 @@ def server() -> Iterator[Etcd]:
         ("NotSupportedForLearner", "LearnerRefuses"),
     ],
 )
-def test_class_alias_is_the_original_class_with_its_original_name(alias: str, original: str) -> None:
+def test_exported_alias_refers_to_the_original_class_and_does_not_rename_it(alias: str, original: str) -> None:
     kind = getattr(pyetcd.client, alias)
     assert kind is getattr(pyetcd.client, original)
     assert kind.__name__ == original
 
 
-def test_error_class_alias_not_supported_for_learner_refers_to_the_original_error_class() -> None:
+def test_errors_module_exports_an_alias_of_the_error_that_a_learner_returns() -> None:
     assert errors.NotSupportedForLearner is errors.LearnerRefuses
 
 
@@ -69,7 +69,7 @@ def test_keep_alive_detects_an_expired_lease(server: Etcd) -> None:
     assert lease.remaining == 0
 
 
-def test_async_client_has_working_aliases(server: Etcd) -> None:
+def test_async_client_supports_put_if_absent_delete_prefix_and_lease_remaining(server: Etcd) -> None:
     async def scenario() -> None:
         async with server.async_client() as client:
             lease = await client.lease(60)

@@ -108,7 +108,7 @@ def test_async_tasks_share_one_authenticate_request_at_first_use_and_after_token
     asyncio.run(story())
 
 
-def test_watches_share_one_authentication_after_token_expiry(member: Member) -> None:
+def test_client_logs_in_only_once_when_many_watches_start_with_an_expired_token(member: Member) -> None:
     async def story() -> None:
         async with AsyncClient(**options(member)) as client:  # type: ignore[arg-type]
             await client.get("a")
@@ -139,7 +139,7 @@ def test_all_waiting_requests_fail_when_authentication_fails_and_the_next_reques
     asyncio.run(story())
 
 
-def test_canceled_caller_does_not_cancel_shared_authentication(member: Member) -> None:
+def test_canceling_one_request_does_not_cancel_the_login_that_other_requests_wait_for(member: Member) -> None:
     async def story() -> None:
         async with AsyncClient(**options(member)) as client:  # type: ignore[arg-type]
             first, *others = [asyncio.create_task(client.get("a")) for _ in range(MANY)]

@@ -106,7 +106,9 @@ def test_client_skips_unresponsive_server(own_etcd: EtcdProcess) -> None:
             assert client.put("a", "1") > 0
 
 
-def test_read_fails_over_from_paused_member_within_its_timeout(own_etcd: EtcdProcess, tmp_path: Path) -> None:
+def test_read_fails_over_from_a_paused_member_before_the_client_timeout_expires(
+    own_etcd: EtcdProcess, tmp_path: Path
+) -> None:
     with (
         EtcdProcess(command_of("pyetcd"), tmp_path / "other") as other,
         Client([own_etcd.endpoint, other.endpoint], timeout=4) as client,

@@ -203,7 +203,7 @@ def test_login_as_a_user_without_a_password_raises_auth_failed() -> None:
         run(keys.get("x"))
 
 
-def test_client_error_classes_match_server_messages() -> None:
+def test_client_maps_each_known_message_to_the_error_class_that_the_server_sends_it_for() -> None:
     assert {text: kind for text, kind in KNOWN.items() if wire.status(kind())[1] != text} == {}
 
 

@@ -68,7 +68,7 @@ def events(*revisions: int) -> rpc.WatchResponse:
     return rpc.WatchResponse(header=rpc.ResponseHeader(revision=90), events=[kv.Event(kv=pair) for pair in pairs])
 
 
-def test_watch_resumes_after_its_last_event_and_not_after_the_revision_in_the_response_header() -> None:
+def test_watch_resumes_from_its_last_event_even_if_the_response_header_has_a_later_revision() -> None:
     streams = Streams([CREATED, events(8, 9)], [CREATED, events(20)])
     watch = watching(streams)
     assert [run(watch.next()).revision for _ in range(3)] == [8, 9, 20]  # type: ignore[union-attr]

@@ -78,7 +78,7 @@ def test_observer_stops_when_closed_by_another_thread(client: Client) -> None:
         assert rest.result(TIMEOUT) == []
 
 
-def test_closed_observer_cannot_be_entered_again(client: Client) -> None:
+def test_closed_election_observer_cannot_be_used_in_a_second_with_block(client: Client) -> None:
     with client.observe("a") as leaders:
         pass
     with pytest.raises(ClientClosed, match="make another one"), leaders:

@@ -38,7 +38,7 @@ def test_lease_expires_without_renewal(client: Client) -> None:
     assert not lease.lost.is_set()  # ``lost`` is set only for a lease that is kept alive
 
 
-def test_lease_is_granted_on_first_use_in_a_put(client: Client) -> None:
+def test_put_grants_a_lease_that_has_not_been_granted_yet(client: Client) -> None:
     for give in (partial(client.put, "a", "1"), lambda lease: client.txn().then(put("a", "1", lease=lease)).commit()):
         lease = client.lease(60)
         give(lease=lease)
@@ -188,7 +188,7 @@ def test_local_copy_of_a_prefix_reflects_puts_and_deletes(client: Client) -> Non
         assert reported.empty()
 
 
-def test_local_copy_of_a_prefix_is_reloaded_after_missed_changes_are_compacted(own_etcd: EtcdProcess) -> None:
+def test_mapping_reloads_its_keys_if_the_server_has_compacted_the_changes_that_it_missed(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint, timeout=TIMEOUT) as client:
         client.put("app/a", "1")
         client.put("app/b", "1")
@@ -276,7 +276,7 @@ def test_async_client_supports_leases_locks_elections_and_services(etcd: EtcdPro
     asyncio.run(story())
 
 
-def test_async_lease_can_be_opened_repeatedly_and_can_be_attached_to_keys_only_while_it_is_open(
+def test_async_lease_is_reusable_and_a_put_accepts_it_only_inside_its_with_block(
     etcd: EtcdProcess,
 ) -> None:
     async def story() -> None:

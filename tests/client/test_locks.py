@@ -155,7 +155,7 @@ def test_shared_lock_object_admits_one_task_at_a_time(client: Client, etcd: Etcd
     asyncio.run(story())
 
 
-def test_async_with_does_not_reacquire_a_lock_that_was_acquired_by_await(client: Client, etcd: EtcdProcess) -> None:
+def test_entering_an_async_lock_after_awaiting_it_does_not_acquire_it_again(client: Client, etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix=client._space.names.prefix) as own:
             lock = await own.lock("jobs")
@@ -263,7 +263,7 @@ async def just_done(body: Body) -> None:
         (just_done, type(None)),
     ],
 )
-def test_losing_an_async_lock_raises_lease_lost_unless_the_block_has_finished_or_ends_with_another_exception(
+def test_lost_async_lock_raises_lease_lost_only_if_its_body_is_interrupted_without_another_error(
     work: Callable[[Body], object], kind: type
 ) -> None:
     async def story() -> None:

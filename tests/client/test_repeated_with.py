@@ -19,7 +19,7 @@ def server() -> Iterator[Etcd]:
         yield running
 
 
-def test_live_mapping_and_service_registration_stay_open_until_the_outer_with_block_exits(server: Etcd) -> None:
+def test_mapping_and_registration_that_are_entered_twice_stay_open_until_the_outer_block_exits(server: Etcd) -> None:
     client = server.client()
     with client.mapping("app/") as config, client.register("web", "10.0.0.1:80") as registration:
         with config as inner, registration:
@@ -39,7 +39,7 @@ def test_reentering_a_closed_watch_succeeds_but_yields_no_changes(server: Etcd) 
         assert list(again) == []
 
 
-def test_async_mapping_stays_open_after_a_nested_with_block_and_a_reentered_async_watch_yields_no_changes(
+def test_entering_an_async_resource_twice_keeps_a_mapping_open_and_does_not_reopen_a_closed_watch(
     server: Etcd,
 ) -> None:
     async def scenario() -> None:
@@ -60,7 +60,7 @@ async def enter(lock: AsyncLock) -> int:
 
 
 @pytest.mark.parametrize("through_gather", [False, True])
-def test_async_with_on_an_awaited_lock_succeeds_only_in_the_task_that_holds_the_lock(
+def test_only_the_task_that_awaited_a_lock_can_enter_the_lock_while_it_is_held(
     server: Etcd, through_gather: bool
 ) -> None:
     async def scenario() -> None:

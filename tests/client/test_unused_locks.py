@@ -65,7 +65,7 @@ def test_client_warns_when_an_election_campaign_object_is_discarded_without_bein
     assert len(issued) == 1
 
 
-def test_unacquired_lock_warning_prevents_the_write_when_warnings_are_errors(server: Etcd) -> None:
+def test_put_is_not_sent_if_the_warning_about_an_unacquired_lock_is_turned_into_an_error(server: Etcd) -> None:
     client = server.client()
     lock = client.lock("jobs")
     with warnings.catch_warnings(), pytest.raises(LockNotAcquiredWarning):
@@ -84,7 +84,7 @@ def test_no_warning_is_issued_after_an_attempt_to_acquire_the_lock(server: Etcd,
     assert not issued
 
 
-def test_unacquired_lock_causes_a_warning_on_a_write_from_another_thread_only_after_the_grace_period(
+def test_write_from_another_thread_warns_about_an_unacquired_lock_only_if_the_lock_is_not_new(
     server: Etcd, issued: Warnings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = server.client()
@@ -97,7 +97,9 @@ def test_unacquired_lock_causes_a_warning_on_a_write_from_another_thread_only_af
     assert not lock.locked()
 
 
-def test_unacquired_async_lock_warns_on_a_write_or_when_it_is_garbage_collected(server: Etcd, issued: Warnings) -> None:
+def test_unacquired_async_lock_warns_when_its_client_writes_or_when_the_lock_is_garbage_collected(
+    server: Etcd, issued: Warnings
+) -> None:
     async def scenario() -> None:
         async with server.async_client() as client:
             lock = client.lock("jobs")
@@ -111,7 +113,7 @@ def test_unacquired_async_lock_warns_on_a_write_or_when_it_is_garbage_collected(
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_lock_that_was_never_acquired_warns_and_returns_an_unset_event_when_its_lost_attribute_is_read(
+def test_checking_whether_a_never_acquired_lock_is_lost_issues_a_warning_and_reports_no_loss(
     kind: type[Client | AsyncClient], issued: Warnings
 ) -> None:
     lock = kind("127.0.0.1:1").lock("jobs")

@@ -10,10 +10,10 @@ from pyetcd.client.core.failures import LeaseLost
 
 
 class Body:
-    """A cancel scope that can interrupt the code inside one ``async with lock:`` block.
+    """Allows the code inside one ``async with lock:`` block to be interrupted.
 
-    The scope is built on ``asyncio.timeout``, because ``asyncio.timeout`` can distinguish a cancellation that it caused
-    from any other cancellation of the task.
+    This class is built on ``asyncio.timeout``, which can distinguish its own cancellation of the task from any other
+    cancellation.
     """
 
     def __init__(self) -> None:
@@ -30,7 +30,7 @@ class Body:
     async def leave(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Exit the cancel scope at the end of the ``async with`` block.
+        """Exit the timeout context at the end of the ``async with`` block.
 
         Raises LeaseLost if ``cancel`` cancelled the block, even if the block suppressed the CancelledError.
         """

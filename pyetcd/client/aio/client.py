@@ -172,7 +172,7 @@ class AsyncClient(Store):
 
         Args:
             prefix: Key prefix, or the key itself if ``exact`` is true.
-            after: Deliver the changes after this revision. If None, deliver the changes from the start of the watch.
+            after: Deliver the changes after this revision. If None, deliver only the changes after the watch starts.
             exact: If true, watch a single key.
             previous: If true, each change includes the key's previous item as ``Change.before``.
 
@@ -198,14 +198,15 @@ class AsyncClient(Store):
                 expires unless you call ``renew`` or ``keep_alive``.
 
         Raises:
-            LeaseTTLTooLarge: When the lease is granted, if ``ttl`` exceeds the server's maximum.
+            LeaseTTLTooLarge: On awaiting or entering the lease, if ``ttl`` exceeds the server's maximum.
         """
         return AsyncLease(self._space, ttl)
 
     def lock(self, name: Text, *, ttl: int = 10, wait: float | None = None) -> AsyncLock:
         """Create a distributed lock, without acquiring it.
 
-        The lock is mutually exclusive with ``etcdctl lock`` and with the Go client's locks of the same name.
+        The lock is compatible with ``etcdctl lock`` and the Go client. A lock name has only one holder at a time,
+        whichever client that holder uses.
 
         Args:
             name: Name of the lock.
@@ -253,9 +254,10 @@ class AsyncClient(Store):
         return AsyncObservation(self._space, name)
 
     def register(self, service: Text, address: str, *, metadata: object = None, ttl: int = 10) -> AsyncRegistration:
-        """Create a registration for service discovery, which takes effect when it is awaited or entered.
+        """Create a registration for service discovery. Await it or use it in ``async with`` to register the instance.
 
-        The registration is renewed in the background. If it expires during an outage, the client registers it again.
+        The registration is renewed in the background. If the registration expires during an outage, the client
+        registers the instance again.
 
         Args:
             service: Name of the service.

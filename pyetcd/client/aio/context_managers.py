@@ -55,7 +55,7 @@ class AsyncResource:
         if self._has_exited:
             raise ClientClosed(
                 f"this {type(self).__name__} was closed at the end of an `async with` block and cannot be reused: "
-                "make another one"
+                "make another one by repeating the call that created it"
             )
         return await self
 
@@ -371,11 +371,11 @@ class AsyncLock:
         return self
 
     def _was_awaited_by_current_task(self) -> bool:
-        """Return whether the current task holds the lock because it ran ``await lock``.
+        """Return whether the current task acquired the lock with ``await lock`` and still holds it.
 
         If the lock is passed to ``asyncio.gather`` (or to ``asyncio.wait_for`` in Python 3.11), asyncio awaits the lock
-        in a separate helper task. After the helper task has finished, this method treats the task that created the lock
-        object as the holder.
+        in a separate helper task. The helper task finishes as soon as it has the lock. From then on, the task that
+        created the lock object counts as the holder.
         """
         acquirer, task = self._acquiring_task, asyncio.current_task()
         if acquirer is None or not self._locking.is_taken:
@@ -406,7 +406,9 @@ class AsyncLock:
 
 
 class AsyncOffice(AsyncLock):
-    """Leadership of an election, returned by ``AsyncClient.campaign``. Acquire and release it like an ``AsyncLock``.
+    """The leader role in an election, returned by ``AsyncClient.campaign``.
+
+    Acquire and release the role like an ``AsyncLock``.
 
     This class is also exported as ``AsyncLeadership``.
     """

@@ -14,10 +14,10 @@ FIRST, LONGEST = 0.1, 1.0  # seconds
 
 
 def backoff_delays(chance: Callable[[], float], longest: float = LONGEST) -> Iterator[float]:
-    """Yield exponentially growing retry delays, in seconds.
+    """Yield retry delays in seconds. The base delay doubles each time, up to ``longest``.
 
-    ``chance`` returns a random number from 0 to 1. It adds jitter, so that clients that fail at the same time do not
-    retry at the same time.
+    ``chance`` returns a random number from 0 to 1. That number adds jitter to the base delay, so that clients that fail
+    at the same time do not retry at the same time.
     """
     pause = FIRST
     while True:

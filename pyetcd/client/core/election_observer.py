@@ -54,7 +54,7 @@ class LeaderWatch:
                 return (leader,)
 
     async def _wait_for_change(self, watching: ResumingWatch) -> Item | None:
-        """Wait for a change to any candidate, and then return the leader."""
+        """Wait for a change to any candidate of the election, and then return the item of the elected candidate."""
         try:
             change = await watching.next()
         except errors.Compacted:

@@ -110,7 +110,10 @@ def may_have_been_applied(failure: CallFailed) -> bool:
 
 
 def to_client_error(failure: CallFailed, writes: bool = False) -> errors.EtcdError:
-    """Return the exception for the user, with the server's message. ``writes`` is true for a write request."""
+    """Convert a failed RPC to the EtcdError that the client raises, with the server's message.
+
+    ``writes`` is true for a write request. A write that may have been applied without a response becomes Unanswered.
+    """
     known = KNOWN.get(failure.text) or _similar(failure.text)
     if failure.code not in NO_RESPONSE:
         return (known or errors.EtcdError)(failure.text)

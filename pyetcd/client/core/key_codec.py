@@ -12,9 +12,10 @@ LAST = b"\0"  # as a range end, this means that the range has no upper bound
 
 
 def to_bytes(text: Text) -> bytes:
-    """Return a string as UTF-8, or a bytes-like object as bytes. Keys that are not valid UTF-8 round-trip unchanged.
+    """Return a string as UTF-8, or a bytes-like object as bytes.
 
-    Raises TypeError or UnicodeEncodeError.
+    A key that is not valid UTF-8 is decoded with ``surrogateescape``, and this function restores its original bytes.
+    Raises TypeError for any other type, and UnicodeEncodeError for a string with any other surrogate character.
     """
     if isinstance(text, bytes):
         return text
@@ -37,8 +38,8 @@ def _copy_buffer(argument: object) -> bytes:
     except TypeError:
         what = f"{short(argument)} ({type(argument).__name__})"
         raise TypeError(
-            f"wrong argument type: valid keys and values are str or bytes, not {what}: "
-            "str(…) or json.dumps(…) makes text from other types"
+            f"valid keys and values are str or bytes, not {what}: "
+            "str(…) or json.dumps(…) makes text that you can pass instead"
         ) from None
 
 

@@ -24,7 +24,7 @@ def require_granted(grant: Grant | None) -> Grant:
     """Return ``grant``. Raises NotHeld if the lease has not been granted yet."""
     if grant is None:
         raise NotHeld(
-            "this lease has not begun because it has not been granted yet. "
+            "this lease has not begun: the server has not granted it yet. "
             "Use it in a `with` or `async with` statement, or call `open`"
         )
     return grant
@@ -33,7 +33,8 @@ def require_granted(grant: Grant | None) -> Grant:
 class Grant:
     """The client-side state of one lease, with methods that grant, renew and revoke the lease.
 
-    The callback ``on_lost`` is called if the lease is lost while it is being kept alive, or if its client is closed.
+    The callback ``on_lost`` is called if the lease is lost while it is being kept alive, or if the client that owns the
+    lease is closed.
 
     The client counts the TTL from the time at which it sent the last renewal. The server starts counting later, when
     the renewal arrives. The client therefore considers the lease expired before the server does.
@@ -51,8 +52,8 @@ class Grant:
     async def open(self, ttl: int, *, patient: bool = False) -> None:
         """Ask the server to grant the lease. The server may grant a longer TTL than requested. Raises EtcdError.
 
-        Background tasks set ``patient`` to true. During an outage, the request then waits until the client's shared
-        probe finds a usable member, instead of retrying on its own.
+        Background tasks set ``patient`` to true. During an outage, the request is then not retried repeatedly. It waits
+        until the client's background check finds a member that responds.
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseGrantRequest(TTL=validate_int(ttl, "ttl"))
@@ -67,8 +68,9 @@ class Grant:
     async def renew(self, within: float | None = None) -> None:
         """Reset the lease to its full TTL. Raises EtcdError, such as LeaseLost if the lease no longer exists.
 
-        Background renewals pass ``within``, which overrides the client's timeout in seconds. During an outage, such a
-        renewal waits until the client's shared probe finds a usable member, instead of retrying on its own.
+        Background renewals pass ``within``, a timeout in seconds that replaces the client's timeout. During an outage,
+        such a renewal is not retried repeatedly. It waits until the client's background check finds a member that
+        responds.
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseKeepAliveRequest(ID=self.id)

@@ -82,7 +82,7 @@ class Candidate:
 
     def _check_open(self) -> None:
         if self._closed:
-            raise NotAcquired("the lock or campaign was closed before it was acquired")
+            raise NotAcquired("the lock or campaign was closed while it was waiting for the lock or for leadership")
 
     async def close(self) -> None:
         """Leave the queue or release the lock. A waiting ``open`` call is interrupted, even if it runs on another
@@ -96,7 +96,7 @@ class Candidate:
         await self._grant.close()
 
     async def proclaim(self, value: Text) -> None:
-        """Change the candidate's value.
+        """Change the value of the candidate's key, which observers of the election see as the leader's value.
 
         Raises EtcdError, such as LeaseLost if the candidate is no longer the leader.
         """
@@ -125,8 +125,9 @@ class Candidate:
         )
 
     def leads(self) -> Condition:
-        """Return a transaction condition that is true while the candidate's key exists, which means that the candidate
-        still holds the lock.
+        """Return a transaction condition that is true while the candidate's key exists.
+
+        For a candidate that has acquired the lock, the condition means that the candidate still holds the lock.
         """
         return create_revision(self.key) == self.token
 
@@ -149,7 +150,7 @@ class Candidate:
         return found if found.kvs else None
 
     async def _wait_for_deletion(self, older: rpc.RangeResponse, until: float | None) -> None:
-        """Wait for the deletion of the key in ``older``, which is the key directly ahead of this candidate.
+        """Wait until the key directly ahead of this candidate is deleted. The response ``older`` contains that key.
 
         The method also returns if the watch on that key may have missed the deletion, for example after a compaction.
         The caller must therefore check the queue again. Raises NotAcquired at the deadline ``until``, and can raise any

@@ -31,7 +31,10 @@ class Gate(Protocol):
 
 
 E = TypeVar("E", bound=Event)
-NEVER_TAKEN = "this lock was never taken. Acquire it first in a `with` or `async with` statement, or call `acquire`"
+NEVER_TAKEN = (
+    "this lock was never taken, so it is not held. To acquire it, use a `with` or `async with` statement or call "
+    "`acquire`"
+)
 
 
 def resolve_timeout(blocking: bool, timeout: float | None, default: float | None) -> float | None:
@@ -52,8 +55,8 @@ def resolve_timeout(blocking: bool, timeout: float | None, default: float | None
 class ReusableLock(Generic[E]):
     """A lock that can be acquired repeatedly.
 
-    If the lock is lost while it is held, the ``lost`` event is set and then ``on_lost`` is called. The event is
-    replaced when the lock is acquired again.
+    If the lock is lost while it is held, the ``lost`` event is set and then ``on_lost`` is called. When the lock is
+    acquired again, ``lost`` becomes a new event that is not set.
     """
 
     def __init__(
@@ -78,7 +81,7 @@ class ReusableLock(Generic[E]):
 
     @property
     def leader(self) -> Candidate:
-        """The Candidate (entry in the lock's queue) that most recently acquired the lock for this object.
+        """This object's entry in the lock's queue (a Candidate), from its most recent successful acquisition.
 
         Raises NotHeld if this object has never acquired the lock.
         """
@@ -107,8 +110,8 @@ class ReusableLock(Generic[E]):
     async def take(self, wait: float | None, *, inside: bool = False) -> None:
         """Acquire the lock, waiting at most ``wait`` seconds.
 
-        ``inside`` is true if a ``with`` block acquires the lock and will release it on exit. Raises EtcdError, such as
-        NotAcquired if the wait times out or ``close`` interrupts the wait.
+        ``inside`` is true if a ``with`` block acquires the lock and will release it on exit. Raises NotAcquired if the
+        wait times out or is interrupted by ``close``, and can raise any other EtcdError.
         """
         self._unused.cancel()
         self._space.session.check_process()

@@ -47,7 +47,10 @@ class Selection(NamedTuple):
         return self.order.startswith("-")
 
     def request(self, names: KeyCodec, prefix: Text) -> rpc.RangeRequest:
-        """Return the Range request for a prefix. Raises TypeError or ValueError."""
+        """Return the Range request for the keys under ``prefix``. Raises TypeError or ValueError.
+
+        ``names`` adds the client's own key prefix.
+        """
         if self.order not in get_args(Order):
             raise ValueError(
                 f"invalid argument: a valid value for order is one of {', '.join(get_args(Order))}, not {self.order!r}"
@@ -102,7 +105,8 @@ class Pages:
     def _consume_page(self, response: rpc.RangeResponse) -> Sequence[kv.KeyValue]:
         """Return the items of one Range response, and prepare the request for the next page.
 
-        Items that will be read again with the next page are omitted.
+        When items are sorted by revision, the items of the last revision may continue on the next page. Those items are
+        omitted, and are read again with the next page.
         """
         pairs: Sequence[kv.KeyValue] = response.kvs
         self._more = response.more and len(pairs) < self._left

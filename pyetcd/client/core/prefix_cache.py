@@ -99,7 +99,7 @@ class PrefixCache(Generic[V]):
             self._watching.close()
 
     async def _read(self) -> tuple[dict[str, Item], int]:
-        """Return the items by key, and the revision at which they were read."""
+        """Return a dictionary that maps each key to its item, and the revision at which the items were read."""
         pages = Pages(self._space, self._prefix)
         found = {}
         while page := await pages.next_page():

@@ -37,7 +37,10 @@ class Instance:
 
 
 def parse_instance(value: bytes) -> Instance:
-    """Parse a stored instance. Raises SkipValue for a value that no etcd client would recognize as an instance."""
+    """Parse the stored record of a service instance.
+
+    Raises SkipValue for a value that no etcd client would recognize as such a record.
+    """
     try:
         fields = json.loads(value)
     except ValueError:
@@ -77,7 +80,8 @@ class RegisteredKey:
     async def _put(self, patient: bool) -> None:
         """Grant a new lease, and put the key with that lease. If the put fails, revoke the lease.
 
-        If ``patient`` is true, the lease request waits during an outage until a member responds. Raises EtcdError.
+        If ``patient`` is true and no member responds, the lease request waits for a member to recover instead of being
+        retried repeatedly. Raises EtcdError.
         """
         self._grant = grant = Grant(self._session)
         try:

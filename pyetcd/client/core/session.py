@@ -65,7 +65,8 @@ class Session:
         """Raise ClientClosed in a forked child, where the client receives no responses and renews no leases."""
         if self.is_inherited:
             raise ClientClosed(
-                "a forked child process cannot use the client of its parent: make another one after the fork"
+                "a forked child process cannot use the client of its parent. "
+                "The child needs its own client, so make another one after the fork"
             )
 
     async def call(
@@ -80,8 +81,8 @@ class Session:
         """Send a unary request and return the response. Raises EtcdError.
 
         If ``repeatable`` is true, the request is safe to retry even if its RPC normally is not. ``within`` overrides
-        the client's timeout, in seconds. If ``patient`` is true, the request does not retry on its own during an
-        outage, but waits until the client's shared background probe finds a usable member.
+        the client's timeout, in seconds. If ``patient`` is true, the request is not retried repeatedly during an
+        outage. Instead, it waits until the client's background check finds a usable member.
         """
         body = request.SerializeToString()
 
@@ -98,7 +99,8 @@ class Session:
         """Open a streaming RPC and return the stream. Raises EtcdError.
 
         If ``until`` is set, the stream ends at that deadline. The callback ``accept`` checks the first response of the
-        stream, and raises CallFailed if opening the stream again might help.
+        stream. If the callback raises CallFailed, this method handles the error like a failed attempt, and may open the
+        stream again.
         """
         body = request.SerializeToString()
         default_deadline = self.transport.now() + self.timeout
@@ -152,8 +154,9 @@ class Session:
     ) -> A:
         """Call ``attempt`` repeatedly to send one request, and return the first successful result.
 
-        Raises EtcdError if the request cannot be retried or the deadline ``end`` is reached. The error is Unanswered
-        (exported as OutcomeUnknown) if the request is a write that the server may have applied.
+        Raises EtcdError if the request cannot be retried or the deadline ``end`` is reached. For a write that the
+        server may have applied, the exception class is ``Unanswered`` (exported as ``OutcomeUnknown``). The method
+        ``call`` documents ``repeatable`` and ``patient``.
         """
         self.check_process()
         attempts = 0
@@ -209,7 +212,8 @@ class Session:
     def _attempt_timeout(self, end: float, repeatable: bool) -> float:
         """Return the timeout for one attempt to send a request whose deadline is ``end``.
 
-        If the request can be retried on another member, the timeout leaves time for that retry.
+        If the request is safe to retry (``repeatable``) and there are several endpoints, the timeout is half of the
+        remaining time. The other half is left for a retry on another member.
         """
         left = max(end - self.transport.now(), PAUSE)
         return left / 2 if repeatable and len(self.endpoints) > 1 else left

@@ -221,7 +221,7 @@ def delete(key: Text) -> Operation:
         key: Key to delete.
 
     Returns:
-        An operation whose result is in ``Result.deleted``.
+        An operation that reports the number of deleted keys in ``Result.deleted``.
     """
     argument = one_key(key)
     return lambda names: rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=names.full(argument)))
@@ -234,7 +234,7 @@ def delete_prefix(prefix: Text) -> Operation:
         prefix: Key prefix. An empty prefix deletes all keys in the client's namespace.
 
     Returns:
-        An operation whose result is in ``Result.deleted``.
+        An operation that reports the number of deleted keys in ``Result.deleted``.
     """
     return delete_all(prefix)
 
@@ -329,8 +329,8 @@ class TxnBuilder:
         """
         self._when += callables(
             conditions,
-            "invalid argument: a condition is made by comparing version, value, create_revision or mod_revision of "
-            "pyetcd.client. Pass a comparison such as version('a') == 0",
+            "invalid argument: a condition is made by calling one of the functions version, value, create_revision "
+            "and mod_revision of pyetcd.client and comparing the result. Pass a comparison such as version('a') == 0",
         )
         return self
 

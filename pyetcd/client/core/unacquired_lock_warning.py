@@ -75,7 +75,8 @@ class UnusedLocks:
         """Issue LockNotAcquiredWarning for lock objects that the program has not tried to acquire.
 
         The client calls this method before each write, because the program may wrongly assume that such a lock protects
-        the write. A lock that another thread or task created is skipped until it is older than GRACE_SECONDS.
+        the write. A lock that another thread or task created less than GRACE_SECONDS ago is skipped, because its
+        creator may be about to acquire it.
         """
         for lock in self._pending.copy():
             if lock.creator == self._caller() or self._now() - lock.created_at > GRACE_SECONDS:

@@ -21,7 +21,7 @@ class ResumingWatch:
     """A watch that delivers each change in a key range exactly once and in order, even across reconnections.
 
     The watch starts after revision ``after``. If ``after`` is None, the watch starts with the next change. If ``until``
-    is set, the watch ends at that time on the transport's clock.
+    is set, the watch ends at that time, as measured by ``Transport.now``.
     """
 
     def __init__(
@@ -57,7 +57,7 @@ class ResumingWatch:
             self._stream.cancel()
 
     async def next(self, timeout: float | None = None) -> Change | None:
-        """Wait for the next change and return it. Return None if the watch was closed or has reached its deadline.
+        """Wait for the next change and return it. Return None if the watch was closed or its ``until`` time has passed.
 
         Raises TimeoutError if no change arrives within ``timeout`` seconds. The watch stays open in that case, and the
         next call returns any change that arrives later. Also raises EtcdError, such as Compacted.
@@ -129,8 +129,8 @@ class ResumingWatch:
     def _refusal(self, reason: str) -> CallFailed:
         """Return the error for a watch that the server rejected with ``reason``.
 
-        The server can also report an expired auth token as "permission denied". The first such rejection is therefore
-        converted to a token error, which makes the client authenticate again. Later rejections are returned unchanged.
+        "Permission denied" can mean that the auth token has expired. The first such rejection is therefore converted to
+        a token error, which makes the client authenticate again. Later rejections are not converted.
         """
         failure = watch_rejection(reason)
         if self._token_may_be_expired and KNOWN.get(failure.text) is errors.PermissionDenied:

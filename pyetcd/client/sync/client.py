@@ -322,8 +322,8 @@ class Client:
             ttl: Time to live, in seconds. The server can grant a longer TTL.
 
         Returns:
-            The lease. A ``with`` statement keeps the lease alive and revokes it on exit. Otherwise, the lease expires
-                unless you call ``renew`` or ``keep_alive``.
+            The lease. A ``with`` statement keeps the lease alive and revokes it on exit. Without ``with``, the lease
+                expires unless you call ``renew`` or ``keep_alive``.
 
         Raises:
             LeaseTTLTooLarge: If ``ttl`` exceeds the server's maximum.
@@ -333,7 +333,8 @@ class Client:
     def lock(self, name: Text, *, ttl: int = 10, wait: float | None = None) -> Lock:
         """Create a distributed lock, without acquiring it.
 
-        The lock is mutually exclusive with ``etcdctl lock`` and with the Go client's locks of the same name.
+        The lock is compatible with ``etcdctl lock`` and the Go client. A lock name has only one holder at a time,
+        whichever client that holder uses.
 
         Args:
             name: Name of the lock.
@@ -373,7 +374,8 @@ class Client:
             name: Name of the election.
 
         Returns:
-            The leader's item, whose value is the proclaimed value, or None if there is no leader.
+            The leader's key and value, or None if there is no leader. The value is the one that the leader last passed
+                to ``campaign`` or ``proclaim``.
         """
         return run(self._store.leader(name))
 

@@ -38,7 +38,7 @@ class Resource:
         if self._has_exited:
             raise ClientClosed(
                 f"this {type(self).__name__} was closed at the end of a `with` block and cannot be reused: "
-                "make another one"
+                "make another one by repeating the call that created it"
             )
         return self
 
@@ -188,7 +188,7 @@ class Lease(Reusable):
 
     @property
     def lost(self) -> threading.Event:
-        """An event that is set when a lease that is being kept alive is lost.
+        """An event that is set if the lease is lost while the client keeps it alive.
 
         The lease is lost if no server can be reached in time, if it is revoked externally, or if the client is closed.
         """
