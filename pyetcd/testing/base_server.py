@@ -52,8 +52,8 @@ class AnyEtcd:
     def end(self) -> None:
         """Close the clients, stop the server and release its resources.
 
-        Tests normally call ``close`` instead. Unlike ``close``, this method also takes effect in a forked child
-        process.
+        Tests normally call ``close`` instead. In a forked child process, ``close`` does nothing, whereas this method
+        still runs.
         """
         self.close_clients()
         self.stop()

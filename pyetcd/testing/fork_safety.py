@@ -43,7 +43,7 @@ def _before() -> None:
 def _in_parent() -> None:
     """In the parent, wait until the forked child has released its copies of the file descriptors.
 
-    Closing a descriptor in the parent then takes effect.
+    While the child has a copy, closing a descriptor in the parent does not free the port or the file lock.
     """
     try:
         if _pipe:
@@ -70,9 +70,9 @@ def _in_child() -> None:
 def _release_descriptors(configs: list[Config]) -> None:
     """In a forked child, make the file descriptors of the parent's servers refer to /dev/null.
 
-    The descriptors are not closed, because their numbers could then be reused, and an inherited object could close an
-    unrelated file. The redirection also prevents inherited objects from unregistering sockets from the event loop's
-    poller, which the parent and the child share.
+    The child still has copies of the parent's socket and file objects. If the descriptors were closed, their numbers
+    could be reused, and such an object could later close an unrelated file. The redirection also prevents those objects
+    from unregistering sockets from the event loop's poller, which the parent and the child share.
     """
     devnull = os.open(os.devnull, os.O_RDWR)
     for descriptor in list(_server_descriptors(configs)):

@@ -169,7 +169,7 @@ class Etcd(AnyEtcd):
             running.discard(self)
 
     def leave_to_parent(self) -> Config:
-        """Mark the server as not running in a forked child process, and return the server's configuration.
+        """In a forked child process, mark this server as not running, and return the server's configuration.
 
         The server keeps running in the parent process. The fork handler in fork_safety.py calls this method.
         """
@@ -246,7 +246,11 @@ class Etcd(AnyEtcd):
         return self._run(advance(self._running, seconds))
 
     def tell_ended(self, leases: Collection[int]) -> None:
-        """Notify this member's clients that ``leases`` have expired. Call this method after ``move_time``."""
+        """Tell the clients that renew ``leases`` through this member that the leases have expired.
+
+        Each keepalive stream receives a response with a TTL of 0. Call this method after ``move_time``, which does not
+        notify clients.
+        """
         self._run(tell_ended(self._running, leases))
 
     # -- internals ---------------------------------------------------------------------------------------------------

@@ -60,7 +60,10 @@ class MemoryDisk:
         self._identity: tuple[int, int] | None = None
 
     def load(self, config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
-        """Create the member on the first call, and reload it on later calls. Raises ConfigError."""
+        """Create the member on the first call. Later calls restore it from the in-memory WAL and database.
+
+        Raises ConfigError.
+        """
         storage = self._storage(loop.soon)
         if self._identity is None:
             own_id, cluster_id, members = first_members(config)

@@ -57,7 +57,7 @@ def test_leader_change_fault_transfers_leadership() -> None:
             before.faults.change_leader()
 
 
-def test_no_leader_fault_isolates_one_member_while_the_other_members_elect_a_new_leader() -> None:
+def test_member_that_is_made_leaderless_is_isolated_while_the_other_members_elect_a_new_leader() -> None:
     with EtcdCluster(3) as cluster, Raw(cluster.leader.endpoint) as lonely:
         cut_off = cluster.leader
         with cut_off.faults.no_leader():
@@ -81,7 +81,9 @@ def test_cluster_supports_tls_and_root_password() -> None:
             stranger.get("a")
 
 
-def test_member_without_quorum_fails_to_start(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_starting_a_member_without_a_quorum_times_out_and_leaves_the_member_stopped(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     with EtcdCluster(3) as cluster:
         cluster.stop()
         monkeypatch.setattr(embedded_member, "READY_SECONDS", 0.1)

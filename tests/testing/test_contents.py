@@ -24,7 +24,7 @@ def test_yaml_scalar_is_stored_as_written(tmp_path: Path, value: str) -> None:
     assert contents(tmp_path, f"/a: {value}\n{value}: b\n") == {"/a": value, value: "b"}
 
 
-def test_missing_yaml_value_is_stored_as_empty(tmp_path: Path) -> None:
+def test_seed_file_key_without_a_value_gets_an_empty_string(tmp_path: Path) -> None:
     assert contents(tmp_path, "/a:\n/b: ''\n") == {"/a": "", "/b": ""}
 
 
@@ -36,7 +36,9 @@ def test_lists_and_mappings_are_stored_as_json(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("indent", [None, 2, "\t"])
-def test_json_file_is_parsed_as_json(tmp_path: Path, indent: int | str | None) -> None:
+def test_seed_file_in_json_syntax_is_read_with_json_escapes_and_any_indentation(
+    tmp_path: Path, indent: int | str | None
+) -> None:
     written = {"/a": "\U0001f600", "/b": 12, "/c": True, "/d": None, "/e": {"x": [1.5, "ä"]}, "/f": "a/b\t"}
     stored = {key: value if isinstance(value, str) else json.dumps(value) for key, value in written.items()}
     assert contents(tmp_path, json.dumps(written, indent=indent).replace("/", "\\/")) == stored

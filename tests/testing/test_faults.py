@@ -90,7 +90,7 @@ def test_compaction_fault_removes_old_revisions(etcd: Etcd, raw: Raw) -> None:
     assert raw.get("a").result().kvs[0].value == b"2"
 
 
-def test_watch_cancellation_fault_reports_a_compaction_to_watchers(etcd: Etcd, raw: Raw) -> None:
+def test_watches_that_a_fault_cancels_receive_a_compact_revision(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a")
     etcd.faults.cancel_watches()
     response = next(watch)

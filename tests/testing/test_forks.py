@@ -55,7 +55,7 @@ def refuses(port: int) -> bool:
 
 @pytest.mark.parametrize("where", ["memory", "disk"])
 @pytest.mark.parametrize("loop", ["uvloop", "asyncio"])
-def test_server_restarts_while_forked_child_is_alive(
+def test_server_can_be_restarted_on_its_port_while_a_forked_child_is_alive(
     tmp_path: Path, where: str, loop: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if loop == "asyncio":
@@ -125,7 +125,7 @@ def test_forked_child_does_not_delete_the_data_directories_of_its_parent_on_exit
     assert not process.folder.exists()
 
 
-def test_forked_child_that_closes_an_existing_etcd_object_does_not_delete_the_keys_of_its_parent() -> None:
+def test_closing_the_handle_of_an_external_server_in_a_forked_child_does_not_delete_the_keys() -> None:
     with Etcd() as etcd, ExistingEtcd(etcd.url, pytest.fail) as existing:
         existing.client().put("a", "1")
         os.waitpid(fork(existing.close), 0)

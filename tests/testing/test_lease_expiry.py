@@ -82,7 +82,7 @@ def test_client_marks_its_lock_lost_and_registers_its_service_again_when_their_l
                 assert [next(changes).deleted, next(changes).deleted] == [True, False]
 
 
-def test_keepalive_streams_are_notified_only_of_their_own_leases() -> None:
+def test_keepalive_stream_is_notified_of_expiry_only_for_the_leases_that_it_renews() -> None:
     with Etcd() as etcd, Raw(etcd.endpoint) as raw:
         for id, ttl in ((1, HOUR), (2, HOUR), (3, 3 * HOUR)):
             grant(raw, id, ttl)
@@ -100,7 +100,7 @@ def test_keepalive_streams_are_notified_only_of_their_own_leases() -> None:
         another.close()
 
 
-def test_etcdctl_notices_expiry_immediately() -> None:
+def test_etcdctl_keep_alive_reports_lease_expiry_as_soon_as_the_clock_is_advanced() -> None:
     command = [require_tool("etcdctl"), "lease", "keep-alive", "1"]
     with Etcd() as etcd, Raw(etcd.endpoint) as raw:
         grant(raw, 1)
@@ -112,7 +112,7 @@ def test_etcdctl_notices_expiry_immediately() -> None:
             assert "expired or revoked" in keeping.stdout.readline()
 
 
-def test_clients_of_every_member_are_notified_of_expiry() -> None:
+def test_clients_of_every_member_are_notified_when_their_lease_expires() -> None:
     require_raft_extension()
     with EtcdCluster(3) as cluster, ExitStack() as connections:
         raws = [connections.enter_context(Raw(member.endpoint)) for member in cluster.members]

@@ -64,7 +64,7 @@ def test_access_token_is_required_when_configured() -> None:
         assert refusal is not None and refusal.status == 403
 
 
-def test_wrong_content_type_is_rejected() -> None:
+def test_origin_check_rejects_a_request_whose_content_type_is_not_the_required_type() -> None:
     json = "application/json"
     assert PORT.refusal(headers(Content_Type=f"{json}; charset=utf-8"), json) is None
     for sent in ({}, {"Content_Type": "text/plain"}):

@@ -14,7 +14,7 @@ from pyetcd.testing import Etcd
 from tests.upstream_tools import require_raft_extension
 
 TEST = """
-def test_colour(etcd):
+def test_server_starts_empty_and_stores_a_key(etcd):
     client = etcd.client()
     assert client.get("colour") is None
     client.put("colour", "red")
@@ -29,14 +29,14 @@ def test_{0}(etcd_process):
         etcd_process.kill()
 """
 FACTORY = """
-def test_two(etcd_factory, tmp_path):
+def test_factory_creates_two_independent_servers(etcd_factory, tmp_path):
     (tmp_path / "seed.yaml").write_text("a: b")
     one, two = etcd_factory(load=tmp_path / "seed.yaml"), etcd_factory(tls=True, password="secret")
     assert one.client().get("a").text == "b"
     assert two.client().get("a") is None
 """
 CLUSTER = """
-def test_election(etcd_cluster):
+def test_cluster_accepts_a_write_after_its_leader_stops(etcd_cluster):
     client = etcd_cluster.client()
     etcd_cluster.leader.stop()
     client.put("a", "1")
@@ -45,19 +45,19 @@ PROXY = """
 import urllib.request
 import grpc
 
-def test_any_client(etcd, etcd_process):
+def test_grpc_and_http_clients_reach_the_servers_without_the_proxy(etcd, etcd_process):
     for each in (etcd, etcd_process):
         put = grpc.insecure_channel(each.endpoint).unary_unary("/etcdserverpb.KV/Put")
         assert put(b"\\n\\x01a", timeout=60)
         assert urllib.request.urlopen(each.url + "/version", timeout=60).status == 200
 
-def test_it_is_as_before():
+def test_proxy_variables_are_restored_after_the_previous_test():
     import os
     assert "no_proxy" not in os.environ and os.environ["NO_PROXY"] == "a.example"
 """
 UNUSED = """
 import sys
-def test_nothing_is_imported():
+def test_only_the_plugin_module_is_imported():
     assert [name for name in sys.modules if name.startswith("pyetcd")] == ["pyetcd", "pyetcd.pytest_plugin"]
 """
 
@@ -120,7 +120,7 @@ def test_fixtures_bypass_proxy_environment_variables(tmp_path: Path, monkeypatch
     assert "2 passed" in run(tmp_path, PROXY)
 
 
-def test_unused_plugin_imports_no_server_modules(tmp_path: Path) -> None:
+def test_plugin_does_not_import_server_modules_if_no_test_uses_its_fixtures(tmp_path: Path) -> None:
     assert "1 passed" in run(tmp_path, UNUSED)
 
 
@@ -135,7 +135,7 @@ def pytest_addoption(parser):
     parser.getgroup("etcd").addoption("--etcd-endpoint", default="the default of the project")
 """
 READ_OWN_OPTION = """
-def test_option(etcd, request):
+def test_project_option_keeps_its_value_and_the_server_can_restart(etcd, request):
     assert request.config.getoption("--etcd-endpoint") == {expected!r}
     etcd.restart()
 """
@@ -168,7 +168,7 @@ def test_pyetcd_endpoint_option_works_when_the_project_defines_its_own_etcd_endp
 
 
 @pytest.mark.all
-def test_project_conftest_is_still_loaded_when_a_path_is_passed_as_the_value_of_the_etcd_command_option(
+def test_options_from_the_project_conftest_are_recognized_when_etcd_command_is_given_a_path(
     tmp_path: Path,
 ) -> None:
     (tmp_path / "conftest.py").write_text(OWN_OPTION)
@@ -183,7 +183,7 @@ def test_command_line_options_of_the_plugin_are_available_when_a_conftest_loads_
 
 
 @pytest.mark.all
-def test_project_fixtures_with_the_same_names_as_private_plugin_fixtures_do_not_affect_the_plugin(
+def test_project_fixtures_whose_names_start_with_an_underscore_do_not_override_plugin_internals(
     tmp_path: Path,
 ) -> None:
     fixtures = "".join(f"@pytest.fixture\ndef {name}(): raise KeyError\n" for name in ("_process", "_reachable"))

@@ -1,4 +1,6 @@
-"""Injects leader failures. A single node acts as if it had lost its quorum, and a cluster member is partitioned from
+"""Injects leader failures.
+
+A single-node server acts as if it had lost its quorum. In a multi-node cluster, the member is instead partitioned from
 its peers.
 """
 
@@ -38,7 +40,10 @@ async def elect(embedded: EmbeddedMember) -> None:
 
 
 async def change(embedded: EmbeddedMember) -> None:
-    """Start a new Raft term. Raises NotLeader, or Timeout if no other member becomes the leader."""
+    """Transfer leadership to another member, or elect a single node again. Either starts a new Raft term.
+
+    Raises NotLeader if this member is not the leader, and Timeout if no new leader is elected in time.
+    """
     member = embedded.parts.member
     if not member.is_leader:
         raise NotLeader
@@ -67,7 +72,7 @@ async def _step_down(embedded: EmbeddedMember) -> None:
 
 
 async def _wait_for_leader_change(embedded: EmbeddedMember) -> None:
-    """Wait until the member has seen the leader change, and update the components that depend on the leader."""
+    """Wait until the member knows about the change of leader, and then call ``Server.follow_leader``."""
     member = embedded.parts.member
     member.tick()
     while member.leader != member.engine.leader or member.engine.role is Role.CANDIDATE:

@@ -1,4 +1,4 @@
-"""Track keepalive streams, so that clients can be notified of an expired lease before their next renewal."""
+"""Track keepalive streams, so that a client learns that its lease has expired without waiting for the next renewal."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ PATH = b"/etcdserverpb.Lease/LeaseKeepAlive"
 class RenewalStream:
     """A wrapper around a keep-alive stream. The wrapper records which leases the client renews on the stream.
 
-    The expiry of a lease must be reported only on the streams that renew that lease. A client may assume that every
-    response on its stream is for its own lease.
+    A client may assume that every response on its stream is for its own lease. The test server must therefore report an
+    expiry only on the streams that renew the expired lease.
     """
 
     def __init__(self, session: KeepAliveSession) -> None:
