@@ -36,8 +36,9 @@ class ReloadingChannels:
     def reload(self, target: str) -> None:
         """Replace the channel to ``target`` if the TLS files have changed. Call this after a connection has failed.
 
-        Do not call this method while the connection works, because the server may not accept the new certificate yet.
-        If a TLS file is missing or only partly written, the old channel is kept, and the next call tries again.
+        Do not call this method while the connection works. The server may not accept the new certificate yet, so the
+        new channel could fail. If a TLS file is missing or only partly written, the old channel is kept, and the next
+        call of this method tries again.
         """
         endpoint = self._endpoints[target]
         with self._lock, suppress(BadCertificate, OSError):

@@ -149,7 +149,9 @@ def test_split_and_padded_frames_are_parsed(step: int) -> None:
         (BEGIN + goaway_frame(1, 11, b"too_many_pings"), "too_many_pings"),
     ],
 )
-def test_unexpected_data_fails_the_call_with_a_reason(data: bytes, said: str) -> None:
+def test_invalid_or_aborted_http2_response_fails_the_call_with_a_message_that_names_the_cause(
+    data: bytes, said: str
+) -> None:
     answers = ResponseParser()
     answers.take(data)
     assert answers.ending is not None and said in answers.ending.details()

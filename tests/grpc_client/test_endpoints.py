@@ -61,6 +61,6 @@ def test_endpoint_without_scheme_uses_tls_if_another_endpoint_does():
         ("unix://", "expected a socket path"),
     ],
 )
-def test_invalid_endpoint_is_rejected_with_the_cause(text, cause):
+def test_error_for_an_invalid_endpoint_names_the_cause(text, cause):
     with pytest.raises(ValueError, match=cause):
         parse_endpoints(text)

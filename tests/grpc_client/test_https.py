@@ -37,7 +37,7 @@ def test_certificate_without_authority_key_identifier_is_trusted() -> None:
         assert http_status(etcd.url, https_context(*files)) == 200
 
 
-def test_encrypted_private_key_fails_without_password_prompt(tmp_path: Path) -> None:
+def test_encrypted_private_key_raises_an_error_instead_of_prompting_for_a_password(tmp_path: Path) -> None:
     pair = Authority(tmp_path).issue("own")
     Path(pair.key).write_text("-----BEGIN ENCRYPTED PRIVATE KEY-----")
     with pytest.raises(BadCertificate, match="protected by a password"):
