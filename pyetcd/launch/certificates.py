@@ -81,7 +81,7 @@ class Authority:
     ) -> SignedPair:
         """Issue a certificate, and write it and its key to ``<stem>.crt`` and ``<stem>.key``.
 
-        Existing files are replaced. ``days`` gives the start and the end of the validity period in days from now.
+        Existing files are replaced. ``days`` is the validity period as a (start, end) pair, in days from now.
         """
         key = ec.generate_private_key(ec.SECP256R1())
         builder = self._builder(_name(common_name), key, days)

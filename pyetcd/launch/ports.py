@@ -80,7 +80,7 @@ def _ports() -> _Ports:
 
 
 def _in_child() -> None:
-    """Reset the allocator in a forked child, so that the child reserves its own blocks of ports."""
+    """Reset the port allocator in a forked child, so that the child reserves its own blocks of ports."""
     _ports.cache_clear()
     _lock.release()
 

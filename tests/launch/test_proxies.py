@@ -23,11 +23,13 @@ LOCAL = "localhost,127.0.0.1,::1"
         ({"http_proxy": "p", "no_proxy": "*"}, {}),
     ],
 )
-def test_localhost_is_added_to_no_proxy_when_proxy_is_set(environment: dict[str, str], added: dict[str, str]) -> None:
+def test_localhost_is_added_to_the_proxy_exceptions_when_a_proxy_is_set(
+    environment: dict[str, str], added: dict[str, str]
+) -> None:
     assert exceptions(environment) == added
 
 
-def test_started_process_receives_no_proxy_variable(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_started_process_has_localhost_in_its_proxy_exceptions(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("http_proxy", "http://proxy.example")
     monkeypatch.delenv("no_proxy", raising=False)
     monkeypatch.delenv("NO_PROXY", raising=False)
