@@ -198,7 +198,8 @@ def _reopen(
 ) -> tuple[WalContents, Engine, Sequence[MemberInfo]]:
     """Read the WAL of a restarting member, and create the member's Raft engine.
 
-    This function does not apply the entries after the index ``applied``. The engine passes those entries on later.
+    This function does not apply the entries after the index ``applied``. After startup, the engine delivers those
+    entries to the member, which applies them.
     """
 
     def repaired(torn: TornTail) -> None:
@@ -230,7 +231,8 @@ CHECKPOINT_SECONDS = 300.0
 def initialize(backend: Backend) -> None:
     """Write the rows that a new etcd database contains before the first log entry is applied.
 
-    An existing row is kept, because an imported database can have data although its consistent index is 0.
+    A database counts as new if its consistent index is 0. An imported database can have data even then, so an existing
+    row is kept.
     """
     if backend.get(Bucket.AUTH, REVISION_KEY) is None:
         backend.put(Bucket.AUTH, REVISION_KEY, (1).to_bytes(8, "big"))

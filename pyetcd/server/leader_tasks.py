@@ -1,4 +1,4 @@
-"""The background work of a member that accepts writes: lease expiry, auto-compaction and corruption checks."""
+"""Lease expiry, auto-compaction and corruption checks, which run on every member except the mirror of a migration."""
 
 from __future__ import annotations
 

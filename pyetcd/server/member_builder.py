@@ -43,7 +43,7 @@ The state may be partially updated, so nothing may be written afterward.
 
 
 class MemberParts(NamedTuple):
-    """The connected components of one member."""
+    """The components of one member, after they have been created and wired together."""
 
     config: Config
     log: Logger

@@ -97,7 +97,10 @@ class MemorySnapshot:
 
 
 class NoCheckpoints:
-    """A checkpointer that does nothing, because an in-memory member has no WAL to shorten and no database to flush."""
+    """A stand-in for the Checkpointer, which flushes the database so that old WAL segments can be removed.
+
+    It does nothing, because an in-memory member has no WAL to shorten and no database to flush.
+    """
 
     def __init__(self) -> None:
         self.encoding_timings = Histogram()

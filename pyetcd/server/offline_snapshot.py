@@ -71,7 +71,7 @@ def save_snapshot(data_dir: str, wal_dir: str, target: Path, *, committed_only: 
         if own_id not in machine.membership.members and own_id not in machine.membership.removed:
             raise CannotReadMember(
                 f"the WAL belongs to member {own_id:x}, which is not in the member list of {data_dir}. Check "
-                "--wal-dir. If the member was still joining its cluster, use another member"
+                "--wal-dir. If the member was still joining its cluster, use the data directory of another member"
             )
         publish_snapshot(backend.snapshot().rows, target)
         return SavedSnapshot(machine.store.revision, unconfirmed)

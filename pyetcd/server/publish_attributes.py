@@ -1,7 +1,8 @@
 """Publishes a member's attributes (its name and client URLs) through Raft before the member serves clients.
 
-If necessary, the member also proposes the cluster version. On a new single node, the two proposals become the Raft log
-entries 3 and 4. After a restart, the member proposes only its attributes.
+A single node also proposes the cluster version, if that version is not set yet or is out of date. On a new single node,
+the two proposals become the Raft log entries 3 and 4, as in etcd. After a restart, the member proposes only its
+attributes.
 """
 
 from __future__ import annotations
@@ -34,10 +35,11 @@ class Publisher:
         self._done: Callable[[EtcdError | None], object] | None = None
 
     def start(self, done: Callable[[EtcdError | None], object]) -> None:
-        """Propose the member's attributes as soon as there is a leader.
+        """Propose the member's name and client URLs as soon as there is a leader.
 
-        ``done`` receives None when the proposals have been applied, or an error if the disk fails or the server stops.
-        After any other error, the proposal is retried.
+        A single node may then propose the cluster version as well. ``done`` receives None when all proposals have been
+        applied, or an error if the disk fails or the server stops. After any other error, the failed proposal is
+        retried.
         """
         self._done = done
         self._attributes()

@@ -23,10 +23,11 @@ from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED
 
 
 def in_memory(state: PastState) -> MemoryState:
-    """Return a backend with the keys and leases of ``state``. The leases do not expire.
+    """Return an in-memory backend with the keys and leases of the restored ``state``. The leases do not expire.
 
-    The old members are omitted, because their names could conflict with the new member's name. The users are omitted,
-    so that clients do not need the old passwords. Exceptions from ``state.rows`` are propagated.
+    The members of the backed-up cluster are omitted, because their names could conflict with the name of the member
+    that serves the data. The users are omitted, so that clients do not need the passwords of that cluster. Exceptions
+    from ``state.rows`` are propagated.
     """
     backend = MemoryState()
     for key, value in state.rows(Bucket.META):
@@ -53,7 +54,7 @@ def load_from(backend: MemoryState) -> Load:
 
 
 class PastServer:
-    """A server for restored data, which calls ``serving`` when it begins to accept clients."""
+    """A server for restored data. The callback ``serving`` is called when the server begins to accept clients."""
 
     def __init__(self, server: Server, serving: Callable[[], object]) -> None:
         self.server = server

@@ -131,8 +131,8 @@ class MemberStatus:
 
         ``done`` receives None if the read succeeds, and an error message otherwise.
 
-        After a disk failure, a check with ``linearizable`` set to True always fails. The check must report the failure
-        because pyetcd keeps serving reads after a disk failure, whereas etcd exits.
+        After a disk failure, a check with ``linearizable`` set to True always fails. etcd exits after a disk failure,
+        whereas pyetcd keeps serving reads. The read alone would therefore succeed and hide the failure.
         """
 
         def read(error: EtcdError | None) -> None:

@@ -31,11 +31,11 @@ class Snapshot(Protocol):
 
     @property
     def rows(self) -> Callable[[str], Iterator[tuple[bytes, bytes]]]:
-        """A function that returns the rows of a bucket in ascending order."""
+        """This property is a function that takes a bucket name and returns the bucket's rows in ascending order."""
 
 
 class StateBackend(Backend, Protocol):
-    """The interface of a backend that also supports the quota, the metrics and the maintenance RPCs."""
+    """A Backend with the additional methods that the quota, the metrics and the maintenance RPCs need."""
 
     @property
     def commit_timings(self) -> Histogram: ...
@@ -44,7 +44,7 @@ class StateBackend(Backend, Protocol):
         """Return the size in bytes that etcd's database file would have."""
 
     def size_in_use(self) -> int:
-        """Return the number of bytes that would be in use in etcd's database file."""
+        """Return how many bytes of etcd's database file would be in use if etcd stored the same data."""
 
     def snapshot(self) -> Snapshot: ...
 
@@ -168,5 +168,6 @@ def _entries(snapshot_count: int) -> int:
     """Return the number of log entries between database checkpoints, given the value of --snapshot-count.
 
     If the flag is 0 or has etcd's default value, the result is pyetcd's own default from storage/checkpoint.py.
+    Otherwise, the result is the flag's value plus one.
     """
     return ENTRIES if snapshot_count in (0, DEFAULT_SNAPSHOT_COUNT) else snapshot_count + 1

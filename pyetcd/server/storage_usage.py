@@ -24,11 +24,14 @@ class StorageUsage:
         self._backend = backend
 
     def rows(self) -> Callable[[str], Iterator[tuple[bytes, bytes]]]:
-        """Return a function that reads the rows of each database bucket from a snapshot."""
+        """Return a function that reads the rows of each database bucket as they were when this method was called."""
         return self._backend.snapshot().rows
 
     def defragment_at_start(self, threshold: int, log: Logger) -> None:
-        """Defragment if at least ``threshold`` bytes are free (--bootstrap-defrag-threshold-megabytes)."""
+        """Defragment if the database has at least ``threshold`` unused bytes.
+
+        The threshold comes from --bootstrap-defrag-threshold-megabytes.
+        """
         size, used = self.size(), self.size_in_use()
         if size - used >= threshold:
             self.defragment(lambda error: log.error("failed to defragment", error=error) if error else None)

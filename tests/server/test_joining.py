@@ -35,7 +35,7 @@ EMPTIED: dict[str, Callable[[Path], object]] = {
 
 @pytest.mark.parametrize("program", [UPSTREAM_ETCD, command_under_test()], ids=["official", "ours"])
 @pytest.mark.parametrize("case", EMPTIED)
-def test_startup_fails_if_initial_cluster_state_is_existing_and_the_data_directory_is_empty(
+def test_joining_with_an_empty_data_directory_fails_if_there_is_no_cluster_to_join(
     case: str, program: Sequence[str], tmp_path: Path
 ) -> None:
     """The second attempt checks that the files left by the first attempt do not count as a member."""
@@ -47,7 +47,7 @@ def test_startup_fails_if_initial_cluster_state_is_existing_and_the_data_directo
             server.start()
 
 
-def test_startup_fails_if_initial_cluster_state_is_existing_and_the_wal_is_empty(tmp_path: Path) -> None:
+def test_joining_with_an_empty_wal_fails_if_there_is_no_cluster_to_join(tmp_path: Path) -> None:
     server = Server(command_under_test(), tmp_path, ["--initial-cluster-state=existing"])
     blank_log(server.data_dir)
     with pytest.raises(NotReady, match="cannot fetch cluster info from peer urls"):

@@ -18,7 +18,7 @@ from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped_cluster import TICK, SteppedCluster
 
 
-def test_timeout_error_on_an_isolated_follower_depends_on_whether_a_leader_was_known() -> None:
+def test_isolated_follower_fails_a_write_with_timeout_if_it_knew_a_leader_and_otherwise_with_deadline() -> None:
     cluster = SteppedCluster()
     follower = cluster.third
     cluster.isolated = {3}
@@ -80,7 +80,7 @@ def test_only_a_leader_transfers_leadership_at_shutdown_and_it_chooses_the_longe
 
 
 @pytest.mark.parametrize(("active", "ticks"), [(1, 0), (2, 8)])
-def test_first_election_starts_sooner_once_two_peers_are_connected(active: int, ticks: int) -> None:
+def test_election_timer_is_advanced_at_startup_once_two_peers_are_connected(active: int, ticks: int) -> None:
     ticked: list[None] = []
     connected = {id: SimpleNamespace(status=SimpleNamespace(active_since=1.0)) for id in range(active)}
     peers: Any = SimpleNamespace(

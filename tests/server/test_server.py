@@ -84,7 +84,7 @@ def test_failed_construction_leaves_no_open_files(tmp_path: Path) -> None:
     run(live)
 
 
-def test_request_with_an_unknown_auth_token_is_held_instead_of_rejected_once_a_second_member_has_been_added(
+def test_unknown_auth_token_is_not_rejected_immediately_if_another_member_could_have_issued_it(
     tmp_path: Path,
 ) -> None:
     """An unknown token may come from another member. This applies immediately, and to clients of every API version."""

@@ -31,7 +31,8 @@ class DataDisk:
     def has_room(self, size: int = 0) -> bool:
         """Return whether the member would still have enough disk space after ``size`` more bytes are written.
 
-        If the captured traffic goes to another file system, return True without accessing that file system.
+        If the captured traffic is not on the same file system as the member's data, the result is always True and no
+        file system is accessed.
         """
         with suppress(OSError):
             return not self._shared or shutil.disk_usage(self._shared).free - size >= RESERVED_BYTES

@@ -1,4 +1,4 @@
-"""The interceptor that identifies the sender of each request, and reports the request to a sink."""
+"""The interceptor that identifies each request's sender, and reports the request to the access log or a recording."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class CaptureInterceptor:
         self._router.intercept(layer, self._router.methods, self._intercept)
 
     def remove(self) -> None:
-        """Stop wrapping new requests. Requests in flight still report to the sink."""
+        """Stop capturing new requests. Requests that are already in flight are still captured."""
         self._router.intercept(self._layer, self._router.methods, lambda _, start: start)
         self.forget_origins()
 

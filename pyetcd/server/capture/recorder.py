@@ -137,7 +137,7 @@ class Recorder:
         self._thread.join(CLOSE_SECONDS)
         self._is_canceled = True
         if self._thread.is_alive():
-            text = f"the recording is incomplete, because it was not written within {CLOSE_SECONDS:g} s"
+            text = f"the recording is incomplete, because writing did not finish within {CLOSE_SECONDS:g} s of shutdown"
             self._log.warn(text, path=self._parts.config.record_dir)
 
     def _tick(self) -> None:

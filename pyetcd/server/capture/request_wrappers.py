@@ -42,7 +42,7 @@ class CaptureSink(Protocol):
 
 
 class CapturedCall:
-    """A wrapper around a unary request that reports the request and its outcome to a CaptureSink.
+    """Wraps a unary request, and reports the request and its outcome to a CaptureSink.
 
     The handler receives this wrapper as its Call, and the wrapper forwards every method call to the wrapped request.
     The wrapper also registers itself as the observer of the wrapped request, to be notified of cancellations and
@@ -99,9 +99,9 @@ class CapturedCall:
             self._report(NO_STATUS if code == Code.CANCELLED else int(code), _SERVER_ERRORS.get(code, ""))
 
     def _detach(self, code: int, size: int = -1) -> bool:
-        """Stop observing the request, and tell any other observer that the request ended with the status ``code``.
+        """Stop observing the request, and pass the status ``code`` to the observer that this wrapper replaced, if any.
 
-        Return True if the outcome has not been reported to the sink yet.
+        Return True if the outcome has not been reported to the CaptureSink yet.
         """
         was_waiting = self._call.observed is self
         self._call.observed = None

@@ -98,6 +98,9 @@ class CorruptionChecks:
     def _hash_again(self, first: HashResult, done: Callable[[], None], peers: PeerHashes) -> None:
         """Confirm that this member is still the leader, and then hash the store again for the periodic check.
 
+        The confirmation is a linearizable read, which brings the store up to date. The second hash then gives the
+        latest revisions, which no peer may exceed.
+
         ``first`` is this member's first hash, and ``peers`` has the hashes that the other members reported.
         """
 
@@ -147,7 +150,8 @@ class CorruptionChecks:
         """Compare the hashes that this member computed during compactions with the corresponding hashes of its peers.
 
         The newest compaction is compared first. The check stops as soon as a hash differs between members, or as soon
-        as all members report the same hash.
+        as all members report the same hash. If some peer has no comparable hash, the check continues with the next
+        older compaction.
         """
         if not self._member.is_leader:
             done()
@@ -157,7 +161,7 @@ class CorruptionChecks:
         self._check_compaction(unchecked, len(unchecked), done)
 
     def _check_compaction(self, unchecked: list[HashResult], count: int, done: Callable[[], None]) -> None:
-        """Compare the last compaction hash in the list ``unchecked`` with the peers' hashes.
+        """Remove the last element of ``unchecked``, and compare that compaction hash with the peers' hashes.
 
         ``count`` is the length that the list had when the check began, and is used for logging.
         """

@@ -40,7 +40,7 @@ class DirKind(Enum):
     MEMBER = "contains the data of a member that is not a mirror"
     OFFICIAL = "contains the data of an upstream etcd member"
     MIRROR = "contains a mirror of another cluster"  # the initial copy may still be in progress
-    SUCCESSOR = "contains the data of a member that has taken over from another cluster"
+    SUCCESSOR = "contains the data of a member that replaced another cluster in a migration"
     EXPORT = "contains the state of 'pyetcd migrate export'"
     REPLACEMENT = "contains the state of 'pyetcd migrate replace'"
     UNCLEAR = "contains incomplete or conflicting data"
@@ -62,7 +62,7 @@ class Contents(NamedTuple):
 
     - ``member`` is the path of the member's directory, whether or not it exists.
     - ``has_member`` is true if there is a pyetcd member with a WAL.
-    - ``why`` explains why the kind is UNCLEAR, and what to do.
+    - ``why`` is set if ``kind`` is DirKind.UNCLEAR, and explains the problem and what to do.
     """
 
     path: str
@@ -73,7 +73,7 @@ class Contents(NamedTuple):
 
     @property
     def is_plain(self) -> bool:
-        """True if the directory contains neither upstream etcd's data nor data that was imported from etcd."""
+        """True if the directory has no data from upstream etcd, either in its original form or as an imported copy."""
         return self.kind not in (DirKind.OFFICIAL, DirKind.UNCLEAR) and self.member == os.path.join(self.path, "member")
 
     def refusal(self, allowed: frozenset[DirKind]) -> str:
@@ -153,7 +153,10 @@ def missing_wal_message(wal: str, state: str, applied: int) -> str:
 
 
 def _has_unknown_files(directory: str, left: re.Pattern[str]) -> bool:
-    """Return whether the directory contains files other than the leftovers of failed starts."""
+    """Return whether the directory contains files other than those that a failed startup leaves behind.
+
+    The pattern ``left`` matches the names of those leftover files, such as the lock file.
+    """
     return any(
         not left.fullmatch(name)
         for parent, _, names in os.walk(directory)
@@ -194,7 +197,7 @@ def _with_migration(found: Contents) -> Contents:
     if state == "done":
         return found
     text = (
-        f"{path} records that a member took over from another cluster, but the member's data is missing. Restore "
-        f"{found.member}"
+        f"{path} records that a migration was cut over to this member, but the member's data is missing. Restore "
+        f"the directory {found.member} from a backup"
     )
     return found._replace(kind=DirKind.UNCLEAR, why=text)

@@ -53,8 +53,8 @@ RAFT_ROWS = {
 class ReplayDirectory(NamedTuple):
     """The settings for creating the data directory of a replay.
 
-    The password of every user is replaced with ``password``. If a lease has a TTL of less than ``extra_ttl`` seconds,
-    the TTL is increased by ``extra_ttl`` seconds.
+    The password of every user is replaced with ``password``. ``extra_ttl`` seconds are added to each lease's TTL, so
+    that no lease expires during the replay. A TTL that is already at least that long is left unchanged.
     """
 
     snapshot: str
@@ -93,9 +93,10 @@ def create(settings: ReplayDirectory) -> dict[str, object]:
 
 
 def _rows(reader: BboltReader, settings: ReplayDirectory, hashed_password: bytes, bucket: str) -> Iterator[Row]:
-    """Yield the rows of one bucket for the new database, based on the rows in the snapshot.
+    """Yield the rows of one bucket of the snapshot, adapted for the new database.
 
-    The snapshot's members, alarms and cluster version are omitted.
+    The snapshot's members are replaced with the new member, and its alarms and cluster version are omitted. Lease TTLs
+    are extended, and every user's password becomes ``hashed_password``.
     """
     if bucket in (Bucket.KEY, Bucket.AUTH, Bucket.AUTH_ROLES):
         yield from reader.rows(bucket)

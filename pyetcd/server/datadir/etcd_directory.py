@@ -88,8 +88,8 @@ class EtcdDirectory:
         missing = [s.index for s in contents.snapshots if applied < s.index <= contents.hard_state.commit]
         if missing:
             raise UnusableDirectory(
-                f"{database} is at entry {applied}, but the WAL continues from a snapshot at entry {missing[-1]}, "
-                f"and the snapshot file {self._snapshot_name(missing[-1])} is missing"
+                f"the snapshot file {self._snapshot_name(missing[-1])} is missing. The WAL continues from that "
+                f"snapshot at entry {missing[-1]}, but {database} has applied the log only up to entry {applied}"
             )
         found = ImportedMemberInfo(database, applied, contents, torn)
         if found.members.keys() - found.agreed:  # a restored database has the Raft configuration of another cluster
@@ -97,9 +97,10 @@ class EtcdDirectory:
         return found
 
     def _forget_removed(self, found: ImportedMemberInfo) -> None:
-        """Remove from ``found`` the members that are no longer in the Raft configuration.
+        """Remove from the imported member list ``found.members`` the members that have left the Raft configuration.
 
-        Do nothing if the WAL does not go back far enough to reconstruct that configuration.
+        Do nothing if the WAL cannot be read from the newest Raft snapshot on, because the configuration is then
+        unknown.
         """
         snapshot = newest_snapshot(self.snap, found.applied)
         try:
@@ -179,7 +180,7 @@ class ImportedMemberInfo:
 
     @property
     def commit(self) -> int:
-        """The Raft commit index of the member.
+        """The member's Raft commit index: the higher of the WAL's commit index and the database's applied index.
 
         etcd writes the commit index to the WAL with a delay, so the database's applied index can be higher than the
         commit index in the WAL.
@@ -236,9 +237,10 @@ def checked_rows(reader: BboltReader, bucket: Bucket) -> Iterator[list[Row]]:
 
 
 def check_revisions(path: str, raws: Sequence[bytes], bodies: Sequence[bytes], skip: int = 0) -> None:
-    """Raise BrokenFile for ``path`` if one of these rows of the ``key`` bucket is not a valid revision of a key.
+    """Raise BrokenFile for ``path`` if a row of the ``key`` bucket is not a valid record of a put or a deletion.
 
-    The first ``skip`` bytes of each row key are a prefix that is ignored.
+    ``raws`` are the keys of the rows, and ``bodies`` are their values. The first ``skip`` bytes of each row key are a
+    prefix that is ignored.
     """
     if not _are_puts(raws, bodies, skip):
         for raw, body in zip(raws, bodies, strict=True):
@@ -248,8 +250,9 @@ def check_revisions(path: str, raws: Sequence[bytes], bodies: Sequence[bytes], s
 def _are_puts(raws: Sequence[bytes], bodies: Sequence[bytes], skip: int) -> bool:
     """Return whether every row stores a put, and the key of each put is shorter than 128 bytes.
 
-    This function is a fast path for validating a batch of rows. If it returns True, as it does for nearly every batch,
-    the rows need not be validated separately. The fast path takes a fifth of the time of that separate validation.
+    The length of such a key is encoded in a single byte, which is quick to check. This function is a fast path for
+    validating a batch of rows. If it returns True, as it does for nearly every batch, the rows need not be validated
+    separately. The fast path takes a fifth of the time of that separate validation.
     """
     size = skip + 17
     if set(map(len, raws)) != {size} or b"".join(raws)[skip + 8 :: size] != b"_" * len(raws):

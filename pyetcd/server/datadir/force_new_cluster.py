@@ -4,8 +4,8 @@ Like etcd, this module appends membership changes that remove the other members,
 without waiting for a quorum.
 
 The WAL may contain entries after its recorded commit index. If etcd wrote the WAL, those entries are dropped
-(import_etcd.py). If pyetcd wrote the WAL, those entries are kept. They may be acknowledged writes, because a single
-pyetcd node acknowledges a write before it records the commit index.
+(import_etcd.py). If pyetcd wrote the WAL, those entries are kept. They may contain writes that a client has seen
+succeed, because a single pyetcd node acknowledges a write before it records the commit index.
 """
 
 from __future__ import annotations

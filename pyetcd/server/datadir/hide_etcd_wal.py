@@ -22,7 +22,7 @@ def require_raft_extension(data_dir: str) -> None:
     try:
         check_extension()
     except StaleExtension as error:
-        raise UnusableDirectory(f"cannot import {data_dir}, which was not modified: {error}") from None
+        raise UnusableDirectory(f"cannot import {data_dir}: {error}. The directory was not modified") from None
     except ImportError:
         raise UnusableDirectory(
             f"cannot import {data_dir}, which was not modified: the member belongs to a multi-node cluster, and "

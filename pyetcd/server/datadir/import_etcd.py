@@ -1,6 +1,6 @@
-"""Imports the database and the WAL of an etcd data directory at startup, without modifying the original data.
+"""Imports the database and the WAL of an etcd data directory at startup, without changing the contents of etcd's files.
 
-  DATA/member/           etcd's data, which is only read
+  DATA/member/           etcd's data, which is never overwritten
   DATA/pyetcd.partial/   an import in progress; an interrupted import is deleted and restarted
   DATA/pyetcd/           the complete import, on which pyetcd runs; it has the same layout as member/
     imported.json        what was imported, and the database's transaction ID at that time
@@ -11,8 +11,8 @@ entries, the hard state and the identity of the old WAL. The server then applies
 restart.
 
 If etcd has run on member/ since the import, pyetcd does not start, because it cannot tell whether the user wants etcd's
-data or the imported data. A member of a multi-node cluster keeps its identity, and its old WAL is moved aside
-(hide_etcd_wal.py).
+data or the imported data. A member of a multi-node cluster keeps its identity, and its old WAL files are moved to a
+subdirectory in which etcd does not find them (hide_etcd_wal.py).
 """
 
 from __future__ import annotations
@@ -64,9 +64,10 @@ def import_path(data_dir: str) -> str:
 def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluster: bool = False) -> DataDirectory:
     """Open the data directory, or the imported copy if the directory contains etcd's data.
 
-    If etcd's data has not been imported yet, import it first.
+    If etcd's data has not been imported yet, import the data first.
 
-    Raises InUse, UnusableDirectory, BrokenFile, CorruptWal, DirectoryInUse, DiskFailure or OSError.
+    Raises InUse if a running etcd has the directory open, and DirectoryInUse if another process holds pyetcd's lock.
+    Also raises UnusableDirectory, BrokenFile, CorruptWal, DiskFailure or OSError.
     """
     import_dir = import_path(data_dir)
     found = classify_directory(data_dir, wal_dir)
@@ -91,9 +92,10 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
 def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
     """Raise UnusableDirectory if etcd has modified its database since the database was imported into ``import_dir``.
 
-    Return True if the member belonged to a multi-node cluster at the time of the import, and False otherwise. The
-    database of such a member is not checked for modifications. The import moved the member's WAL out of etcd's reach,
-    so etcd cannot have applied more entries.
+    The check is skipped for a member that belonged to a multi-node cluster at the time of the import. The import hid
+    that member's WAL from etcd, so etcd cannot have applied more entries.
+
+    Return True for such a member, so that the caller can make sure that the WAL is hidden. Otherwise, return False.
     """
     database = etcd_directory.database
     try:
@@ -102,9 +104,8 @@ def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
         imported = record["transaction"]
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise UnusableDirectory(
-            f"cannot read the import record in {import_dir} ({error}). To import etcd's data again, remove "
-            "that directory. "
-            "This discards all writes since the import"
+            f"cannot read {RECORD} in {import_dir} ({error}). To discard all writes since the import and import "
+            f"etcd's data again, remove {import_dir}"
         ) from None
     if record.get("has-others"):  # etcd cannot have applied more entries, but even a failed start changes the file
         return True
@@ -177,7 +178,7 @@ def _remove_leftovers(partial: str, import_dir: str, import_wal: str) -> None:
         if target_dir != partial_wal and os.path.isdir(target_dir) and os.listdir(target_dir):
             raise UnusableDirectory(
                 f"cannot import etcd's data into {readable(target_dir)}, because that directory is not empty. "
-                "If the directory contains an earlier import that you no longer need, remove it"
+                "If the directory contains an earlier import that you no longer need, remove the directory"
             )
     for leftover in filter(None, (partial, partial_wal)):
         shutil.rmtree(leftover, ignore_errors=True)
@@ -200,7 +201,7 @@ def _announce(found: ImportedMemberInfo, log: Logger) -> None:
 
 
 def _tail(found: ImportedMemberInfo, force_new_cluster: bool, log: Logger) -> tuple[list[Entry], HardState]:
-    """Return the WAL entries after the database's consistent index, and the matching Raft hard state."""
+    """Return the WAL entries after the database's consistent index, and the hard state for the new WAL."""
     identity = metadata.Metadata.FromString(found.contents.metadata)
     old = found.contents.hard_state
     state = raise_term(HardState(old.term, old.vote, found.commit), found.term)

@@ -86,9 +86,9 @@ class MirrorBuilder:
     ) -> dict[bytes, int]:
         """Create a data directory with the given keys, compacted at ``revision``.
 
-        Each call of ``rows`` yields (main revision, sub-revision, KeyValue) in ascending order. ``leases`` maps lease
-        IDs to granted TTLs in seconds. This method returns the same result and raises the same exceptions as
-        ``from_snapshot``.
+        ``rows`` is a function that returns a new iterator of (main revision, sub-revision, KeyValue) in ascending
+        order. ``leases`` maps lease IDs to granted TTLs in seconds. This method returns the same result and raises the
+        same exceptions as ``from_snapshot``.
         """
         snapshot = data_dir.with_suffix(".db")
         try:
@@ -99,9 +99,10 @@ class MirrorBuilder:
 
 
 def latest_changes(snapshot: Path) -> dict[bytes, int]:
-    """Return the most recently written keys in a snapshot, mapped to their mod revisions, oldest first.
+    """Map the last few keys that were written in a snapshot to their mod revisions, in ascending revision order.
 
-    At most RECENT_CHANGES keys are returned. Keys that were later deleted and keys that have a lease are skipped.
+    These changes identify the cluster's revision history. At most RECENT_CHANGES keys are returned. Keys that were
+    later deleted and keys that have a lease are skipped.
     """
     found: dict[bytes, int] = {}
     changed: set[bytes] = set()

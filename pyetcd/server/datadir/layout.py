@@ -54,7 +54,8 @@ def lock_and_check(config: Config, log: Logger) -> int:
 def _check_contents(config: Config, log: Logger) -> None:
     """Reject a data directory if its contents show that a server cannot start on it.
 
-    This check is stricter than ``identify``. Like etcd, ``identify`` looks only at the names of the subdirectories.
+    The function ``identify`` looks only at the names of the subdirectories, as etcd does. This check also looks inside
+    them, and rejects the directory of a mirror, for example.
     """
     found = classify_directory(config.data_dir, config.wal_dir)
     if problem := found.refusal(SERVED):

@@ -30,7 +30,8 @@ def lock_member(path: str, member: str) -> Iterator[None]:
     """Lock a member's lock file for the duration of the ``with`` block, as a running server does.
 
     ``member`` is the member's directory inside the data directory ``path``. If the lock file does not exist, it is not
-    created and nothing is locked. In that case, lock_directory() is enough to prevent a server from starting.
+    created and nothing is locked. The caller's lock on the data directory (see lock_directory()) still prevents a
+    server from starting, because every server takes that lock first.
     """
     if not os.path.exists(os.path.join(member, "lock")):
         yield
@@ -128,7 +129,7 @@ def _recover_copy(source: str, target: str, applied: int) -> WalContents:
 
 
 class _NoProgress:
-    """Ignores the progress of a database copy."""
+    """A progress listener for a database copy that ignores all updates."""
 
     def checked(self, in_use: int) -> None: ...
     def copied(self, size: int) -> None: ...

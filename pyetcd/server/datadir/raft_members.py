@@ -36,7 +36,7 @@ def newest_snapshot(directory: str, applied: int) -> SnapshotRecord:
 
 
 def members_at(snapshot: SnapshotRecord, entries: Iterable[Entry], applied: int) -> set[int]:
-    """Return the member IDs as of index ``applied``. ``entries`` are the entries after the snapshot.
+    """Return the IDs of the members at the log index ``applied``. ``entries`` are the entries after the snapshot.
 
     This function cannot tell which membership changes the cluster rejected, so it applies all of them. The result may
     therefore include a member that was never added.

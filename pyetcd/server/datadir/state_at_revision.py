@@ -3,8 +3,8 @@
 The result is a sequence of rows for each bucket of etcd's bbolt database.
 
 Rows are ordered by revision, so the rows for the later changes can be appended to the rows of the snapshot. The result
-records the compaction at the compact revision as scheduled but not finished. When pyetcd or etcd starts on the
-reconstructed database, that server finishes the compaction.
+does not perform the compaction to the compact revision. It only marks that compaction as scheduled. When pyetcd or etcd
+starts on the reconstructed database, that server finishes the compaction.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def read_revision_range(snapshot: Path) -> SnapshotRevisions:
 
 
 class SnapshotInfo(NamedTuple):
-    """The revisions and the storage version of a snapshot, and its last few changes in ascending order."""
+    """A snapshot's current revision, compact revision, storage version, and last few changes in revision order."""
 
     revision: int
     compacted: int
@@ -63,7 +63,7 @@ class SnapshotInfo(NamedTuple):
 
 
 def describe_snapshot(snapshot: Path) -> SnapshotInfo:
-    """Read the revisions, the storage version and the last few changes of a snapshot file.
+    """Read a snapshot file's current revision, compact revision, storage version and last few changes.
 
     Raises BrokenFile or OSError.
     """
@@ -79,7 +79,7 @@ def describe_snapshot(snapshot: Path) -> SnapshotInfo:
 
 
 def key_rows(snapshot: Path) -> Iterator[tuple[bool, KeyValue]]:
-    """Yield (is_delete, KeyValue) for every change in a snapshot file, in ascending order.
+    """Yield (is_delete, KeyValue) for every change in a snapshot file, in ascending revision order.
 
     For a deletion, the KeyValue contains only the key and the revision. Raises BrokenFile or OSError.
     """
@@ -121,14 +121,14 @@ class PastState:
 
     - ``snapshot`` is the snapshot file to start from. The snapshot may be newer than ``revision``, provided that
       ``revision`` has not been compacted in the snapshot.
-    - ``changes`` is a function that returns the revisions after the snapshot in ascending order, each with its events
-      (mvccpb.Event).
+    - ``changes`` is a function that returns the revisions after the snapshot, if any, in ascending order. Each revision
+      comes with its events (mvccpb.Event).
     - ``revision`` and ``compacted`` are the revision and the compact revision to reconstruct.
     - ``seconds`` maps lease IDs to granted TTLs. The TTLs of other leases come from the snapshot.
     - ``living`` is a function that receives the lease IDs in the snapshot, and returns the IDs of the leases that
       existed at ``revision``.
-    - If ``is_dense`` is true, the rows that a compaction at ``compacted`` would remove are omitted.
-    - ``bump`` is added to the revision. If it is nonzero, all earlier revisions are marked as compacted, as etcdutl
+    - If ``is_dense`` is true, the database rows that a compaction at ``compacted`` would remove are omitted.
+    - ``bump`` is added to ``revision``. If it is nonzero, all earlier revisions are marked as compacted, as etcdutl
       does.
     """
 
@@ -147,7 +147,7 @@ class PastState:
         """Return the rows of a database bucket in ascending order.
 
         Read the ``key`` bucket before the ``lease`` bucket, because the keys determine which leases are needed. Raises
-        BrokenFile, OSError, or any exception that the function ``changes`` raises.
+        BrokenFile, OSError, or any exception from the callback ``self.changes``.
         """
         if bucket == Bucket.KEY:
             marker = [(main_key(self.revision + self.bump), b"")] if self.bump else []
@@ -163,9 +163,9 @@ class PastState:
         return sorted({**dict(rows), SCHEDULED: main_key(compacted)}.items()) if compacted else rows
 
     def _dense_keys(self) -> Iterator[Row]:
-        """Yield only the rows of the ``key`` bucket that a compaction would keep.
+        """Yield only the rows of the ``key`` bucket that remain after compacting to the compact revision of the result.
 
-        A compaction keeps all rows after the compact revision, and the latest row of each key that existed at that
+        Those are all rows after the compact revision, and the latest row of each key that existed at the compact
         revision.
         """
         compacted = self.revision if self.bump else self.compacted
@@ -229,7 +229,7 @@ def state_in(snapshot: Path) -> PastState:
 
 
 def write_past(state: PastState, target: Path) -> None:
-    """Write the past cluster state ``state`` to the new snapshot file ``target``. See publish_snapshot()."""
+    """Write the reconstructed database ``state`` to the new snapshot file ``target``. See publish_snapshot()."""
     publish_snapshot(state.rows, target)
 
 

@@ -120,7 +120,8 @@ class DiscoveryService:
     def _check(self, key: str) -> tuple[int, dict[str, str]]:
         """Return the expected cluster size and the members that have registered so far.
 
-        Raises ConfigError if the cluster is full and does not include the member that registered under ``key``.
+        Raises ConfigError if the expected number of members has registered, and the member with the key ``key`` is not
+        among them.
         """
         size, members = self._size(), self._members()
         if len(members) >= size and key not in list(members)[:size]:
@@ -141,7 +142,7 @@ class DiscoveryService:
         return size
 
     def _members(self) -> dict[str, str]:
-        """Return the ``name=URL`` entry of each registered member by its key, in order of registration."""
+        """Map the key of each registration to the member's ``name=URL`` entry, in order of registration."""
         prefix = f"{self._prefix}/members"
         request = rpc.RangeRequest(key=prefix.encode(), range_end=prefix[:-1].encode() + b"t")
         rows = self._request("KV/Range", request, rpc.RangeResponse).kvs

@@ -177,7 +177,7 @@ def _fetch_downgrade(url: str, context: ClientContexts) -> bool | None:
 def get_json(
     url: str, path: str, context: ClientContexts, timeout: float = _REQUEST_TIMEOUT, body: bytes | None = None
 ) -> tuple[Mapping[str, str], Any]:
-    """Send a GET request, and return the response headers with lowercase names and the JSON body.
+    """Send a GET request, and return the response headers and the parsed JSON body. Header names are lowercase.
 
     This blocks, and raises one of REQUEST_ERRORS. ``timeout`` is in seconds, and applies separately to the
     name lookup, the connection and the response.

@@ -89,8 +89,8 @@ def _address(host: str, resolve: Resolver) -> str:
 def lookup(name: str) -> list[tuple[str, int]]:
     """Return the hosts and ports of the SRV records, in order of preference. Raises NotFound.
 
-    Like Go's resolver, which etcd uses, this function tries the name servers and the names from the search list one at
-    a time.
+    Like Go's resolver, which etcd uses, this function tries the name servers and the search domains from resolv.conf
+    one at a time.
     """
     resolvers = read_resolvers(RESOLVERS)
     problem = ""

@@ -81,16 +81,17 @@ class Forwarding:
     def end_renewals(self, text: str) -> None:
         """End all forwarded keep-alive streams with the status Unavailable and the message ``text``.
 
-        This member now manages the leases itself, so clients must open new streams to renew their leases.
+        After the cutover, this member manages the leases itself, so clients must open new streams to renew their
+        leases.
         """
         for each in list(self.renewals):
             each.end(Code.UNAVAILABLE, text)
 
     def end_waiting(self) -> None:
-        """Cancel the forwarded requests that are waiting for other clients, such as Lock requests.
+        """Cancel the forwarded requests, such as Lock, that are blocked until another client acts.
 
-        When clients can no longer write to the source cluster, the holder of a lock cannot release the lock there. The
-        waiting requests would then wait forever.
+        After a cutover, clients can no longer write to the source cluster, so the holder of a lock cannot release the
+        lock there. The waiting requests would then wait forever.
         """
         for path, cancel in list(self._in_flight.values()):
             if path in WAITS_FOR_OTHERS:

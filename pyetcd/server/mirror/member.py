@@ -19,8 +19,8 @@ from pyetcd.server.mirror.write_gate import INTERCEPTED, WriteGate, WritePolicy
 from pyetcd.transport.http2.call_interface import Call
 
 MEMBER_ADD = b"/etcdserverpb.Cluster/MemberAdd"
-HANDED_OVER = "etcdserver: another cluster takes the writes from now on"
-TAKEN_OVER = "etcdserver: this member takes the writes from now on"
+HANDED_OVER = "etcdserver: the migration has moved writes to another cluster; retry the request"
+TAKEN_OVER = "etcdserver: the migration has moved writes to this member; open a new stream to renew leases"
 
 
 class MirroredMember:
@@ -45,8 +45,9 @@ class MirroredMember:
     def _add_member(self, start: Callable[[Call, bytes], object], call: Call, message: bytes) -> None:
         """Handle a MemberAdd request. The request is rejected until the migration allows other members to join.
 
-        Only a single node can replicate another cluster. This member must therefore stay a single node for as long as
-        the migration can be rolled back, because after a rollback this member replicates the other cluster again.
+        A member can replicate another cluster only while it is a single-node cluster. This member must therefore stay a
+        single node for as long as the migration can be rolled back, because after a rollback this member replicates the
+        other cluster again.
         """
         if self.admits_others:
             start(call, message)
@@ -70,7 +71,7 @@ class MirroredMember:
             self.forwarding.end_renewals(TAKEN_OVER)
 
     def hand_over(self, policy: WritePolicy) -> None:
-        """Stop accepting writes, because the other cluster becomes the primary.
+        """Stop accepting writes, because a rollback makes the migration's source cluster the primary again.
 
         ``policy`` determines how later client writes are handled.
         """

@@ -76,7 +76,7 @@ class MirrorControl:
     def revision(self) -> int:
         """The current revision of the mirror's store.
 
-        Every revision that the ``mirror`` method has reported as applied is on disk, and survives a restart.
+        Every revision that ``MirrorControl.mirror`` has reported as applied is on disk, and survives a restart.
         """
         return self._member.store.revision
 
@@ -87,7 +87,8 @@ class MirrorControl:
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
         """Apply replicated requests with a single WAL write.
 
-        Return the keys, in hexadecimal, whose resulting state differs from their state in the source cluster.
+        Each request carries the key-value pairs that the source cluster reported. Return the keys, in hexadecimal, for
+        which applying the request produced a different key-value pair.
         """
         futures: list[Future[ApplyResult]] = []
 

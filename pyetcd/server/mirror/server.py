@@ -17,8 +17,8 @@ from pyetcd.server.server import Server
 
 HAS_OTHERS = (
     "cannot run a migration on a member of a multi-node cluster, because etcd members crash on the Raft entries "
-    "that a migration writes. Remove the other members first, or start this member with 'pyetcd' instead of "
-    "'pyetcd migrate start'"
+    "that a migration writes. To continue the migration, remove the other members first. To run this member "
+    "without the migration, start it with 'pyetcd' instead of 'pyetcd migrate start'"
 )
 
 

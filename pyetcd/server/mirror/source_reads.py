@@ -28,7 +28,10 @@ class SourceCluster(Protocol):
     """The interface through which a mirror asks the source cluster for its current revision."""
 
     def latest(self, known: Known) -> None:
-        """Ask the source cluster for a revision that includes every write acknowledged so far."""
+        """Ask the source cluster for a revision that includes every write acknowledged so far.
+
+        The callback ``known`` receives the revision or an error message.
+        """
 
 
 class SourceReads:

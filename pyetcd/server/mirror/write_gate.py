@@ -111,8 +111,8 @@ class WriteGate:
     def set(self, state: WritePolicy) -> None:
         """Change the write policy to ``state``.
 
-        If the new policy is HOLD or SLOW, the held writes keep waiting. Any other policy is applied to the held writes
-        immediately.
+        The policies HOLD and SLOW make writes wait. If the new policy is one of those two, the waiting writes keep
+        waiting. Any other policy is applied to the waiting writes immediately.
         """
         self.state = state
         if state not in HOLDING:
@@ -173,7 +173,7 @@ class _RejectedStream:
     """The handler for a stream that has been rejected. The handler ignores all further input."""
 
     def message(self, body: bytes) -> None:
-        """Ignore the message, because the stream has ended."""
+        """Ignore the client's message, because this stream was rejected and has already ended."""
 
     def half_close(self) -> None:
         """Do nothing, because the stream has ended."""
@@ -191,9 +191,9 @@ def txn_is_read_only(message: bytes) -> bool:
 
 
 def range_is_serializable(message: bytes) -> bool:
-    """Return whether an encoded range request is serializable.
+    """Return whether a RangeRequest message asks for a serializable read, which this member may serve from local data.
 
-    An invalid message counts as serializable, so that the write gate passes it to the KV service, which rejects it.
+    An invalid message counts as serializable, so that WriteGate passes the message to the KV service to be rejected.
     """
     try:
         return rpc.RangeRequest.FromString(message).serializable
@@ -202,7 +202,7 @@ def range_is_serializable(message: bytes) -> bool:
 
 
 def txn_is_serializable(message: bytes) -> bool:
-    """Return whether an encoded read-only transaction is serializable."""
+    """Return whether a read-only TxnRequest message asks only for serializable (not linearizable) reads."""
     try:
         return is_serializable(parse_txn(rpc.TxnRequest, message))
     except DecodeError:

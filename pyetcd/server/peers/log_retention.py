@@ -57,7 +57,7 @@ class LogTail:
     def next_cut(self, applied: int, now: float, matched: Callable[[], Mapping[int, int]]) -> int | None:
         """Return the index up to which to truncate the log, or None if no truncation is due yet.
 
-        ``matched`` returns the highest log index that each peer is known to have, by member ID.
+        ``matched`` is a function that returns the highest log index that each peer is known to have, by member ID.
         """
         last = applied - self._spare
         if last < self._cut + self._every:

@@ -113,7 +113,7 @@ class PeerCalls:
             on_response(Reply(response.status, response.body))
 
     async def _until_new_leader(self, attempt: Deferred[HTTPResponse | None]) -> HTTPResponse | None:
-        """Return the result of ``attempt``, or None as soon as a new leader is known."""
+        """Wait for the result of ``attempt``. If a new leader becomes known first, return None instead."""
         self._interruptible.add(attempt)
         try:
             return await attempt

@@ -45,7 +45,11 @@ def first_engine(
 def multi_node_engine(
     config: Config, membership: Membership, chance: Chance = random.randrange
 ) -> Callable[[Engine], Engine]:
-    """Return a function that converts a single-node engine to a multi-node engine. Raises ConfigError."""
+    """Return a function that converts a single-node engine to a multi-node engine. Raises ConfigError.
+
+    A single node uses that function when a second member is about to be added. ``chance`` is the engine's source of
+    random numbers.
+    """
     kind = _cluster_engine()
     return lambda alone: kind.succeed(alone, membership.conf_state(), **_settings(config, chance))
 
@@ -104,9 +108,9 @@ def _settings(config: Config, chance: Chance) -> _Settings:
 
 
 def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> bool:
-    """Return whether the cluster has other members now, or has other members at any point in ``entries``.
+    """Return whether the cluster has other members, or any membership change in ``entries`` names another member.
 
-    ``known`` contains the IDs of the current members. The list is empty for a joining member that has learned the Raft
+    ``known`` contains the IDs of the current members. ``known`` is empty for a joining member that has learned the Raft
     term but has not received any entries yet. The result is True in that case as well, so that the member waits for the
     leader's log.
     """
@@ -128,11 +132,11 @@ def _cluster_engine() -> type[ClusterEngine]:
 
 
 def is_only_voter(own_id: int, applied: Membership, entries: Sequence[Entry], commit: int) -> bool:
-    """Return whether this member is the only voter from the log index ``commit`` through the end of ``entries``.
+    """Return whether this member is the only voter at the commit index ``commit``, and stays so in all later entries.
 
-    If so, the member can serve its data without the native Raft extension, even if its log mentions other members. For
-    example, the cluster may have a learner, the log may contain a rejected MemberAdd request, or --force-new-cluster
-    may have removed the other members.
+    If so, the member can serve its data without the native Raft extension, even if its log mentions other members. The
+    log can mention a learner, a member whose MemberAdd request was rejected, or members that --force-new-cluster has
+    removed.
 
     ``applied`` is the membership before ``entries``, and is not modified.
     """

@@ -38,7 +38,8 @@ class ReceivedFiles:
     def _storage(self) -> DiskStorage:
         """The member's on-disk storage.
 
-        An in-memory member is always the first member of its cluster, so it sends snapshots but never receives them.
+        Only a member that receives a snapshot uses this property, and such a member always has on-disk storage. An
+        in-memory member is always the first member of its cluster, so it only sends snapshots.
         """
         storage = self._parts.state.storage
         assert isinstance(storage, DiskStorage), "an in-memory member cannot install a snapshot"
@@ -152,7 +153,8 @@ class StateOnDisk:
     def _remove_previous(self, path: str) -> None:
         """Remove the database that the snapshot has replaced.
 
-        The removal is skipped if a later snapshot is about to replace the current database as well.
+        The removal is skipped if a later snapshot is about to replace the current database as well. Installing that
+        snapshot removes the old database instead.
         """
         self._storage.files.may_change()
         if os.path.samefile(path, current_state(self._snap)):
@@ -160,4 +162,4 @@ class StateOnDisk:
 
 
 def _ignore(error: BaseException | None) -> None:
-    """Ignore the result of a cleanup, because the next startup removes any files that remain."""
+    """Ignore an error from deleting obsolete database files, because the next startup removes what remains."""

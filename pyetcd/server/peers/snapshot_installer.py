@@ -199,7 +199,8 @@ def replace_state(
 
     The snapshot must contain a later state of the same cluster. ``index`` is the new key index, ``unfinished`` is the
     revision of an unfinished compaction, and ``attached`` lists the keys with their lease IDs. The caller computes
-    these values beforehand, because scanning a million keys takes a second.
+    these values beforehand on a background thread, because scanning a million keys would block the event loop for a
+    second.
     """
     store = member.store
     known = store.revision

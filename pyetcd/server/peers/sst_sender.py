@@ -69,7 +69,7 @@ def _with_position(message: bytes, directory: str) -> bytes:
         sorted(metadata.conf_state.voters),
         sorted(metadata.conf_state.learners),
     ):
-        raise LookupError("the cluster membership has changed since the snapshot was requested")
+        raise LookupError("cannot send the snapshot, because the cluster membership has changed since it was requested")
     metadata.index, metadata.term = int.from_bytes(index), int.from_bytes(term)
     decoded.snapshot.data = FORMAT.encode()
     return decoded.SerializeToString()

@@ -63,7 +63,8 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
 def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | None]) -> dict[str, int]:
     """Return how many snapshots this member has rejected from each sender.
 
-    The counts include snapshots that arrived while this member was a single node and had no peer transport.
+    A single node has no peer transport, but another process can still send a snapshot to its peer port. The counts
+    include those snapshots.
     """
     refused, transport = Counter(parts.member.refused.snapshots), current()
     if transport is not None:

@@ -1,9 +1,8 @@
 """Serves the client URLs of a removed member, so that clients with a fixed endpoint list keep working.
 
 The option --inherited-client-urls gives the client URLs of the removed member, and --inherited-from gives its peer
-URLs. This member listens on those client URLs only while two conditions hold. This member must be a voter, and no
-current member may have those peer URLs. If a member with those peer URLs joins again, this member stops listening,
-because the returning member needs the addresses.
+URLs. This member listens on those client URLs only while it is a voter and no current member has those peer URLs. If a
+member with those peer URLs joins again, this member stops listening, because the returning member needs the addresses.
 """
 
 from __future__ import annotations
@@ -42,7 +41,7 @@ class InheritedAddresses:
             self._poll()
 
     def stop(self) -> None:
-        """Stop the periodic check that decides whether this member should listen on the removed member's URLs.
+        """Stop the periodic check that decides whether this member should listen on the --inherited-client-urls.
 
         This method does not close the ports that are already open. They are closed with this member's other ports.
         """
@@ -58,10 +57,10 @@ class InheritedAddresses:
             self._close_listeners()
 
     def _are_free(self) -> bool:
-        """Return whether this member may listen on the inherited URLs.
+        """Return whether this member may listen on the client URLs of a removed member (--inherited-client-urls).
 
-        The member that used the URLs must have been removed from the cluster. A member that is only down will need its
-        addresses again. In addition, this member must be a voter and not a learner.
+        This member must be a voter and not a learner, and the previous owner of the URLs must have been removed from
+        the cluster. An owner that is only down will need its addresses again.
         """
         members = self._member.membership.members
         own = members.get(self._member.id)
@@ -80,7 +79,9 @@ class InheritedAddresses:
         except (CannotListen, ListenError) as error:
             if url not in self._refused:
                 self._refused.add(url)
-                self._log.warn("cannot listen on an inherited client URL yet; retrying", url=str(url), error=str(error))
+                self._log.warn(
+                    "cannot listen on a URL from --inherited-client-urls yet; retrying", url=str(url), error=str(error)
+                )
 
     def _close_listeners(self) -> None:
         """Close the listeners. Existing client connections stay open."""

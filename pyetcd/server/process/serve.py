@@ -34,7 +34,7 @@ SHUTDOWN_TIMEOUT = 20.0  # seconds allowed for shutdown, in case the disk or a t
 
 
 class ServerLike(Protocol):
-    """The interface of a Server, which wrappers around a Server also implement.
+    """The methods that a Server shares with the classes that wrap it, such as MirrorServer.
 
     server/server.py documents the methods.
     """
@@ -64,7 +64,7 @@ class Process:
         self._final_log: Callable[[], object] = lambda: None
 
     def plain_server(self) -> Server:
-        """Build a Server for this configuration, without a wrapper."""
+        """Build an ordinary Server for this configuration. Other builders wrap it, for example in a MirrorServer."""
         return build(self.config, self.log, self.reactor, crash=self.crash, left=self.stop)
 
     def begin(self, build: Callable[[Process], ServerLike]) -> None:

@@ -24,7 +24,7 @@ def end_at_once() -> None:
 
     This behavior lasts until on_stop_signals() is called.
 
-    Startup can take minutes, so the process does not finish starting before it exits. Killing the process loses no
+    A graceful shutdown would have to wait for the end of startup, which can take minutes. Killing the process loses no
     data, because the files on disk are consistent at all times.
     """
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:  # otherwise the parent has set it to be ignored
@@ -82,7 +82,7 @@ def end_process(status: int) -> NoReturn:
 def end_by_signal(number: int) -> NoReturn:
     """Kill this process with the signal that requested the shutdown.
 
-    PID 1 cannot be killed in that way, so it exits with status 0.
+    If this process is PID 1, as in a container, it cannot be killed in that way, and exits with status 0 instead.
     """
     try:
         if os.getpid() != 1:

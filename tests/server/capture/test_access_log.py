@@ -105,7 +105,7 @@ def test_rotation_deletes_old_files_when_there_are_more_than_the_configured_numb
     eventually(lambda: len(list(path.parent.iterdir())) == 3)
 
 
-def test_symbolic_link_is_not_rotated(path: Path) -> None:
+def test_access_log_is_not_rotated_if_its_path_is_a_symbolic_link(path: Path) -> None:
     path.symlink_to("target")
     write_lines(BackgroundFile(str(path), 1000, 2), 50)
     assert path.is_symlink() and len(path.read_text()) == 5000

@@ -168,7 +168,7 @@ def test_recording_on_one_member_includes_changes_that_clients_made_through_othe
 
 
 @pytest.mark.all
-def test_sigterm_completes_the_recording_and_the_access_log_of_a_server_process(directory: Path) -> None:
+def test_server_process_finishes_writing_the_recording_and_the_access_log_on_sigterm(directory: Path) -> None:
     """Only a server process can be the mypyc build, which checks the types of the wrapped requests."""
     flags = [f"--record-dir={directory}", f"--access-log={directory}.log"]
     with Server(command_under_test(), directory.with_name("server"), flags) as server:
@@ -201,7 +201,7 @@ def test_users_are_recorded_but_passwords_and_tokens_are_not(directory: Path, is
     assert (b"visible value" in written) != is_encrypted
 
 
-def test_user_of_a_client_certificate_is_recorded(directory: Path) -> None:
+def test_user_name_from_a_client_certificate_is_recorded(directory: Path) -> None:
     with Etcd(tls=True, flags=["--client-cert-auth", f"--record-dir={directory}"]) as etcd:
         etcd.client().put("a", "1")
     origin = records(directory, UnaryCall)[-1].origin
@@ -221,7 +221,7 @@ def test_recording_ends_at_its_time_or_size_limit_without_interrupting_open_stre
 
 
 @pytest.mark.parametrize("problem", ["No space left on device", "too slow", "almost full"])
-def test_disk_problem_ends_the_recording_while_requests_succeed(
+def test_disk_problem_ends_the_recording_and_does_not_fail_client_requests(
     directory: Path, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, problem: str
 ) -> None:
     write, resumed = writer._File.write, threading.Event()
@@ -280,7 +280,7 @@ def test_startup_fails_if_the_encryption_key_for_the_recording_is_missing(direct
     assert not directory.exists()
 
 
-def test_recorder_omits_large_responses_beyond_its_memory_limit_and_still_records_a_request_with_an_unread_response(
+def test_unread_large_response_fills_the_recorder_memory_limit_until_it_is_discarded(
     directory: Path,
 ) -> None:
     recording, origin = writer.RecordingWriter(directory), Origin("/etcdserverpb.KV/Range")

@@ -64,7 +64,7 @@ def test_leases_that_a_snapshot_adds_or_removes_are_reported():
     assert feed.poll() == ({2: 20}, [1])
 
 
-def test_poll_reads_only_the_leases_that_changed(lessor):
+def test_change_feed_reads_only_the_leases_that_changed_since_its_last_poll(lessor):
     feed, requested = Feed(lessor), []
     lessor.revoke(2)
     with patch.object(Lessor, "granted_ttls", lambda _, ids: requested.extend(ids) or {}):

@@ -87,7 +87,7 @@ def link(directory: Path) -> None:
         (link, "was moved or hidden by a mount"),
     ],
 )
-def test_stopping_server_does_not_modify_a_new_directory_that_was_put_at_its_data_directory_path(
+def test_server_that_is_shutting_down_does_not_modify_a_directory_that_replaced_its_data_directory(
     tmp_path: Path, change: Callable[[Path], None], told: str
 ) -> None:
     old = Server(command_under_test(), tmp_path / "old")

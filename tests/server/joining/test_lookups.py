@@ -92,7 +92,7 @@ def test_unanswered_lookup_does_not_delay_other_lookups() -> None:
     assert Lookups(["silent.test"], SOON)("silent.test") == "silent.test"
 
 
-def test_running_tasks_concurrently_yields_the_first_result_without_waiting_for_slower_tasks() -> None:
+def test_first_result_of_concurrent_tasks_is_yielded_without_waiting_for_slower_tasks() -> None:
     over = Event()
     assert next(run_concurrently([over.wait, lambda: True])) is True
     over.set()

@@ -134,7 +134,7 @@ def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
 class _Pages:
     """Receives progress updates while etcd's bbolt database is copied into RocksDB.
 
-    The data directory check reads that copy, because rows are faster to check in RocksDB.
+    The updates go to the report and the progress display. The copy is made because rows are faster to check in RocksDB.
     """
 
     def __init__(self, part: Part, progress: Progress) -> None:
@@ -184,7 +184,7 @@ def _check_store(backend: RocksBackend, part: Part) -> None:
         store.check()
     except AssertionError as error:
         frame = traceback.extract_tb(error.__traceback__)[-1]
-        part.problem(f"the key index violates an invariant in {frame.name}: {error or frame.line}")
+        part.problem(f"the key index is inconsistent (a check in {frame.name} failed): {error or frame.line}")
     except ValueError as error:
         part.problem(f"cannot build the key index: {error}")
     else:

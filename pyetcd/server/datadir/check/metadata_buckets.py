@@ -75,7 +75,7 @@ def _user(key: bytes, value: bytes, part: Part) -> authpb.User | None:
             return user
     except DecodeError:
         pass
-    part.problem(f"user {format_key(key)}: the record is corrupt or belongs to another user")
+    part.problem(f"user {format_key(key)}: the record is corrupt or contains a different user name")
     return None
 
 

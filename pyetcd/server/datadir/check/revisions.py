@@ -1,6 +1,7 @@
 """Checks the rows of the ``key`` bucket, which stores all revisions.
 
-Each row must match its revision, and must be consistent with the previous row for the same key.
+The mod revision in each row must equal the revision under which the row is stored. Each row must also be consistent
+with the previous row for the same key.
 """
 
 from __future__ import annotations

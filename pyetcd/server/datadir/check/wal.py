@@ -12,13 +12,13 @@ from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, list_se
 
 
 def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> WalContents | None:
-    """Check every record of every segment. Return None if the WAL cannot be read to its end.
+    """Check every record of every segment. Return the WAL's contents, or None if the WAL cannot be read to its end.
 
     ``applied`` is the index of the last entry that the database has applied. The function uses this index to recognize
     a harmless gap in the WAL, where a snapshot from the leader has replaced entries.
 
-    Set ``ours`` to True if pyetcd, rather than etcd, wrote the WAL. The function then also checks that the data after
-    the last readable record contains no committed entry.
+    Set ``ours`` to True if pyetcd, rather than etcd, wrote the WAL. The function then also checks that an unreadable
+    record at the end is only a torn write, and not a committed entry that was damaged later.
     """
     segments = list_segments(wal)
     if not segments:
@@ -61,11 +61,16 @@ def check_position(contents: WalContents, applied: int, term: int, part: Part) -
     if applied > contents.last_index:
         part.problem(f"the database is at entry {applied}, but the WAL ends at entry {contents.last_index}")
     elif applied + 1 < first:
-        part.problem(f"the database is at entry {applied}, but the WAL begins at entry {first}")
+        part.problem(
+            f"WAL entries are missing: the database is at entry {applied}, but the WAL begins at entry {first}"
+        )
     # A crash right after a snapshot was installed leaves the hard state from before the snapshot.
     just_installed = contents.hard_state.commit < applied == contents.last_index
     if term > contents.hard_state.term and not just_installed:
-        part.problem(f"the database is at term {term}, but the WAL is only at term {contents.hard_state.term}")
+        part.problem(
+            f"the WAL is older than the database: the database is at term {term}, but the WAL is only at term "
+            f"{contents.hard_state.term}"
+        )
     waiting = sum(1 for entry in contents.entries if entry.index > applied)
     part.detail = f"the database is at entry {applied}, with {waiting} entries left to apply"
 
