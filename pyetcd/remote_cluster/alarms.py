@@ -1,4 +1,7 @@
-"""Read a cluster's alarms from a member's status, because the Alarm RPC adds an entry to the Raft log."""
+"""Read a cluster's alarms without writing to the cluster.
+
+The Alarm RPC adds an entry to the Raft log even if it only lists alarms, so this module uses the Status RPC instead.
+"""
 
 from __future__ import annotations
 

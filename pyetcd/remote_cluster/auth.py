@@ -31,7 +31,11 @@ AuthStatus = tuple[bool, int]
 
 
 class AuthPoller:
-    """Polls the authentication status. The status is read again only if the member has applied new log entries."""
+    """Polls a cluster's authentication status.
+
+    The status can change only through a Raft log entry. The poller therefore reads the status again only if the
+    connected member has applied new entries.
+    """
 
     def __init__(self, source: ClusterClient) -> None:
         self._source = source
@@ -69,7 +73,11 @@ class AuthPoller:
 
 
 def read_auth_status(source: ClusterClient) -> AuthStatus | None:
-    """Return the status, or None if it is unknown. No log entry is added if the member serves its metrics."""
+    """Return whether authentication is enabled, together with the auth revision, or None if they are unknown.
+
+    The function reads the auth revision from the member's metrics. Only if those are unavailable does it use the
+    AuthStatus RPC, which adds an entry to the Raft log.
+    """
     return None if source.is_kine else _read(source, None)[0]
 
 
@@ -78,9 +86,9 @@ def auth_status(source: ClusterClient) -> AuthStatus | None:
 
     The revision is 0 if it is unknown. The result is None if the cluster does not support authentication.
 
-    This function adds an entry to the Raft log, so call it only if you are about to modify the cluster. The result of
-    the AuthStatus RPC is up to date even behind a load balancer, whereas the metrics that ``read_auth_status`` uses may
-    come from a lagging member.
+    This function prefers the AuthStatus RPC, which adds an entry to the Raft log although it only reads. Commands that
+    must not write to the cluster should call ``read_auth_status`` instead. The result of the AuthStatus RPC is up to
+    date even behind a load balancer, whereas the metrics that ``read_auth_status`` uses may come from a lagging member.
     """
     if not source.is_kine and (status := _from_rpc(source) or _from_metrics(source, None)):
         return status
@@ -111,7 +119,11 @@ def has_root_role(source: ClusterClient) -> bool:
 
 
 def _read(source: ClusterClient, known: AuthStatus | None) -> tuple[AuthStatus | None, int]:
-    """Return the status, and the number of log entries that reading it has added."""
+    """Return the cluster's authentication status, and the number of Raft log entries that this call added.
+
+    Reading the status from the metrics adds no entry. The fallback, the AuthStatus RPC, goes through Raft and adds one
+    entry.
+    """
     if status := _from_metrics(source, known):
         return status, 0
     status = _from_rpc(source)
@@ -144,9 +156,11 @@ def _requires_login(anonymous: ClusterClient) -> bool:
 
 
 def _accepts_logins(anonymous: ClusterClient) -> bool | None:
-    """Return whether authentication is enabled, based on the error for a login without a user name.
+    """Return whether authentication is enabled, or None if the cluster does not support authentication.
 
-    Such a login fails before it adds an entry to the Raft log.
+    The function tries to log in without a user name. Authentication is enabled unless the error says "authentication is
+    not enabled". This check does not write to the cluster, because such a login fails before it adds an entry to the
+    Raft log.
     """
     try:
         anonymous.call(AUTHENTICATE, rpc.AuthenticateRequest(), bytes)
@@ -170,9 +184,10 @@ def _from_rpc(source: ClusterClient) -> AuthStatus | None:
 def _all_members_know_auth_status(source: ClusterClient) -> bool:
     """Return whether all members support the AuthStatus RPC, which requires etcd 3.5 or later.
 
-    The members of a cluster differ by at most one minor version, so only a 3.5 member can have a 3.4 peer. If the
-    connected member runs 3.5, the function asks the cluster to validate a downgrade to 3.4. That request changes
-    nothing, and succeeds only if the oldest member runs 3.5.
+    The members of a cluster differ by at most one minor version. The version of the connected member therefore decides
+    the result, unless that member runs 3.5 and could have a 3.4 peer. In that case, the function asks the cluster to
+    validate a downgrade to 3.4. That request changes nothing. It succeeds only if the oldest member runs 3.5, so
+    success proves that there is no 3.4 member.
     """
     version = parse_version(source.status().version)
     if version is None or version[:2] != (3, 5):

@@ -36,7 +36,7 @@ class ChangeSink(Protocol):
     last: int
 
     def add(self, timestamp: int, last: int, body: bytes) -> None:
-        """Add an encoded WatchResponse with all revisions up to ``last``."""
+        """Append ``body``, an encoded WatchResponse, to the buffer. ``last`` is its newest revision."""
 
     def ends_with(self, events: Iterable[Any]) -> bool:
         """Return whether ``events`` are the events of the last revision in the buffer.
@@ -68,8 +68,8 @@ class ChangeStream:
     The thread runs until ``stop`` is called. The thread also stops if the source has compacted unread revisions or was
     restored from a backup, and the attribute ``ending`` then holds the reason.
 
-    ``cluster`` is the cluster ID that every response must have. ``clock`` returns the current time. ``guard`` checks
-    before each watch that the source was not restored.
+    Of the constructor's arguments, ``cluster`` is the cluster ID that every response must have. ``clock`` returns the
+    current time. ``guard`` checks before each watch that the source was not restored.
     """
 
     def __init__(
@@ -170,11 +170,12 @@ class ChangeStream:
         return [event for event in events if event.kv.mod_revision < end]
 
     def _check_not_compacted(self, endpoint: str) -> None:
-        """Raise SourceLost if a compaction may have removed events from the received revisions.
+        """Raise SourceLost if the latest watch response may lack events because of a compaction.
 
         A member sends stored events to a watcher that is behind. If the member has just compacted up to the revision
         that the watcher needs next, the member omits the compacted events and reports no error. After SourceLost, the
-        stream opens a new watch, which detects that events are missing.
+        stream opens a new watch at the last buffered revision. That revision is compacted, so the member reports the
+        compaction.
         """
         request = rpc.RangeRequest(key=b"\0", revision=self.buffer.last, count_only=True, serializable=True)
         try:

@@ -21,9 +21,10 @@ LastChanges = dict[bytes, int]
 class KnownChanges:
     """The keys and mod revisions that distinguish one cluster from all others.
 
-    The attributes ``standing`` and ``past`` both map keys to mod revisions. ``standing`` holds the keys that have not
-    changed since they were recorded. ``past`` holds the changes that a later write may have superseded. Those older
-    changes still identify the cluster, because they remain part of its history.
+    A change is a key together with a revision that modified the key. The attributes ``standing`` and ``past`` both map
+    keys to such revisions. ``standing`` has the changes that are still the latest change to their key, as far as is
+    known. ``past`` has the changes whose key may have been modified again. Those older changes still identify the
+    cluster, because they remain part of its history.
     """
 
     def __init__(self, standing: LastChanges) -> None:
@@ -34,7 +35,7 @@ class KnownChanges:
         return bool(self.standing or self.past)
 
     def newest(self) -> tuple[bytes, int]:
-        """Return the newest change that has not been superseded, or (b"", 0) if there is none."""
+        """Return the (key, mod revision) in ``standing`` with the highest revision, or (b"", 0) if it is empty."""
         return max(self.standing.items(), key=itemgetter(1), default=(b"", 0))
 
     def latest_first(self) -> list[tuple[bytes, int]]:
@@ -46,7 +47,8 @@ class KnownChanges:
     def add(self, key: bytes, revision: int, lease: int) -> None:
         """Record that ``revision`` modified ``key``. A ``revision`` of 0 records a deletion.
 
-        A key with a lease will expire, so such a key is recorded only if no other key is in ``standing``.
+        A key with a lease is a poor identifier, because it disappears when the lease expires. Such a key is recorded
+        only as a last resort, if no up-to-date change is known (``standing`` is empty).
         """
         self.retire(key)
         if revision and not (lease and self.standing):
@@ -55,7 +57,10 @@ class KnownChanges:
             del self.standing[list(self.standing)[MAX_CHANGES // 2]]
 
     def retire(self, key: bytes) -> None:
-        """Move a key's change to the list of older changes (``past``), because the key may have been modified since."""
+        """Stop treating the recorded mod revision of ``key`` as up to date, because the key may have changed again.
+
+        The entry moves from ``standing`` to ``past``, where it still identifies the cluster's history.
+        """
         if key in self.standing:
             self.past.pop(key, None)
             self.past[key] = self.standing.pop(key)
@@ -63,7 +68,10 @@ class KnownChanges:
                 del self.past[next(iter(self.past))]
 
     def replace(self, standing: LastChanges) -> None:
-        """Replace the latest known changes (``standing``), and move the superseded changes to ``past``."""
+        """Replace the up-to-date mod revisions with ``standing``, which has just been read from the cluster.
+
+        Each previous entry that is missing from ``standing``, or has a different revision there, moves to ``past``.
+        """
         for key in [key for key, revision in self.standing.items() if standing.get(key) != revision]:
             self.retire(key)
         self.standing = standing

@@ -22,7 +22,7 @@ def compact(cluster: ClusterClient, revision: int) -> None:
 
 
 def compact_revision(source: ClusterClient, known: int) -> int:
-    """Return the compact revision of a cluster that has compacted beyond revision ``known``.
+    """Return the cluster's compact revision. The caller must already know that the revision ``known`` is compacted.
 
     The function opens a watch at revision ``known``. The cluster cancels that watch, and reports its compact revision
     in the cancellation.

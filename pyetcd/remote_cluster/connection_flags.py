@@ -44,7 +44,8 @@ def access_flags(parser: argparse.ArgumentParser, prefix: str, cluster: str) -> 
 def access_from_args(given: argparse.Namespace, prefix: str = "", environ: Mapping[str, str] = os.environ) -> Access:
     """Return the credentials and TLS settings from the options of ``access_flags``.
 
-    Environment variables apply only if there is no ``prefix``. Raises SourceError or OSError.
+    ``prefix`` is the prefix of the option names, such as ``to-`` in ``--to-user``. Environment variables apply only if
+    ``prefix`` is empty. Raises SourceError or OSError.
     """
     from pyetcd.remote_cluster.connection_settings import Access
     from pyetcd.remote_cluster.errors import SourceError
@@ -76,8 +77,9 @@ def _can_be_read_again(file: str) -> bool:
 
 
 def split_endpoints(text: str) -> list[str]:
-    """Split a comma-separated list of URLs. A password in a URL is redacted, so that the password is neither used nor
-    saved.
+    """Split a comma-separated list of URLs.
+
+    A password in a URL is replaced with ``***`` in the result, so that the password is neither used nor saved.
     """
     return [each for part in without_url_passwords(text).split(",") if (each := part.strip())]
 

@@ -24,7 +24,7 @@ class IdentityCheck(Protocol):
     """The interface for verifying that an endpoint belongs to the intended cluster. identity.py implements it."""
 
     def is_verified(self, endpoint: str) -> bool:
-        """Return whether this endpoint is already verified, so that ``admit`` returns quickly."""
+        """Return whether this endpoint is already verified. If it is, ``admit`` returns quickly."""
 
     def admit(self, endpoint: str, path: str) -> None:
         """Check that the RPC ``path`` may be sent to ``endpoint``.
@@ -33,7 +33,10 @@ class IdentityCheck(Protocol):
         """
 
     def check_still_same(self, endpoint: str = "") -> None:
-        """Check that the cluster is still the verified cluster. Raises the same errors as ``admit``."""
+        """Check that ``endpoint`` still leads to the cluster that was verified earlier.
+
+        ``endpoint`` defaults to the endpoint in use. Raises the same errors as ``admit``.
+        """
 
     def doubt(self, endpoint: str = "") -> None:
         """Mark this endpoint, or all endpoints, as unverified, because a different cluster may now use the address."""
@@ -42,7 +45,7 @@ class IdentityCheck(Protocol):
         """Return the comparison to add to each transaction, so that the transaction fails on any other cluster."""
 
     def refused(self) -> None:
-        """Record that a transaction failed the comparison that identifies the cluster."""
+        """Record that a transaction failed the comparison that ``condition`` returned."""
 
     def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
         """Record a transaction that this process has committed."""
@@ -54,10 +57,10 @@ class IdentityCheck(Protocol):
         """Treat all of the cluster's changes up to ``revision`` as written by this process and not by other clients."""
 
     def saw(self, event: Any) -> None:
-        """Record a change (mvccpb.Event) by another client."""
+        """Record a watch event (mvccpb.Event), so that later checks can recognize the cluster by that change."""
 
     def learn(self, changes: dict[bytes, int]) -> None:
-        """Record changes by which the cluster can be recognized later.
+        """Record keys and their mod revisions, which later checks look for to recognize the cluster.
 
         ``changes`` maps keys to their mod revisions, and was read from a copy of the cluster's data.
         """
@@ -67,7 +70,10 @@ class IdentityCheck(Protocol):
 
 
 class AnyCluster:
-    """An identity check that accepts any cluster. It is used for clusters that are never written to."""
+    """An identity check that accepts any cluster.
+
+    A ClusterClient uses this check by default, until a ClusterIdentity is attached to the client.
+    """
 
     def is_verified(self, endpoint: str) -> bool:
         return True

@@ -105,7 +105,8 @@ class ErrorTracker:
     def attempt(self, what: str, action: Callable[[], object]) -> None:
         """Run ``action`` once without raising. The caller is responsible for retrying.
 
-        Marks the component ``what`` as stalled if the action fails, and clears the mark if it succeeds.
+        ``what`` is the name of a component. The method marks that component as stalled if the action fails, and clears
+        the mark if the action succeeds.
         """
         try:
             action()
@@ -123,13 +124,13 @@ class ErrorTracker:
                 self.log.info(f"{self._work}: recovered: {what}", after_seconds=round(time.time() - stall["since"], 1))
 
     def why(self, what: str) -> str:
-        """Return the reason why ``what`` is stalled, or "" if it is not stalled."""
+        """Return the reason for a component's stall, or "" if it is not stalled. ``what`` is the component's name."""
         return str(self._stalled.get(what, {}).get("why", ""))
 
     def standing(self) -> list[dict[str, Any]]:
         """Return the stalled components, longest stall first.
 
-        Each entry has the component ``what``, the reason ``why`` and the Unix time ``since``.
+        Each entry has the keys "what" (the component's name), "why" (the reason) and "since" (a Unix time).
         """
         with self._lock:
             return [dict(each) for each in self._stalled.values()]

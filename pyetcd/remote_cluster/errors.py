@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class SourceError(Exception):
-    """An operation was rejected or rolled back. The message tells the user why, and what to do next."""
+    """An operation on a remote cluster failed or was undone. The message tells the user why, and what to do next."""
 
 
 class SourceLost(SourceError):
@@ -35,11 +35,11 @@ class WrongCluster(SourceError):
 
 
 class UnverifiedCluster(WrongCluster):
-    """The identity of the cluster at an endpoint cannot be verified, so it is treated as a different cluster."""
+    """The cluster at an endpoint cannot be identified, so that cluster is treated as the wrong cluster."""
 
 
 class UnexpectedWrite(SourceError):
-    """A transaction failed its safety comparison.
+    """A transaction was not applied, because a key did not have the mod revision that this process last saw.
 
     Either another client modified the cluster, or the transaction reached a different cluster.
     """

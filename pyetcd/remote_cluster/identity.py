@@ -1,15 +1,15 @@
 """Verify the identity of the cluster at an endpoint before each request.
 
 A cluster ID is derived from the startup flags, so unrelated clusters can have the same ID. A cluster's history is
-unique, however. This module remembers a few keys with their mod revisions, and a cluster that lacks these changes is a
-different cluster. If the caller has a copy of the cluster's data with the same revision numbers, the hash of the
-cluster's entire history is also compared with the hash of the copy.
+unique, however. This module remembers a few changes, each of which is a key and the revision that modified the key. A
+cluster that lacks these changes is a different cluster. If the caller has a copy of the cluster's data with the same
+revision numbers, the hash of the cluster's entire history is also compared with the hash of the copy.
 
 There are three checks:
 
 - ``prove`` runs before the first request to an endpoint, and again whenever the connection may have been replaced.
-- ``check_still_same`` runs before every write. This small read is needed because gRPC can silently reconnect to a
-  different cluster.
+- ``check_still_same`` runs before every write. It is needed because gRPC can silently reconnect to a different cluster.
+  This check is cheap, because it usually looks up only one remembered change.
 - ``condition`` guards every transaction, so that the check and the write are atomic.
 """
 
@@ -46,15 +46,15 @@ class Journal(Protocol):
         """Return the value of ``name``, or the default."""
 
     def note(self, **values: Any) -> None:
-        """Save values, and delete those that are None. Raises OSError."""
+        """Save the keyword arguments in the state file. A value of None deletes that entry. Raises OSError."""
 
 
 class ClusterIdentity:
-    """Verifies that an endpoint still belongs to the cluster that the client ``source`` is meant to connect to.
+    """Verifies that an endpoint still belongs to the expected cluster. ``source`` is the client to protect.
 
-    The cluster's known identity is stored under the key ``name`` in the state file ``journal``. ``work`` names the
-    operation in error messages, as in "this migration". The function ``advice`` returns the remedy that is appended to
-    those messages.
+    ``journal`` is the state file, in which the identity of the expected cluster is stored under the key ``name``.
+    ``work`` names the operation in error messages, as in "this migration". The function ``advice`` returns the remedy
+    that is appended to those messages.
     """
 
     def __init__(
@@ -110,10 +110,10 @@ class ClusterIdentity:
             self._verified.clear()
 
     def condition(self) -> rpc.Compare:
-        """Return a transaction comparison that holds in the known cluster, and almost certainly in no other cluster.
+        """Return a transaction comparison that holds in the expected cluster, and almost certainly in no other.
 
-        The comparison checks the mod revision of the most recently changed known key. An older change would be a weaker
-        check, because a copy of the cluster also has the older changes.
+        Of the remembered keys, the method picks the key that changed last, and compares its mod revision. An older
+        change would be a weaker check, because a copy of the cluster also has the older changes.
         """
         with self._lock:
             key, revision = self.known.newest()
@@ -123,9 +123,9 @@ class ClusterIdentity:
         return change
 
     def refused(self) -> None:
-        """Handle a transaction whose identity comparison failed, by choosing a different key for the next comparison.
+        """Handle a transaction that failed the comparison from ``condition``, by choosing a different key to compare.
 
-        Another client may keep modifying the current key, which would make every comparison on that key fail.
+        Another client may keep modifying the key that was compared, which would make every comparison on that key fail.
         """
         with self._lock:
             self.known.retire(self.known.newest()[0])
@@ -245,7 +245,9 @@ class ClusterIdentity:
                 endpoint, header, "its revision history does not match the history of the expected cluster"
             )
         if not (recognized or shares):
-            raise UnverifiedCluster(f"cannot verify that {endpoint} is the cluster of {self.work}. {self.advice()}")
+            raise UnverifiedCluster(
+                f"cannot verify that {endpoint} belongs to the cluster that {self.work} uses. {self.advice()}"
+            )
         self.remember(cluster)
         with suppress(OSError):  # the previously saved record also identifies this cluster
             self.journal.note(**self.record())
@@ -254,8 +256,8 @@ class ClusterIdentity:
     def _header(self, cluster: ClusterClient, endpoint: str) -> rpc.ResponseHeader:
         """Return a response header from ``endpoint``. Raises WrongCluster if the header has an unexpected cluster ID.
 
-        If the read fails, the method asks for a header without logging in. A different cluster may reject the
-        credentials, but such a cluster still reports its ID.
+        If the read fails, the method asks for a header without logging in. The endpoint may have rejected the
+        credentials because it belongs to the wrong cluster, and the cluster ID in the header reveals that.
         """
         try:
             header = cluster.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
@@ -269,10 +271,11 @@ class ClusterIdentity:
         return header
 
     def _has_known_change(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
-        """Return whether the history of ``cluster`` contains at least one recorded change of the expected cluster.
+        """Check that ``cluster`` modified each remembered key at the remembered revision, as the expected cluster did.
 
-        A change at a compacted revision cannot be checked and is skipped. Raises WrongCluster if any other recorded
-        change is missing. ``there`` is the response header from ``endpoint``, which is used in the error message.
+        Raises WrongCluster if one of these changes is missing. A change at a compacted revision cannot be checked and
+        is skipped. Return True if at least one change was confirmed, or False if none could be checked. ``there`` is
+        the response header from ``endpoint``, which is used in the error message.
         """
         recognized = False
         for key, revision in self._latest_first():
@@ -282,15 +285,16 @@ class ClusterIdentity:
                 raise self._wrong_cluster(
                     endpoint,
                     there,
-                    f"this cluster did not change the key {text} at revision {revision}, but the expected cluster did",
+                    f"it did not change the key {text} at revision {revision}, but the expected cluster did",
                 )
             recognized = recognized or found is True
         return recognized
 
     def _is_empty(self, cluster: ClusterClient) -> bool:
-        """Return whether the cluster is empty and is expected to be empty.
+        """Return whether ``cluster`` has no keys, and no keys of the expected cluster are remembered either.
 
-        An empty cluster has no changes that identify it, but it also has no data that a write could damage.
+        An empty cluster cannot be recognized by its keys. It is accepted anyway, because it has no data that a write
+        could damage.
         """
         everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True)
         return not (self.known or cluster.range(everything).kvs)
@@ -308,17 +312,18 @@ class ClusterIdentity:
     def _wrong_cluster(self, endpoint: str, there: rpc.ResponseHeader, found: str) -> WrongCluster:
         ids = f"its cluster ID is {there.cluster_id:x}, expected {self.cluster_id or 0:x}"
         return WrongCluster(
-            f"{endpoint} is not the cluster of {self.work}: {found} ({ids}). That cluster was not modified. "
-            f"{self.advice()}"
+            f"{endpoint} does not belong to the cluster that {self.work} uses: {found} ({ids}). The cluster at "
+            f"{endpoint} was not modified. {self.advice()}"
         )
 
     # -- the saved identity ------------------------------------------------------------------------------------------
 
     def remember(self, cluster: ClusterClient) -> None:
-        """Update the keys and mod revisions that identify the cluster.
+        """Read the current mod revisions of a few keys, so that later checks can recognize the cluster by them.
 
-        The method reads the cluster's first keys in key order, and rereads the keys that are already known. Raises
-        SourceLost if the connection switched to a different cluster during the update.
+        An unrelated cluster is very unlikely to have modified the same keys at the same revisions. The method reads the
+        first few keys in key order, and the keys that it remembered earlier. Raises SourceLost if the connection
+        switched to a different cluster during the update.
         """
         page = cluster.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=MAX_CHANGES // 2, keys_only=True))
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
@@ -332,9 +337,10 @@ class ClusterIdentity:
             self.cluster_id, self.revision = page.header.cluster_id, max(page.header.revision, *written.values(), 0)
 
     def refresh(self) -> None:
-        """Reread the changes that identify the cluster, and save them in the state file.
+        """Reread the keys and mod revisions by which the cluster is recognized, and save them in the state file.
 
-        The update is necessary because the previously saved changes may have been overwritten and compacted.
+        The saved mod revisions become useless over time. If a key is overwritten and its old revision is compacted, the
+        old revision can no longer be checked.
         """
         self.remember(self.source.only(self.source.endpoint))
         self.journal.note(**self.record())

@@ -16,7 +16,7 @@ kine keeps its own bookkeeping in an empty row with the first name, and it lists
 
 
 def is_kine(status: rpc.StatusResponse) -> bool:
-    """Return whether a status comes from kine, which has neither IDs nor a Raft log."""
+    """Return whether a Status response comes from kine, which reports no cluster ID, member ID or Raft term."""
     return not (status.header.cluster_id or status.header.member_id or status.raftTerm)
 
 

@@ -1,8 +1,8 @@
 """Detect keys that other clients write to a replication target, so that replication does not delete them.
 
 If only replication writes to the target cluster, the replicated transactions get consecutive revisions there. A gap
-between those revisions therefore means that another client has written. This module briefly watches the revisions in
-the gap to find out which keys the client wrote.
+between those revisions therefore means that another client has written. To find out which keys the client wrote, this
+module opens a watch at the start of the gap, which replays the past events.
 """
 
 from __future__ import annotations
@@ -49,7 +49,9 @@ class ForeignWrites:
 def written_between(cluster: ClusterClient, first: int, end: int) -> set[bytes]:
     """Return the keys that were put at or after revision ``first`` and still existed just before revision ``end``.
 
-    Revision ``end`` must contain a change. The result is empty if the revisions are compacted or the watch fails.
+    The function replays the events with a watch, and stops at the first event of revision ``end``. The cluster must
+    therefore already have reached that revision. The result is empty if the revisions are compacted, and is incomplete
+    if the watch fails.
     """
     keys: set[bytes] = set()
     finished = threading.Event()

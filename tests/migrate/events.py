@@ -17,7 +17,7 @@ from tests.servers import NotReady
 FULL_SECONDS = 3.0
 DAY = 86_400
 NO_MEMBER = ("planned", "copying", "failed")
-WRONG_CLUSTER_ERROR = re.compile("is not the cluster of this migration|cannot verify that")
+WRONG_CLUSTER_ERROR = re.compile("does not belong to the cluster that this migration uses|cannot verify that")
 
 
 def killed(life: MigrationLifecycle, _: Bystanders) -> None:

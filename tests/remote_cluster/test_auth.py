@@ -64,7 +64,7 @@ def test_polling_the_auth_status_detects_changes_without_adding_raft_entries(ser
 
 
 @pytest.mark.parametrize("server", PROGRAMS[:2], indirect=True)
-def test_poller_repeats_the_auth_status_request_to_a_member_without_metrics_only_after_new_entries_are_applied(
+def test_poller_that_falls_back_to_the_auth_status_rpc_adds_no_raft_entry_while_nothing_changes(
     server: Server,
 ) -> None:
     server.flags += (f"--listen-client-http-urls=http://127.0.0.1:{next(free_ports)}",)

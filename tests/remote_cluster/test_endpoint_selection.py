@@ -98,15 +98,15 @@ def test_client_skips_an_unreachable_endpoint_and_uses_the_configured_tls_server
     source.close()
 
 
-def test_connection_error_says_that_nothing_listens_on_the_port() -> None:
+def test_connecting_to_an_unused_port_reports_that_nothing_listens_there() -> None:
     assert "nothing listens at this address" in failure(f"127.0.0.1:{next(free_ports)}")
 
 
-def test_connection_error_says_that_the_endpoint_is_a_peer_port(ports: Ports) -> None:
+def test_connecting_to_a_peer_port_reports_that_it_is_a_peer_port(ports: Ports) -> None:
     assert "this is a peer port" in failure(ports.peer)
 
 
-def test_connection_error_says_that_the_url_scheme_is_wrong(ports: Ports) -> None:
+def test_connecting_with_the_wrong_url_scheme_reports_whether_the_server_uses_tls(ports: Ports) -> None:
     assert "requires TLS" in failure(f"http://{ports.secure}")
     assert "does not use TLS" in failure(f"https://{ports.plain}")
 
