@@ -31,9 +31,10 @@ CLOSED = {"ok": False, "error": "the migration is shutting down, so the command 
 
 
 class ControlSocket:
-    """A Unix socket through which commands control a running migration.
+    """A Unix socket through which the ``pyetcd migrate`` subcommands control a running migration.
 
-    The socket serves the commands in ``handlers`` until ``close``. Only the owner of the data directory can connect.
+    ``handlers`` maps each request name (verb) to the function that handles the request. The socket accepts requests
+    until ``close`` is called. Only the owner of the data directory can connect.
     """
 
     def __init__(self, data_dir: Path, handlers: dict[str, CommandHandler], troubles: ErrorTracker) -> None:
@@ -144,7 +145,7 @@ def ask(data_dir: Path, verb: str, timeout: float | None = None, **arguments: An
 
 
 def stop_process(data_dir: Path) -> dict[str, Any]:
-    """Stop the process that runs on ``data_dir``, wait until it has exited, and return its response.
+    """Send a stop request to the migration process of ``data_dir``, wait for it to exit, and return the response.
 
     Raises the same errors as ``ask``. If the process is not visible, for example because it is in another container,
     this function does not wait for it.
@@ -154,7 +155,7 @@ def stop_process(data_dir: Path) -> dict[str, Any]:
         if process and not _has_exited(process, EXIT_TIMEOUT_SECONDS):
             raise MigrateError(
                 f"the migration process for {data_dir} did not exit within {EXIT_TIMEOUT_SECONDS} seconds of the stop "
-                "request"
+                "request; check the log of that process"
             )
     return reply
 

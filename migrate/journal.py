@@ -57,7 +57,7 @@ class Journal:
         return self._record.get(name, default)
 
     def enter(self, state: State, **values: Any) -> None:
-        """Save the migration's new ``state`` and the named ``values`` in the state file.
+        """Save the migration's new ``state`` and any keyword arguments in the state file.
 
         Raises MigrateError for an invalid state transition, and OSError if the write fails.
         """
@@ -69,8 +69,9 @@ class Journal:
         """Commit a cutover or rollback by saving the migration's new ``state`` in the state file.
 
         The commit takes effect as soon as the state file is replaced, because a restarted process would read the new
-        file. A disk error in a later step, such as syncing the directory, is therefore ignored. The next call to the
-        ``note`` method repeats those later steps.
+        file. After it replaces the file, the method syncs the directory and may delete the mirror's marker file. A disk
+        error in these two steps is ignored, because the commit has already taken effect. The next call to the ``note``
+        method repeats both steps.
         """
         try:
             self.enter(state, **values)
@@ -99,9 +100,9 @@ class Journal:
     def _check_same_directory(self) -> None:
         """Raise OSError if the data directory has been moved or replaced.
 
-        Saving the state can create a marker file that identifies the data directory as a mirror. Without this check,
-        the marker could be created in an unrelated data directory that now has the same path. The member that owns that
-        directory could then no longer start.
+        Writing the state file can also create a marker file that identifies the data directory as a mirror. Without
+        this check, the marker could be created in an unrelated data directory that now has the same path. An ordinary
+        server refuses to start on a mirror's directory, so the member that owns that directory could no longer start.
         """
         if self._directory_fd is None:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -110,7 +111,11 @@ class Journal:
             )  # kept open, so that the inode number cannot be reused
             finalize(self, os.close, self._directory_fd)
         elif not self.folder.exists() or not os.path.samestat(self.folder.stat(), os.fstat(self._directory_fd)):
-            raise OSError(ESTALE, "the directory was moved, deleted or replaced during the migration", str(self.folder))
+            raise OSError(
+                ESTALE,
+                "the migration's state directory was moved, deleted or replaced during the migration",
+                str(self.folder),
+            )
 
     def all(self) -> dict[str, Any]:
         return dict(self._record)

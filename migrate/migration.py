@@ -5,7 +5,7 @@
 
 The data is copied again if the source compacts revisions that the member has not received, or if the histories of the
 source and the member diverge. The member keeps serving during the new copy. The member is then stopped, and the process
-restarts.
+restarts to load the new copy.
 """
 
 from __future__ import annotations
@@ -49,6 +49,8 @@ LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0
 AUTH_SECONDS = 5.0
 REFRESH_SECONDS = 60.0  # interval for refreshing the source's identity
+# The names of two periodic tasks: the health check of both clusters, and the renewal of the primary's lease in the old
+# cluster. The names appear in the JSON status and as values of a metric label.
 HEALTH, PRESENCE = "the look at how both clusters are", "the sign of life at the old cluster"
 BEGINNING = "the beginning of the mirror"
 BEGIN_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
@@ -70,11 +72,12 @@ class Migration:
     """Coordinates the migration of one cluster to pyetcd, from the initial copy to completion.
 
     Attributes:
-        restart_needed: Whether the process must restart after the member stops.
+        restart_needed: Whether the process must restart to load a new copy of the source once the member has stopped.
         shutdown_requested: Whether the process must exit. This flag overrides ``restart_needed``.
-        abort_copy: A callback that stops the process during the copy, when the member is not serving yet.
+        abort_copy: A callback that terminates the process. ``stop`` uses it while the member is not serving yet.
 
-    ``replication`` and ``verification`` are None until the member serves clients.
+    ``replication`` controls the direction of replication, and ``verification`` compares the mirror with the source.
+    Both are None until the member serves clients.
     """
 
     def __init__(self, options: Options, journal: Journal, builder: Builder, log: Log) -> None:
@@ -124,8 +127,8 @@ class Migration:
     def _remove_leftover_fence(self) -> None:
         """Unblock writes to the source if the previous migration process left them blocked.
 
-        This step runs before the copy, because the copy may take hours. If the step fails, a periodic task retries the
-        step once the member serves clients.
+        This step runs before the copy, because writes would otherwise stay blocked during a copy that may take hours.
+        If the step fails, a periodic task keeps retrying it after the member has begun to serve clients.
         """
         if closed := leftover_fence_message(self.journal):
             self.troubles.record("unfencing the source", closed)
@@ -279,8 +282,9 @@ class Migration:
     def _force_cutover(self) -> dict[str, Any]:
         """Make the mirror the primary after the source has been lost, and return the report.
 
-        Background tasks that need the source are stalled at this point, and the forced cutover ends them. The error
-        tracker would wrongly log that those tasks have recovered, so the method first disables the tracker's log.
+        Background tasks that need the source keep failing at this point. After the forced cutover, those tasks have
+        nothing to do, so they stop failing. ErrorTracker would log that as a recovery, although the source is still
+        lost. The method therefore disables the ErrorTracker's log first.
         """
         log, self.troubles.log = self.troubles.log, _DiscardedLog()
         try:
@@ -301,9 +305,10 @@ class Migration:
         return self.switches.rollback(**limits)
 
     def stop(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Handle ``pyetcd migrate stop``: stop the process so that the migration can be resumed later.
+        """Handle ``pyetcd migrate stop``: stop this process and its member, so that the migration can be resumed later.
 
-        If the request has ``complete`` set, finalize the migration instead, and keep the member running.
+        If the request has ``complete`` set, finalize the migration instead. The process and its member then keep
+        running.
         """
         if request.get("complete"):
             self.wait_until_serving()
@@ -316,5 +321,8 @@ class Migration:
         return {"state": self.journal.state.value}
 
     def request_shutdown(self) -> None:
-        """Prevent the process from restarting, even if a restart is pending."""
+        """Record that the process must exit instead of restarting when the member stops.
+
+        This method does not stop the member.
+        """
         self.shutdown_requested = True

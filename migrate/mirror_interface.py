@@ -1,8 +1,10 @@
 """The interfaces through which a migration controls the pyetcd member that mirrors the source cluster.
 
-The server's implementation (pyetcd/server/mirror/migration_interface.py) does not import this module. mypy still checks
-the implementation against these protocols, because the command-line code passes the implementation to the migration. An
-export runs without a member, and implements only ``Replica`` and ``ReplicationSource``.
+The server's implementation (pyetcd/server/mirror/migration_interface.py) does not import this module. The command-line
+code passes that implementation to functions that expect these protocols, so mypy still checks that it conforms.
+
+``pyetcd migrate export`` replicates between two remote clusters and has no member of its own. It implements only
+``Replica`` and ``ReplicationSource``.
 """
 
 from __future__ import annotations
@@ -31,7 +33,8 @@ class Replica(Protocol):
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
         """Apply serialized MirrorRequest messages in order. Each message holds changes from the source.
 
-        Return the hex-encoded keys that differ between the destination and the source after the changes are applied.
+        Return the hex-encoded keys for which applying a change gave a different result than at the source. The list is
+        empty unless this replica has diverged from the source.
         """
 
     def compact(self, revision: int) -> None:
@@ -46,7 +49,7 @@ class ReplicationSource(Protocol):
 
     @property
     def revision(self) -> int:
-        """The latest revision."""
+        """The latest revision of this member or cluster."""
 
     def range(self, request: rpc.RangeRequest) -> bytes:
         """Return a RangeResponse without its header.  Raises Compacted."""
@@ -56,7 +59,7 @@ class ReplicationSource(Protocol):
 
 
 class FencedMember(Replica, ReplicationSource, Protocol):
-    """The interface of a running pyetcd member whose client writes the migration can block.
+    """The interface of a running pyetcd member. It lets the migration block writes from the member's clients.
 
     All methods are synchronous and thread-safe. The methods raise the member's EtcdError, or TimeoutError if the member
     does not respond.
@@ -86,7 +89,7 @@ class FencedMember(Replica, ReplicationSource, Protocol):
     def fence(self, state: str) -> None:
         """Set how the member handles client writes.
 
-        ``refuse`` rejects the writes, ``hold`` makes the writes wait, and ``forward`` sends the writes to the source.
+        ``state`` is "refuse" to reject the writes, "hold" to make them wait, or "forward" to send them to the source.
         """
 
     def slow(self, per_second: float) -> None:
@@ -99,16 +102,20 @@ class FencedMember(Replica, ReplicationSource, Protocol):
         """Return the number of client requests that were forwarded to the source and are still in flight.
 
         The method first aborts the forwarded requests that can block until another client acts, such as Lock requests.
+        While writes are blocked, those requests would never finish, and the number would never reach 0.
         """
 
     def open(self, remaining: dict[int, float]) -> int:
         """Start accepting client writes, and return the member's revision from before the first such write.
 
-        ``remaining`` maps lease IDs to the remaining TTLs, in seconds, that the member gives those leases.
+        ``remaining`` maps lease IDs to TTLs in seconds. The member sets the remaining TTL of each lease to that value.
         """
 
     def close(self, state: str = "refuse") -> int:
-        """Stop accepting writes. Apply all earlier writes, and return the last revision."""
+        """Stop accepting writes. Apply all earlier writes, and return the last revision.
+
+        ``state`` says how the member handles later writes, and has the same values as for ``fence``.
+        """
 
     def status(self) -> rpc.StatusResponse:
         """Return the member's Status response, which includes its database size, storage quota and errors."""
@@ -117,7 +124,10 @@ class FencedMember(Replica, ReplicationSource, Protocol):
         """Delete a key with a normal write. The member must be accepting writes."""
 
     def admit_others(self) -> None:
-        """End the member's role as a mirror permanently, so that other members can be added to its cluster."""
+        """Allow other members to be added to this member's cluster.
+
+        Only a single node can be a mirror. Call this method only when the member will never be a mirror again.
+        """
 
     def stop(self) -> None:
         """Stop the server without exiting the process."""
@@ -133,7 +143,8 @@ class Builder(Protocol):
         """Build a data directory from a snapshot. On failure, the directory is deleted.
 
         Return a dictionary that maps the most recently changed keys to their mod revisions, oldest change first. The
-        migration uses these changes to recognize the source cluster.
+        migration later recognizes the source cluster by checking that the cluster modified the same keys at the same
+        revisions.
         """
 
     def from_keys(

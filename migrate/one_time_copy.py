@@ -77,7 +77,8 @@ def check_can_copy_once(journal: Journal) -> None:
 def remove_migration_state(journal: Journal) -> None:
     """Delete the migration's state files, so that only an ordinary data directory remains.
 
-    The files are kept if there was a cutover, because they can contain copies of keys that replication overwrote.
+    The files are kept if there was a cutover. After a cutover, replication can overwrite keys that other clients wrote
+    to the old cluster, and the saved copies of those keys are among these files.
     """
     if journal.get("cutover") is None:
         shutil.rmtree(journal.folder, ignore_errors=True)

@@ -39,7 +39,7 @@ NOT_PRESERVED = (
     "cluster and member IDs (the new member has its own IDs)",
     "auth tokens (clients authenticate again)",
     "alarms (they belong to the old members)",
-    "connections and watch streams (once a client has the new address, it resumes from its last revision)",
+    "connections and watch streams (clients must connect to the new address, and resume from their last revision)",
 )
 KINE_PRESERVED = (
     "all keys, with their values and their create and mod revisions, which are Kubernetes resource versions",
@@ -47,18 +47,18 @@ KINE_PRESERVED = (
 )
 KINE_STEPS = (
     "check that the replication lag is small and that a recent verification has passed",
-    "check that clients have stopped writing to kine, which cannot be fenced",
+    "check that clients have stopped writing to kine, because kine cannot block writes",
     "read kine's last revision and wait until the mirror has it",
     "make this member the primary and complete the migration; writes are not replicated back to kine",
 )
-KINE_WARNING = "kine cannot be fenced, so stop the API server before the cutover. The cutover cannot be rolled back"
+KINE_WARNING = "kine cannot block writes, so stop the API server before the cutover. The cutover cannot be rolled back"
 CLOCK = Finding("clock", OK, "clocks do not need to be synchronized, because lease TTLs are copied as durations")
 FENCES = {
     "auth": "revoke write access for all users except root, and enable authentication if it is disabled",
-    "nospace": "raise the NOSPACE alarm during the cutover, which blocks puts but not deletes or lease expiry",
-    "corrupt": "raise the CORRUPT alarm during the cutover, which blocks all writes and lease expiry",
+    "nospace": "raise the NOSPACE alarm during the cutover; the alarm blocks puts but not deletes or lease expiry",
+    "corrupt": "raise the CORRUPT alarm during the cutover; the alarm blocks all writes and lease expiry",
     "command": "run the command from --fence-command",
-    "none": "pause only the writes that this member forwards to the source",
+    "none": "block nothing at the source, but pause the writes that the mirror forwards to the source",
 }
 
 
@@ -126,8 +126,8 @@ def cutover_steps(fence: str) -> list[str]:
         "read the source's last revision and wait until the mirror has it",
         "synchronize leases, remaining TTLs, users, roles and the compact revision",
         "compare the hashes of the source and the mirror at that revision",
-        "make this member the primary, which accepts writes and expires leases",
-        "undo these steps if the write pause exceeds --max-pause",
+        "make this member the primary: start accepting writes, and let leases expire",
+        "undo these steps automatically if the write pause exceeds --max-pause",
         "replicate writes to the old cluster until you run 'rollback' or 'stop --complete'",
     ]
 
@@ -146,8 +146,8 @@ def make_plan(
 ) -> Plan:
     """Inspect the source and this machine without changing anything.
 
-    ``quota_bytes`` and ``listen_urls`` are settings of the new member. ``obstacle`` is the reason why its data
-    directory is unusable, if there is one. The other arguments are options of ``start`` and ``cutover``.
+    ``quota_bytes`` and ``listen_urls`` are settings of the new member. ``obstacle`` says why ``data_dir`` cannot be
+    used, or is empty if the directory is usable. The other arguments are options of ``start`` and ``cutover``.
     """
     fence = "" if once else fence
     source.patience = TIMEOUT_SECONDS

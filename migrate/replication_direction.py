@@ -21,9 +21,9 @@ from .states import State
 class Replication:
     """Controls the direction of replication between the new pyetcd member and the source cluster.
 
-    A cutover or a rollback reverses the direction. ``fence`` manages the write block on the source. If ``forwards`` is
-    true, the mirror forwards client writes to the source. ``reverse`` replicates to the old cluster after the cutover,
-    and is None before the cutover.
+    A cutover or a rollback reverses the direction. ``fence`` removes the fence that blocks writes to the source. If
+    ``forwards`` is true, the mirror forwards client writes to the source. ``reverse`` replicates this member's writes
+    back to the source after the cutover, and is None before the cutover.
     """
 
     def __init__(self, follower: Follower, fence: ActiveFence, lock: OperationLock, *, forwards: bool) -> None:
@@ -61,7 +61,7 @@ class Replication:
         self.reverse.start()
 
     def keep(self, **values: Any) -> None:
-        """Save ``values`` in the state file. If the write fails, retry it in the background instead of raising.
+        """Save the keyword arguments in the state file. A failed write raises nothing and is retried in the background.
 
         Use this method only for values whose loss is harmless.
         """

@@ -53,7 +53,7 @@ def _member(status: rpc.StatusResponse) -> tuple[str, str]:
     if version < OLDEST:
         return BLOCKER, f"version {status.version!r} is not supported; upgrade the source to etcd 3.4 or later"
     if status.isLearner:
-        return WARNING, f"{text}; this member is a learner, so the mirror skips it"
+        return WARNING, f"{text}; this member is a learner, so the mirror does not replicate from it"
     if version < RELIABLE_PROGRESS:
         return WARNING, f"{text}; versions before 3.5.13 can cause the replication lag to be underreported"
     return OK, text
@@ -175,7 +175,11 @@ def check_auth(source: ClusterClient, fence: str) -> Iterator[Finding]:
             "or pass another user with --user",
         )
     if enabled and status is None:
-        text = "the source does not report changes to users and roles, so they are replicated only by 'verify'"
+        text = (
+            "the source does not report changes to users and roles, so such changes are not replicated "
+            "automatically. Run 'pyetcd migrate verify' before the cutover, because that command also copies the "
+            "changes to the mirror"
+        )
         yield Finding("auth", WARNING, text)
     if fence == "auth" and (problem := _auth_fence_problem(source, enabled, status[1] if status else 0)):
         advice = "Pass another fence, such as --fence nospace, to 'plan' and 'cutover'"
@@ -190,7 +194,14 @@ def _auth_fence_problem(source: ClusterClient, enabled: bool | None, auth_revisi
     if enabled or auth_revision == 1:  # A cluster at auth revision 1 has never had a user.
         return ""
     users = source.call(AUTH + "UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse.FromString).users
-    return "the source has authentication disabled but already has a root user" if ROOT in users else ""
+    return (
+        (
+            "the source has authentication disabled but already has a root user, and this fence must create that "
+            "user itself"
+        )
+        if ROOT in users
+        else ""
+    )
 
 
 def check_migration_lock(source: ClusterClient) -> Iterator[Finding]:

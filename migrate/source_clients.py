@@ -1,8 +1,9 @@
 """Find out which clients use the source cluster, by observing its metrics and its leases for a few seconds.
 
-etcd counts requests separately for each API version that clients declare. pyetcd's tools declare the version
-CLIENT_VERSION. A mirror declares the same version when it forwards client requests. A request that declares any other
-version therefore comes from a client that is connected directly to the source.
+Clients declare an API version in the ``client-api-version`` metadata of each request, and etcd counts requests
+separately for each version. pyetcd's tools declare the version CLIENT_VERSION. When a mirror forwards a client's
+request, it replaces the client's version with CLIENT_VERSION. A request that declares any other version therefore comes
+from a client that is connected directly to the source.
 """
 
 from __future__ import annotations
@@ -28,20 +29,24 @@ RENEWALS_PER_TTL = 3  # etcd's client libraries renew a lease after a third of i
 MAX_LEASES = 200
 MAX_KEYS = 10  # The maximum number of keys that are reported for one lease.
 STREAMS = {"Watch": "watch stream", "LeaseKeepAlive": "lease renewal stream", "Observe": "election observer"}
-LOSE_LOCKS = "They lose their leases, locks and leadership unless they move to the new member"
+LOSE_LOCKS = "These clients lose their leases, locks and leadership unless they connect to the new member"
 FENCE_EFFECTS = {
-    "auth": f"The auth fence revokes their write permissions, so their writes fail. {LOSE_LOCKS}",
-    "nospace": "The nospace fence rejects their puts only during the cutover. Afterward, their writes succeed on the "
-    f"old cluster but never reach the new member. {LOSE_LOCKS}",
-    "corrupt": "The corrupt fence rejects their requests only during the cutover. Afterward, their writes succeed on "
-    f"the old cluster but never reach the new member. {LOSE_LOCKS}",
-    "command": f"The effect of the command fence on them depends on --fence-command. {LOSE_LOCKS}",
-    "none": "The fence 'none' does not block them. After the cutover, their writes succeed on the old cluster but "
-    f"never reach the new member. {LOSE_LOCKS}",
+    "auth": "'--fence auth' revokes the write permissions of clients that stay on the source, so their writes fail. "
+    f"{LOSE_LOCKS}",
+    "nospace": "'--fence nospace' rejects the puts of clients that stay on the source, but only during the cutover. "
+    f"Afterward, their writes succeed on the old cluster but never reach the new member. {LOSE_LOCKS}",
+    "corrupt": "'--fence corrupt' rejects the requests of clients that stay on the source, but only during the "
+    "cutover. Afterward, their writes succeed on the old cluster but never reach the new member. "
+    f"{LOSE_LOCKS}",
+    "command": "With '--fence command', your --fence-command determines what happens to clients that stay on the "
+    f"source. {LOSE_LOCKS}",
+    "none": "'--fence none' does not block clients that stay on the source. After the cutover, their writes succeed "
+    f"on the old cluster but never reach the new member. {LOSE_LOCKS}",
 }
 ENABLES_AUTH = (
-    "The auth fence enables authentication on the source, so their reads and writes fail with 'user name is empty'. "
-    f"{LOSE_LOCKS}. Some clients, such as Patroni, must be restarted after that error, even if you roll back"
+    "'--fence auth' enables authentication on the source, so the reads and writes of clients that stay there fail "
+    f"with 'user name is empty'. {LOSE_LOCKS}. Some clients, such as Patroni, must be restarted after that error, "
+    "even if you roll back"
 )
 
 
@@ -103,8 +108,9 @@ class SourceUsage:
     def cutover_warnings(self, fence: str, *, auth_enabled: bool, forwards: bool) -> list[str]:
         """Return the warnings to show before a cutover about the clients that still use the source.
 
-        ``forwards`` says whether the mirror forwards writes. In that case, a renewed lease may belong to a client of
-        the mirror.
+        Clients are detected by their requests and by their lease renewals. ``forwards`` says whether the mirror
+        forwards writes to the source. Such a mirror also forwards renewals, so a renewed lease alone does not prove
+        that a client connects directly to the source.
         """
         activity, blind_spot = self._activity(), self._blind_spot()
         if not activity and (forwards or not self.renewed_leases):
@@ -169,11 +175,10 @@ class RenewalDetector:
 
     @property
     def expects_renewal(self) -> bool:
-        """Whether a longer observation of the source could detect the renewal of another lease.
+        """Whether it is worth observing the source for longer, because a lease may be renewed soon.
 
-        The method considers only the leases for which it is still unknown whether a client renews them. For each such
-        lease, the method estimates the renewal interval from the lease's TTL. The result is true if any estimated
-        interval is shorter than MAX_SECONDS.
+        The result is true if a lease in ``undecided`` has a renewal interval of less than MAX_SECONDS. Clients usually
+        renew a lease after a third of its TTL.
         """
         return any(_interval(ttl) < MAX_SECONDS for ttl in self.undecided.values())
 
@@ -183,7 +188,9 @@ def _interval(ttl: int) -> float:
 
 
 def observe_usage(source: ClusterClient, own_watches: int = 0) -> SourceUsage:
-    """Observe the source without changing it. ``own_watches`` is the number of the caller's open watch streams.
+    """Read the source's metrics and leases for a few seconds, and return a summary of its clients' activity.
+
+    The source is not changed. ``own_watches`` is the number of the caller's open watch streams, which are not counted.
 
     Raises SourceLost or grpc.RpcError.
     """

@@ -55,8 +55,8 @@ def _sums(page: bytes | None, metric: str, label: str) -> Counter[str]:
 class MemberMetrics:
     """Reads the request counters of the source cluster from every reachable member.
 
-    All members must be read, because each member counts only the requests of its own clients. If no endpoint of
-    ``source`` leads to a member, the member's advertised client URLs are used. ``member_count`` is the size of the
+    All members must be read, because each member counts only the requests of its own clients. A member that is not
+    among the endpoints of ``source`` is read at its advertised client URLs. ``member_count`` is the size of the
     cluster. The constructor raises SourceLost if the source does not respond.
     """
 

@@ -19,7 +19,11 @@ ADVICE = "Move these clients and their data to the v3 API first, or pass --accep
 
 
 def check_v2(source: ClusterClient, endpoints: Iterable[str], *, accept_loss: bool) -> Iterator[Finding]:
-    """Check each of the endpoints, because only some members may serve the v2 API."""
+    """Yield a finding that says whether the cluster has v2 keys or v2 clients, unless the v2 API is disabled.
+
+    Any use of the v2 API is a blocker, or only a warning if ``accept_loss`` is true. Every endpoint is checked, because
+    the v2 API can be enabled on only some members.
+    """
     with ThreadPoolExecutor() as pool:
         found = [each for each in pool.map(partial(_signs_of_use, source), endpoints) if each is not None]
     signs = list(dict.fromkeys(sign for each in found for sign in each))
@@ -35,7 +39,7 @@ def check_v2(source: ClusterClient, endpoints: Iterable[str], *, accept_loss: bo
 
 
 def refuse_v2_loss(source: ClusterClient) -> None:
-    """Raise MigrateError if the source has keys or clients of the v2 API."""
+    """Raise MigrateError if the source has v2 keys, or has clients that use the v2 API."""
     for finding in check_v2(source, source.endpoints, accept_loss=False):
         if finding.level == BLOCKER:
             raise MigrateError(finding.text)
@@ -65,8 +69,8 @@ def _keys(listing: dict[str, object]) -> Iterator[str]:
 def _clients(metrics: bytes | None) -> Iterator[str]:
     """Yield a description of each kind of v2 API client that a member's metrics reveal.
 
-    The function looks for writes and watchers. The write counter also reveals clients of hidden v2 keys, which do not
-    appear in a key listing. Reads are ignored, because the migration's own check reads through the v2 API.
+    The function checks the numbers of v2 write requests and v2 watchers. Writes are counted even for hidden keys, which
+    the v2 API omits from key listings. Reads are ignored, because this module's own requests are v2 reads.
     """
     if any(each.value for each in samples(metrics, "etcd_http_received_total") if each.labels.get("method") in WRITES):
         yield "clients that have written through the v2 API"

@@ -46,10 +46,10 @@ class Diff:
 
 
 def run_diff(diff: Diff, source: ClusterClient, member: FencedMember, keep: Callable[[Diff], object]) -> None:
-    """Compare the remaining keys of the source and the mirror, and record the progress and results in ``diff``.
+    """Compare the keys of the source and the mirror from ``diff.next_key`` onward, and record the results in ``diff``.
 
-    ``keep`` is called with ``diff`` after every page of keys, so that the caller can save the progress. ``keep`` can
-    raise an exception to stop the comparison. Raises grpc.RpcError, SourceLost or EtcdError.
+    ``keep`` is called with ``diff`` after every page of keys, so that the caller can save the progress that ``diff``
+    holds. ``keep`` can raise an exception to stop the comparison. Raises grpc.RpcError, SourceLost or EtcdError.
     """
     page = PAGE
     revision = _pin(diff, member)

@@ -62,9 +62,11 @@ def _same_page(cluster: ClusterClient, member: FencedMember, revision: int) -> b
 
 
 def _same_unmodified_keys(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
-    """Sample the keys that ``cluster`` has not modified since ``revision``, and return whether ``member`` has them too.
+    """Return whether ``member`` has the same values and mod revisions as ``cluster`` for a sample of unmodified keys.
 
-    This check works even if the cluster has compacted the revision. Return None if there are no such keys.
+    The sample has only keys that ``cluster`` has not modified since ``revision``, so this check works even if
+    ``cluster`` has compacted that revision. Return None if the sample is empty, or if ``member`` has compacted the
+    revision.
     """
     start: bytes | None = b"\0"
     while start is not None:
@@ -109,8 +111,8 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
     """Compare the hashes of the source cluster and its mirror at a revision.
 
     In the result, ``equal`` is True or False, or None with a ``reason`` if the hashes are not comparable. Hashes are
-    comparable only at the same compact revision. After a concurrent compaction, the comparison is retried, and the
-    mirror is also compacted unless ``compact`` is false.
+    comparable only if both sides have the same compact revision. If the compact revisions differ, the function retries.
+    If ``compact`` is true, the function compacts the mirror to the source's compact revision before each retry.
     """
     if not source.has_comparable_history:
         return {
@@ -133,7 +135,7 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
                 return {"equal": None, "revision": revision, "reason": details(error)}
             if "future revision" not in details(error):
                 raise
-            result["reason"] = "the source member has not reached this revision yet"
+            result["reason"] = f"the source member has not reached revision {revision} yet"
         if result["equal"] is not None:
             return result
         time.sleep(0.05)

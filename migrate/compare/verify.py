@@ -66,7 +66,7 @@ class Verification:
         return dict(found)
 
     def last(self) -> dict[str, Any]:
-        """Return the last result or saved progress, or an empty dictionary if there is none."""
+        """Return the last verification's result, or its progress if it was interrupted, or {} if none has run."""
         return self._last
 
     def status(self) -> dict[str, Any]:
@@ -85,9 +85,9 @@ class Verification:
     def run(self, restart: bool = False) -> dict[str, Any]:
         """Run a verification and return the result.
 
-        If the disk or the source cluster fails briefly, the verification retries from the key at which it was
-        interrupted. Raises MigrateError if another verification is already running, or if ``stop`` is called during the
-        verification.
+        An unfinished earlier verification is resumed unless ``restart`` is true. After a temporary error from the disk
+        or the source cluster, the verification continues from the key at which it was interrupted. Raises MigrateError
+        if another verification is already running, or if ``stop`` is called during the verification.
         """
         if self.running is not None:
             raise MigrateError("a verification is already running; wait for it to finish")
@@ -154,7 +154,7 @@ class Verification:
             self.troubles.attempt(RESULT_FILE_COMPONENT, partial(write_atomically, self.path, progress))
 
     def _save(self, found: dict[str, Any]) -> None:
-        """Save the result or progress. If the write fails, retry it in the background."""
+        """Save a verification's result or progress in verify.json. If the write fails, retry it in the background."""
         self._last = found
         until_done(
             RESULT_FILE_COMPONENT, lambda: write_atomically(self.path, json.dumps(self._last, indent=1)), self.troubles
@@ -198,7 +198,10 @@ class Verification:
             except OSError as error:
                 if remote != local:
                     raise
-                reason = f"a snapshot of the source could not be saved ({error}), but the auth revisions are equal"
+                reason = (
+                    f"the comparison needs a snapshot of the source, which could not be saved ({error}). The users "
+                    "and roles are assumed to match, because the source and the mirror have the same auth revision"
+                )
                 return _users_result(True, local, local, len(mirrored.users)) | {"reason": reason}
             remote = (fresh.enabled, fresh.revision)
             if remote != local:  # the users have changed since they were last replicated

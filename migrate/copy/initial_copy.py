@@ -1,8 +1,8 @@
 """Copy the source's data at one revision into the data directory.
 
-The copy downloads the data, builds a new directory from the data, and then moves that directory into place. After an
-interruption, the finished steps are not repeated. A new copy replaces all older data of the mirror, so keys that the
-source has deleted disappear from the mirror too.
+Copying has three steps: download the data, build a new directory from the data, and move that directory into place.
+After an interruption, the finished steps are not repeated. The new directory replaces all older data of the mirror, so
+keys that the source has deleted disappear from the mirror too.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ CONNECT_SECONDS = 5.0  # how long the source may be unreachable before the log g
 
 
 class Preparation:
-    """Builds the member's data directory. ``progress`` tracks the current copy."""
+    """Builds the member's data directory. ``progress`` tracks how much of the source's data has been copied."""
 
     def __init__(
         self, options: Options, journal: Journal, builder: Builder, identity: ClusterIdentity, troubles: ErrorTracker
@@ -123,7 +123,7 @@ class Preparation:
         WrongCluster. In two cases, the method instead makes the cluster at the endpoints the new source:
 
         - ``--overwrite`` is set.
-        - The initial copy is unfinished, and the cluster's identity can be neither confirmed nor ruled out.
+        - The initial copy is unfinished, and there is no evidence of whether the cluster is the recorded source.
         """
         first_copy = not self._has_member()
         try:
@@ -131,7 +131,10 @@ class Preparation:
         except WrongCluster as problem:
             if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
                 raise
-            self.troubles.log.warn("mirror: the source is a different cluster than before", problem=str(problem))
+            self.troubles.log.warn(
+                "mirror: the source is a different cluster than before; continuing with that cluster as the new source",
+                problem=str(problem),
+            )
             self._switch_source()
 
     def _switch_source(self) -> None:

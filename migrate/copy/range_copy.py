@@ -2,8 +2,8 @@
 
 DATA_DIR/migrate/pages.sqlite holds the keys that have been read, and the key at which to resume.
 
-This method cannot copy password hashes, the order of keys within a transaction, or the history before the pinned
-revision, which is treated as compacted.
+Reading keys in this way cannot copy password hashes, the order of keys within a transaction, or the history before the
+pinned revision. The mirror treats that missing history as compacted.
 """
 
 from __future__ import annotations
@@ -39,11 +39,15 @@ class Pages:
 
     @property
     def revision(self) -> int:
-        """The revision at which all pages are read, or 0 before the first page."""
+        """The source revision at which all keys are read, or 0 if no keys have been read yet."""
         return int(self._read_position("revision") or 0)
 
     def read(self, source: ClusterClient, progress: Progress) -> None:
-        """Read the remaining keys, and start over if the revision is compacted. Raises SourceLost or grpc.RpcError."""
+        """Read and save the source's keys that this file does not have yet.
+
+        If the source compacts the revision at which the keys are being read, the copy starts over. Raises SourceLost or
+        grpc.RpcError.
+        """
         page = PAGE
         while (next_key := self._next_key()) is not None:
             request = rpc.RangeRequest(key=next_key, range_end=b"\0", limit=page, revision=self.revision)
@@ -76,7 +80,7 @@ class Pages:
         return {kv.KeyValue.FromString(body).lease for (body,) in self._db.execute("SELECT body FROM kv")} - {0}
 
     def forget(self) -> None:
-        """Delete all rows, so that the copy starts over."""
+        """Delete all saved keys and the resume position, so that the copy starts over."""
         with self._db:
             self._db.execute("DELETE FROM kv")
             self._db.execute("DELETE FROM place")
@@ -94,7 +98,7 @@ class Pages:
         return None if found is None else found[0]
 
     def _save_page(self, answer: rpc.RangeResponse) -> None:
-        """Write one page and the resume position in one transaction."""
+        """Save the keys of one Range response and the key at which to resume, in a single SQLite transaction."""
         number = int(self._read_position("count") or 0)
         rows = [(each.mod_revision, number + n, serialize_with_defaults(each)) for n, each in enumerate(answer.kvs)]
         next_key = answer.kvs[-1].key + b"\0" if answer.more else b""
@@ -105,7 +109,7 @@ class Pages:
 
 
 def require_complete_listing(source: ClusterClient) -> None:
-    """Raise MigrateError if the source is a kine version that silently omits keys from a request for all keys."""
+    """Raise MigrateError if the source runs a version of kine that silently omits keys from a request for all keys."""
     if source.is_kine and source.range(rpc.RangeRequest(key=HEALTH_KEY)).kvs:
         first = source.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True))
         if not first.kvs:

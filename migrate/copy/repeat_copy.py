@@ -1,4 +1,4 @@
-"""Copy the source again while the running member keeps serving its old data."""
+"""Copy the source again while the running member keeps serving the previous copy."""
 
 from __future__ import annotations
 

@@ -42,9 +42,10 @@ MAX_LAG = 1000  # revisions
 
 
 class CutoverCoordinator:
-    """Checks and runs the cutover, the rollback and the completion of a migration.
+    """Runs the cutover, the rollback or the completion of a migration, after checking its preconditions.
 
-    The attributes ``replication`` and ``verification`` are None until the new member serves clients.
+    ``replication`` controls the direction of replication, and ``verification`` compares the mirror with the source.
+    Both attributes are None until the new member serves clients.
     """
 
     def __init__(self, journal: Journal, fence: ActiveFence, lock: OperationLock, troubles: ErrorTracker) -> None:
@@ -71,7 +72,8 @@ class CutoverCoordinator:
     def find_clients(self, fence: str) -> dict[str, Any]:
         """Observe the source for a few seconds to find the clients that still use it.
 
-        The result has a ``warnings`` field. If the observation succeeded, the result also has a ``usage`` field.
+        The result's ``warnings`` field lists messages for the user about those clients. If the observation succeeded,
+        the result's ``usage`` field has the observed activity (see SourceUsage).
         """
         replication = self.replication
         if replication is None or self._journal.state is not State.FOLLOWING:
@@ -118,7 +120,8 @@ class CutoverCoordinator:
     def _wait_for_conditions(self, conditions: Callable[[], list[Condition]]) -> None:
         """Check the preconditions, and wait up to SETTLE_SECONDS for temporary blockers to clear.
 
-        The check polls both clusters and tests that the state file can be written.
+        The method first writes the state file, so that a disk error shows up as a blocker. It then polls the health of
+        both clusters.
         """
         if self.replication is None:
             return
@@ -156,8 +159,9 @@ class CutoverCoordinator:
     def _make_fence(self, options: CutoverOptions) -> Fence | None:
         """Return the fence (the method of blocking writes to the source) that ``options`` selects.
 
-        The source may run kine, an etcd API layer on an SQL database. If it does, and the selected fence cannot block
-        writes to kine, the result is None. Raises MigrateError if an option that the fence requires is missing.
+        The result is None if the source runs kine (an etcd API layer on an SQL database) and the selected fence cannot
+        block writes to kine. The cutover then checks that clients have stopped writing instead. Raises MigrateError if
+        an option that the fence requires is missing.
         """
         replication = self.replication
         forwarder = replication.member if replication is not None and replication.forwards else None
@@ -182,8 +186,8 @@ class CutoverCoordinator:
                 return self._completion_report()  # a promotion has already completed the migration
             if self._journal.state is not State.REVERSING:
                 raise MigrateError(
-                    f"cannot complete the migration in the state '{self._journal.state.value}'; completion is "
-                    "possible only once, after the cutover"
+                    f"cannot complete the migration in the state '{self._journal.state.value}'; a migration can be "
+                    "completed only if it has cut over and is not already complete"
                 )
             self._journal.decide(State.DONE, next_ready=None)
             if self.replication is not None:

@@ -2,7 +2,8 @@
 
 The cutover blocks writes to the source, lets the mirror catch up, compares the two, and lets the mirror accept writes.
 The cutover is committed when the state ``reversing`` is written to the state file, which happens before the mirror
-accepts its first write. Before that point, an error, a timeout or a restart after a crash undoes the cutover.
+accepts its first write. In that state, replication runs in the reverse direction, from the new member to the source.
+Before that point, an error, a timeout or a restart after a crash undoes the cutover.
 """
 
 from __future__ import annotations
@@ -36,7 +37,10 @@ RENEW_BELOW_SECONDS = 30.0
 
 
 def pause_exceeded(max_pause: float, stall_reason: str) -> MigrateError:
-    """Return the error for a write pause that took too long. ``stall_reason`` is empty if replication is running."""
+    """Return the error for a write pause that took too long.
+
+    ``stall_reason`` says why replication is stalled, or is empty if replication is running.
+    """
     exceeded = f"the write pause exceeded --max-pause ({max_pause:g} s)"
     if stall_reason:
         return MigrateError(f"{exceeded}, because replication is stalled: {stall_reason}. Fix that problem, and retry")
@@ -98,16 +102,17 @@ class Cutover:
         self.replication.lock.shorten_timeout(self.source)
 
     def _lower_previous_fence(self) -> None:
-        """Remove any fence (write block) that a previous cutover attempt left on the source.
+        """Unblock writes to the source if a previous cutover attempt left its fence in place.
 
-        The state file can hold the undo information of only one fence.
+        The state file can hold the undo information of only one fence, so a new fence would overwrite the information
+        that is needed to remove the previous fence.
         """
         self.replication.fence.try_lower()
         if self.journal.get("fence") is not None or self.journal.get("claim") is not None:
             why = self.replication.troubles.why(FENCE)
             raise MigrateError(
-                "cannot cut over yet, because the write block or the migration lock of the previous cutover attempt "
-                f"could not be removed from the source: {why}"
+                "cannot cut over yet, because the previous cutover attempt left its fence or its migration lock on "
+                f"the source, and removing it failed: {why}. Fix that problem, and retry"
             )
 
     def _hash_early(self) -> dict[str, Any]:
@@ -125,9 +130,9 @@ class Cutover:
         return {**hashes, "seconds": round(time.monotonic() - began, 3)}
 
     def _switch(self) -> tuple[dict[str, Any], dict[int, float]]:
-        """Replicate the last changes, compare the two clusters, and commit the cutover in the state file.
+        """Replicate the last changes, compare the two clusters, and record in the state file that the cutover is final.
 
-        Return the report of the cutover, and the remaining TTL of each lease by ID.
+        Return the report of the cutover, and the remaining TTL of each of the source's leases by ID.
         """
         self._drain()
         remaining = self._leases()
@@ -179,15 +184,18 @@ class Cutover:
         try:
             renew(self.source, soon, timeout=1.0)
         except grpc.RpcError as error:  # a lease has just expired, and some fences block its revocation
-            self.log.warn("mirror: failed to renew some leases at the source", problem=details(error))
+            self.log.warn(
+                "mirror: failed to renew some leases at the source; the cutover continues", problem=details(error)
+            )
         return remaining
 
     def _hash(self, last: int) -> dict[str, Any]:
-        """Compare the hashes of both clusters at revision ``last`` while writes are paused, unless that is too slow.
+        """Compare the hashes of both clusters at revision ``last`` while writes are paused, unless hashing is slow.
 
         The hashes were already compared once before the pause. If that comparison took more than HASH_SECONDS, the
-        method returns its result instead of hashing again. The earlier result is sufficient, because the mirror has
-        checked that each later transaction got the same revision and result as at the source (follow/watch_session.py).
+        method returns the earlier result instead of hashing again. The earlier result is sufficient, because the mirror
+        has checked that each later transaction got the same revision and result as at the source
+        (follow/watch_session.py).
         """
         if self.early["seconds"] > HASH_SECONDS:
             return {**self.early, "taken": "before the fence"}
@@ -210,7 +218,9 @@ class Cutover:
                 after = compare_hashes(self.source, self.member, report["revision"])
                 report = {**report, "hash_after": after}
             except (MigrateError, EtcdError, grpc.RpcError, TimeoutError) as error:
-                self.log.warn("mirror: failed to compare the hashes after the cutover", problem=str(error))
+                self.log.warn(
+                    "mirror: the cutover succeeded, but the hashes could not be compared afterward", problem=str(error)
+                )
         self.replication.keep(cutover={**report, "at": time.time()})
         return report
 

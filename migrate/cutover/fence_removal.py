@@ -1,8 +1,8 @@
 """Undo a cutover's changes to the source cluster once the changes are no longer needed.
 
-A cutover makes two changes to the source. The first change is a write block, which the code calls the fence. The second
-change is the migration lock, which the code calls the claim. The lock is a key that prevents other migrations from
-cutting over.
+A cutover makes two changes to the source. The first change is the fence, which blocks client writes. The second change
+is the migration lock, which the code calls the claim. The lock is a key that prevents other migrations from cutting
+over.
 """
 
 from __future__ import annotations
@@ -27,9 +27,10 @@ from .primary_detection import PrimaryLease
 
 
 class ActiveFence:
-    """Manages the write block and the migration lock that the last cutover placed on the source cluster.
+    """Removes the fence and the migration lock that the last cutover placed on the source cluster.
 
-    An earlier migration process may have run that cutover.
+    The fence is the mechanism that blocks client writes to the source. An earlier migration process may have run that
+    cutover.
 
     ``shutdown`` is set when this process is shutting down.
     """
@@ -113,7 +114,8 @@ class ActiveFence:
         record = self.journal.get("fence") or {}
         if record.get("kind") == "command":
             return (
-                f"fenced by the command {program_only(record['command'])}; only the unfence command removes this fence"
+                f"fenced by the command {program_only(record['command'])}; only your --unfence-command removes this "
+                "fence"
             )
         if record.get("kind") != "auth":
             return "not fenced, and accepts writes from clients"

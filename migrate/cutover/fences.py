@@ -39,11 +39,10 @@ PASSWORD = "old-cluster-root-password"
 
 
 class Fence(Protocol):
-    """The interface of a reversible method of blocking writes to the source cluster.
+    """The interface of a fence, which blocks writes to the source cluster in a way that can be undone.
 
-    After the cutover, the new member replicates its writes back to the source. ``lasts`` is true if the fence allows
-    that replication, in which case the fence stays in place after the cutover. If ``lasts`` is false, the fence would
-    block that replication too, so the fence is removed after the cutover.
+    ``lasts`` is true if the fence stays in place after the cutover. A fence can stay only if it still lets the new
+    member replicate its writes back to the source. Any other fence is removed after the cutover.
     """
 
     lasts: bool
@@ -73,7 +72,7 @@ def make_fence(
     member: FencedMember | None = None,
     shutdown: Event | None = None,
 ) -> Fence:
-    """Return the Fence that blocks writes to the source with the method named ``kind``, such as "auth".
+    """Return the Fence that blocks writes to the source. ``kind`` is the value of ``--fence``, such as "auth".
 
     Raises MigrateError if a required option is missing.
     """
@@ -83,13 +82,15 @@ def make_fence(
         return AuthFence(source, journal)
     if kind == "command":
         if not command:
-            raise MigrateError("--fence command requires --fence-command")
+            raise MigrateError(
+                "'--fence command' requires --fence-command, the shell command that blocks writes to the source"
+            )
         return CommandFence(source, journal, command, undo, shutdown)
     if kind == "none":
         if member is None:
             raise MigrateError(
-                "--fence none requires a migration that was started with --forward-writes, because this method "
-                "pauses only the writes that the mirror forwards to the source"
+                "'--fence none' requires a migration that was started with --forward-writes. This fence blocks "
+                "nothing at the source, and pauses only the writes that the mirror forwards to the source"
             )
         return HoldFence(member)
     raise MigrateError(f"unknown fence {kind!r}: expected one of {', '.join(KINDS)}")
@@ -228,7 +229,8 @@ class AuthFence:
         if ROOT in self._users():
             raise MigrateError(
                 "cannot block writes with '--fence auth', because the source has authentication disabled but already "
-                "has a root user; choose another --fence"
+                "has a root user. This fence must create the root user itself, with a secret password; choose "
+                "another --fence"
             )
         password = secrets.token_urlsafe(24)
         write_atomically(self.journal.folder / PASSWORD, password)
@@ -292,8 +294,9 @@ class CommandFence:
     def _run(self, command: str, seconds: float, grace: float) -> None:
         """Run a user-supplied command, unless the source's endpoint now belongs to a different cluster.
 
-        If the source is unreachable, its identity cannot be checked, but the command runs anyway. The source may be
-        unreachable only because an earlier command of this fence blocked access to it.
+        If the source is unreachable, its identity cannot be checked, but the command runs anyway. The user's
+        --fence-command may be what made the source unreachable, and the --unfence-command must still be able to undo
+        that.
         """
         with suppress(SourceLost):
             self.source.identity.check_still_same()

@@ -1,7 +1,7 @@
 """The forced cutover, which makes the mirror the primary after the source cluster has been lost.
 
-This operation lets a mirror serve as a disaster recovery standby. It does not block writes to the source and cannot be
-rolled back, so it completes the migration immediately.
+This operation lets a mirror serve as a disaster recovery standby. The operation does not block writes to the source.
+There is no source to roll back to, so the operation also completes the migration immediately.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from .preconditions import Condition
 
 LOST_SOURCE_SECONDS = 0.2  # The request timeout once the source is known to be lost, so that periodic tasks end soon.
 STEPS = (
-    "check that no member of the source has a quorum",
+    "check that the source is unreachable or has lost its quorum",
     "stop replicating from the source",
-    "complete the migration, which cannot be rolled back",
-    "make this member the primary, which accepts writes and restarts every lease with its full TTL",
+    "complete the migration; no rollback is possible afterward",
+    "make this member the primary: start accepting writes, and restart every lease with its full TTL",
 )
 OLD_CLUSTER = (
-    "abandoned and not fenced. Do not start its members again, because they would accept writes that never reach "
-    "this member"
+    "abandoned and not fenced. Do not start the old members again, because they would accept writes that never reach "
+    "the new member"
 )
 
 
@@ -77,7 +77,7 @@ def source_condition(source: ClusterClient, journal: Journal) -> Condition:
 
 
 def _endpoint_problem(source: ClusterClient, journal: Journal, endpoint: str) -> str:
-    """Return why the source cannot accept writes at this endpoint, or "" if it might accept writes."""
+    """Return why the source cannot accept writes at this endpoint, or "" if nothing shows that it cannot."""
     try:
         if not source.only(endpoint).status().leader and journal.get("is_etcd", True):
             return f"{endpoint} has no quorum"
@@ -98,11 +98,11 @@ def loss_report(journal: Journal, revision: int, source_revision: int = 0, synce
     """Return the report of a forced cutover at ``revision``. Its ``warnings`` say which writes the mirror may lack.
 
     ``source_revision`` is the source's last known revision, and ``synced_at`` is the Unix time at which the mirror was
-    last in sync. If the state file has later values, the report uses those values instead.
+    last in sync. The state file also records both of these values, and the report uses whichever value is later.
     """
     source_revision = max(revision, source_revision, (journal.get("cluster") or {}).get("revision", 0))
     synced_at = max(synced_at, journal.get("synced_at", 0.0))
-    warnings = [f"The mirror has revision {revision}. Any later write to the source is missing"]
+    warnings = [f"The mirror has revision {revision}. Any later write to the source is missing from the mirror"]
     if source_revision > revision:
         lost = count(source_revision - revision, "revision")
         warnings.append(f"The source had reached revision {source_revision}, so the mirror lacks at least {lost}")
@@ -111,19 +111,20 @@ def loss_report(journal: Journal, revision: int, source_revision: int = 0, synce
         warnings.append(f"The mirror was last known to be in sync at {when}. Writes after that time may be missing")
     if journal.state in (State.COPYING, State.FAILED):
         warnings.append(
-            "The mirror had to copy the source again, but the new copy did not finish. The mirror has only the data "
-            "from before that attempt"
+            "The mirror was copying the source again, but the new copy did not finish. The mirror has only the data "
+            "that it had before the new copy began"
         )
     warnings += [
         "Changes to users, roles and leases from the last seconds before the failure may also be missing",
-        "Restart clients that cache data, because the revision numbers of missing writes will be used again",
+        "Restart clients that cache data. New writes will reuse the revision numbers of the lost writes, so cached "
+        "data may be wrong",
     ]
     report = {"forced": True, "revision": revision, "source_revision": source_revision, "warnings": warnings}
     return {**report, "old_cluster": OLD_CLUSTER, **({"synced_at": synced_at} if synced_at else {})}
 
 
 def current_loss(replication: Replication) -> dict[str, Any]:
-    """Return the ``loss_report`` of a running mirror, which says which writes a forced cutover could lose."""
+    """Return the report of which writes a forced cutover could lose, based on the live state of replication."""
     lag = replication.follower.lag
     source_revision = max(lag.source if lag is not None else 0, replication.health.source_revision)
     return loss_report(replication.journal, replication.member.revision, source_revision, replication.health.synced_at)

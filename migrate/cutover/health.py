@@ -24,11 +24,11 @@ TRANSIENT_PREFIXES = ("has no leader", "does not respond", "did not report")
 
 
 class Health:
-    """Tracks whether the source cluster and the new member can accept writes, and when the two were last in sync.
+    """Tracks whether the source cluster and the mirror can accept writes, and when the two were last in sync.
 
     Attributes:
         there: The problems that prevented the source cluster from accepting writes at the last poll.
-        here: The problems that prevented this member from accepting writes at the last poll.
+        here: The problems that prevented the mirror from accepting writes at the last poll.
         claimed: An error message if another migration holds the migration lock in the source, or "".
         synced_at: The latest Unix time up to which the mirror has all writes of the source, or 0 if unknown.
         source_revision: The revision that the source last reported, or 0 if unknown.
@@ -46,7 +46,7 @@ class Health:
         self._claim = claim
 
     def poll(self) -> None:
-        """Poll the source cluster and the new member once, without waiting for an unreachable cluster."""
+        """Poll the source cluster and the mirror once, without waiting for an unreachable cluster."""
         self.here = find_problems(self.member.status())
         found = self._claim.find_other_holder(self.member)
         self.claimed = lock_held_message(found) if found else ""
@@ -65,8 +65,8 @@ class Health:
         """Update ``synced_at``, the latest time up to which the mirror is known to have all writes of the source.
 
         ``revision`` is the revision that the source reported at the Unix time ``now``. If the mirror has not reached
-        that revision yet, the method can save both values. A later call sets ``synced_at`` to the saved time once the
-        mirror has reached the saved revision.
+        that revision yet, the method saves both values, unless the mirror has not reached the previously saved revision
+        either. A later call sets ``synced_at`` to the saved time once the mirror has reached the saved revision.
         """
         self.source_revision, unreached = revision, self._unreached
         if self.member.revision >= revision:

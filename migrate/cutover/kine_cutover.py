@@ -1,8 +1,8 @@
 """The cutover for a source that runs kine, an etcd API layer on top of an SQL database.
 
-kine has no users or alarms with which writes could be blocked, and it accepts only the transactions that Kubernetes
-sends. The cutover therefore checks that clients have stopped writing. It then completes the migration, and a rollback
-is not possible.
+The usual ways to block writes rely on authentication or alarms, and kine supports neither. The cutover therefore checks
+that clients have stopped writing. kine also accepts only the transactions that Kubernetes sends, so the new member
+cannot replicate its writes back to kine. A rollback is therefore not possible, and the cutover completes the migration.
 """
 
 from __future__ import annotations
@@ -23,20 +23,23 @@ QUIET_SECONDS = 12.0
 """How long kine must have had no write. A running kube-apiserver renews its identity lease every 10 seconds."""
 POLL_SECONDS = 0.02
 STILL_WRITING = "clients still write to kine, which cannot be fenced. Stop the API server, and run the cutover again"
-OLD_CLUSTER = "kine is no longer updated, and writes to kine never reach this member. Stop kine"
+OLD_CLUSTER = "new writes are not replicated to kine, and writes to kine never reach this member. Stop kine"
 
 
 def can_fence_kine(options: CutoverOptions, *, forwards: bool) -> bool:
     """Return whether the selected ``--fence`` can block writes to kine, which has no users or alarms.
 
-    ``--fence command`` always works. ``--fence none`` works only if ``forwards`` is true, which means that the mirror
-    forwards client writes and can therefore pause them.
+    ``--fence command`` always works. ``--fence none`` blocks nothing at kine, but pauses the writes that the mirror
+    forwards to kine. It therefore works only if the mirror forwards client writes (``forwards`` is true).
     """
     return options.fence == "command" or (options.fence == "none" and forwards)
 
 
 def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence: Fence | None) -> dict[str, Any]:
-    """Make the mirror the primary, and return the report. Raises MigrateError, in which case kine stays the primary."""
+    """Make the mirror the primary, and return the cutover's report.
+
+    Raises MigrateError, in which case kine stays the primary.
+    """
     try:
         if fence is None:
             _wait_until_quiet(replication)

@@ -1,11 +1,12 @@
 """The migration lock, which is a key in the source cluster that lets only one migration cut over.
 
-The code also calls this lock the claim. The lock is an ordinary key that is written before writes are blocked, so the
-mirror replicates it like any other key. The hashes and revisions of the two clusters therefore stay equal. The key's
-name contains the cluster ID, so a copy of the key in another cluster has no effect.
+Identifiers and the state file use the name ``claim`` for this lock. The lock is an ordinary key that is written before
+writes are blocked, so the mirror replicates it like any other key. The hashes and revisions of the two clusters
+therefore stay equal. The key's name contains the cluster ID, so the key does not lock a cluster with another ID to
+which the data is later copied.
 
-The lock is held for as long as the new member accepts writes. After the migration is complete, the lock stays in the
-old cluster permanently.
+A rollback or an undone cutover releases the lock. If the migration is completed instead, the lock stays in the old
+cluster.
 """
 
 from __future__ import annotations
@@ -32,9 +33,10 @@ IN_DOUBT_SECONDS = 8.0  # after this time, etcd has abandoned a request that got
 
 
 class Claim:
-    """This migration's lock key in the source cluster, which keeps other migrations from cutting over.
+    """The migration lock: a key that this migration writes to the source, so that no other migration can cut over.
 
-    The state file has a record of the lock for as long as the key may exist in ``source``.
+    The lock is recorded in the state file before the key is written, and the record is kept until the key is known to
+    be deleted.
     """
 
     def __init__(self, source: ClusterClient, journal: Journal, name: str, serves: Sequence[str]) -> None:
@@ -52,15 +54,17 @@ class Claim:
     def generate(self) -> dict[str, Any]:
         """Generate a new, unique value for the migration lock.
 
-        Each cutover attempt uses its own value. If the value were reused, a process that runs on a copy of the data
-        directory would find that value in its own state file, and would wrongly conclude that it holds the lock.
+        Each cutover attempt uses its own value. A user can copy the data directory, including the value in its state
+        file, and run a second migration on the copy. If attempts reused the value, both migrations would conclude that
+        they hold the lock.
         """
         self._own_ids.append(secrets.token_hex(8))
         return {"id": self._own_ids[-1], **self._holder, "since": round(time.time(), 3)}
 
     def take(self) -> None:
-        """Acquire the migration lock by writing the value from the state file to the source.
+        """Acquire the migration lock by creating the lock key in the source.
 
+        The key's value is the result of ``generate``, which the caller must already have saved in the state file.
         Raises MigrateError on failure. If another migration holds the lock, the error message names that migration.
         """
         self.source.identity.check_still_same()
@@ -79,21 +83,28 @@ class Claim:
             raise MigrateError(
                 lock_held_message(found)
                 if found
-                else "another migration has just released the migration lock; retry the cutover"
+                else "another migration held the migration lock, but has just released it; retry the cutover"
             )
 
     def check(self, member: FencedMember) -> None:
         """Check that this migration still holds the migration lock. Raises MigrateError.
 
-        The method reads the mirror's copy of the lock key, because the cutover has already restricted access to the
-        source at this point.
+        The method reads the lock key from the mirror, which replicates the key. The source is fenced at this point, and
+        the fence can reject reads too.
         """
         found = self._mirrored(member)
         if found is None or found.value != self._value():
-            raise MigrateError("the migration lock was deleted or replaced on the source during the cutover")
+            raise MigrateError(
+                "the migration lock was deleted or replaced on the source during the cutover; check that no other "
+                "migration is running, and retry"
+            )
 
     def find_other_holder(self, member: FencedMember) -> kvpb.KeyValue | None:
-        """Return the mirror's copy of the lock key if another migration holds the lock. Otherwise, return None."""
+        """Return the lock key and its value if another migration holds the lock, or None otherwise.
+
+        The value names the holder. The method reads the key from the mirror ``member``, which replicates the key from
+        the source.
+        """
         found = self._mirrored(member)
         return None if found is None or any(each.encode() in found.value for each in self._own_ids) else found
 
@@ -103,7 +114,8 @@ class Claim:
     def is_held_at(self, cluster: ClusterClient) -> bool | None:
         """Return True if ``cluster`` has this migration's lock key, which proves that ``cluster`` is the source.
 
-        Otherwise, return None for "unknown". The result is never False, because the source itself may lack the key.
+        Otherwise, return None for "unknown". The result is never False, because the source also lacks the key before
+        the lock is acquired and after it is released.
         """
         found = self._read_from(cluster)
         return True if found is not None and found.value == self._value() else None
@@ -123,8 +135,8 @@ class Claim:
             self.source.call(TXN, request, rpc.TxnResponse.FromString)
         elif time.monotonic() < self._in_doubt_until:
             raise Unanswered(
-                "cannot confirm the release of the migration lock yet, because the earlier request to acquire the "
-                "lock got no response and the source may still apply that request"
+                "cannot confirm the release of the migration lock yet. The request to acquire the lock got no "
+                "response, and the source may still apply that request within a few seconds"
             )
 
     def _value(self) -> bytes:
@@ -141,7 +153,8 @@ def lock_held_message(claim: kvpb.KeyValue) -> str:
     """Return an error message that names the holder of the migration lock and explains how to remove the lock."""
     return (
         f"the migration lock on the source is held by {_holder(claim.value)}. Only one migration of a cluster can cut "
-        f"over. If that migration was abandoned, remove its lock with: etcdctl del {claim.key.decode()}"
+        "over. If the migration that holds the lock was abandoned, remove its lock with: etcdctl del "
+        f"{claim.key.decode()}"
     )
 
 

@@ -19,8 +19,8 @@ SHUTDOWN_TIMEOUT_SECONDS = 2.0
 class OperationLock:
     """A lock that allows only one cutover or rollback at a time, including the final steps that run in the background.
 
-    Other work that must not overlap with a cutover or rollback holds ``mutex``. ``ending`` is set when the process is
-    shutting down.
+    ``mutex`` is the underlying lock. Other work acquires ``mutex`` directly if it must not overlap with a cutover or
+    rollback. ``ending`` is set when the process is shutting down.
     """
 
     def __init__(self, troubles: ErrorTracker) -> None:
@@ -38,7 +38,10 @@ class OperationLock:
         with self._in_progress, self.mutex:
             self.go_on()
             if why := self._errors.why(SWITCH):
-                raise MigrateError(f"the previous cutover or rollback has not finished: {why}")
+                raise MigrateError(
+                    f"the previous cutover or rollback has not finished: {why}. Its last step is retried "
+                    "automatically; try again later"
+                )
             yield
 
     def go_on(self) -> None:
@@ -50,14 +53,15 @@ class OperationLock:
             raise MigrateError("the migration process is shutting down")
 
     def shorten_timeout(self, cluster: ClusterClient) -> None:
-        """Shorten the cluster's request timeout if the process is shutting down."""
+        """Shorten the request timeout of the client ``cluster`` if the process is shutting down."""
         if self.ending.is_set():
             cluster.patience = min(cluster.patience, SHUTDOWN_TIMEOUT_SECONDS)
 
     def end(self, cluster: ClusterClient, seconds: float) -> bool:
-        """Reject new cutovers and rollbacks, and abort any running operation.
+        """Prepare for shutdown: reject new cutovers and rollbacks, and abort any running operation.
 
-        Return whether the running operation ended within ``seconds``.
+        The method shortens the request timeout of the client ``cluster``, so that the operation ends sooner. Return
+        whether the running operation ended within ``seconds``.
         """
         self.ending.set()
         self.shorten_timeout(cluster)
@@ -69,7 +73,8 @@ class OperationLock:
     def finish(self, action: Callable[[], object]) -> None:
         """Run the callback ``action``, and retry it in the background if it fails.
 
-        ``action`` performs the last step of a cutover or rollback, or the last step of undoing either operation.
+        ``action`` performs the last step of a cutover or rollback, or restores the previous state after a cutover or
+        rollback has failed.
         """
 
         def alone() -> None:

@@ -31,8 +31,7 @@ class Condition:
     """One precondition of a cutover or rollback, and whether it is met.
 
     ``text`` describes the condition with the relevant values, and gives a remedy if the condition is not met.
-    ``passing`` is true if the problem is transient, so that an unmet condition may be met after a short wait.
-    ``passing`` does not say whether the check passed; ``met`` does.
+    ``passing`` means "temporary". It is true if an unmet condition may be met after a short wait.
     """
 
     met: bool
@@ -49,7 +48,13 @@ def cutover_preconditions(
     other preconditions do not apply in that case.
     """
     if state is not State.FOLLOWING or replication is None or replication.follower.lag is None or verification is None:
-        return [Condition(False, f"a cutover requires the state 'following', but the state is '{state.value}'")]
+        return [
+            Condition(
+                False,
+                f"a cutover requires the state 'following', but the state is '{state.value}'. A migration is in the "
+                "state 'following' while the mirror replicates from the source",
+            )
+        ]
     lag = replication.follower.lag
     found = [
         Condition(True, "the mirror is replicating from the source"),
@@ -69,15 +74,16 @@ def cutover_preconditions(
 def rollback_preconditions(state: State, replication: Replication | None, max_lag: int) -> list[Condition]:
     """Return the preconditions of a rollback.
 
-    A rollback is allowed even if the new member has exceeded its storage quota, because a full member is a reason to
-    roll back.
+    A rollback is allowed even if the new member has exceeded its storage quota, because running out of space is a
+    reason to roll back.
     """
     if state is not State.REVERSING or replication is None or replication.reverse is None:
         return [
             Condition(
                 False,
                 f"a rollback requires the state 'reversing', but the state is '{state.value}'. A migration is in the "
-                "state 'reversing' from the cutover until the migration is completed",
+                "state 'reversing' while it replicates to the old cluster, from the cutover until the migration is "
+                "completed",
             )
         ]
     behind = replication.reverse.lag
@@ -109,7 +115,7 @@ def require_all(found: list[Condition]) -> None:
 
 
 def all_blockers_transient(found: Iterable[Condition]) -> bool:
-    """Return whether waiting may help, because there are unmet conditions and all of them may be transient."""
+    """Return whether at least one condition is unmet and every unmet condition may be met after a short wait."""
     unmet = [each for each in found if not each.met]
     return bool(unmet) and all(each.passing for each in unmet)
 
@@ -144,9 +150,10 @@ def _health_conditions(who: str, problems: list[str], if_unavailable: str = "") 
 
 
 def _stall_conditions(troubles: ErrorTracker) -> list[Condition]:
-    """Return an unmet precondition for each stalled component of the migration.
+    """Return an unmet precondition for each stalled component, such as replication or writing the state file.
 
-    A component that is stalled now would also stall the cutover or rollback while writes are paused.
+    A component is stalled if its work keeps failing. Such a component would also stall the cutover or rollback, and
+    clients would be unable to write in the meantime.
     """
     stalled = [
         Condition(False, f"stalled: {each['what']}: {each['why']}", passing=True) for each in troubles.standing()

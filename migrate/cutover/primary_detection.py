@@ -1,12 +1,12 @@
 """Detect whether another process already accepts writes as the primary of this migration.
 
-A copy of the data directory has the same state file as the original. Processes on the two directories would therefore
-both accept writes. To prevent this, the primary keeps a lease alive in the old cluster. At startup, a process refuses
-to become the primary if another process is renewing that lease. A lease is used because it does not change the old
-cluster's revision.
+If a user copies the data directory after the cutover, the state files in both directories say that their member is the
+primary. If a process were started on each directory, both processes would accept writes. To prevent this, the primary
+keeps a lease alive in the old cluster. At startup, a process refuses to become the primary if another process is
+renewing that lease. A lease is used because it does not change the old cluster's revision.
 
-A process that restarts on the same directory skips this startup check, because the directory lock proves that the
-previous process has exited.
+After a restart, the lease of the previous process may still exist. A process that restarts on the same directory skips
+the startup check, because the directory lock proves that the previous process has exited.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ BOOT = Path("/proc/sys/kernel/random/boot_id")
 
 
 class PrimaryLease:
-    """A lease in the old cluster that shows that this migration's primary process is alive.
+    """A lease that the primary keeps alive in the old cluster, so that other processes can see that it is running.
 
-    The primary is the process that accepts writes. The lease ID is derived from the value of the migration lock, which
-    is the key that the cutover wrote to the old cluster.
+    The primary is the process that accepts writes. The lease ID is derived from the value of the migration lock. That
+    value is saved in the state file, so a process on a copy of the data directory computes the same lease ID.
     """
 
     def __init__(self, source: ClusterClient, journal: Journal) -> None:
@@ -50,7 +50,10 @@ class PrimaryLease:
 
     @property
     def lease(self) -> int:
-        """The lease's ID in the old cluster, or 0 if this migration has no migration lock."""
+        """The ID of the lease that the primary keeps alive in the old cluster.
+
+        The ID is derived from the value of the migration lock, and is 0 if the state file records no such lock.
+        """
         return primary_lease_id(self.journal.get("claim"))
 
     def begin(self) -> None:
@@ -59,8 +62,9 @@ class PrimaryLease:
         takes_writes = self.journal.state is State.REVERSING
         if takes_writes and self.lease and self.journal.get("home") != home and self._is_renewed():
             raise MigrateError(
-                f"this data directory is a copy, and the member {self.journal.get('claim')['name']} is already "
-                "running as the primary on another data directory. To use this copy, stop the running member first"
+                "this data directory is a copy of another data directory, on which the member "
+                f"{self.journal.get('claim')['name']} is already running as the primary. To use this copy, stop the "
+                "running member first"
             )
         if self.journal.path.exists():
             with suppress(OSError):  # without this record, the next start observes the lease for a few seconds
@@ -114,7 +118,7 @@ class PrimaryLease:
         return [BOOT.read_text().strip() if BOOT.exists() else "", found.st_dev, found.st_ino]
 
     def _is_renewed(self) -> bool:
-        """Return whether another process is renewing the lease.
+        """Return whether another process is running as the primary, by checking whether the TTL of its lease rises.
 
         The result is False if the old cluster is unreachable.
         """

@@ -59,7 +59,8 @@ class Rollback:
         except Exception as error:  # undo after any error, because clients are waiting
             self.replication.lock.finish(self._resume_as_primary)
             raise MigrateError(
-                f"the rollback was undone after {self._pause_ms()} ms: {describe_error(error)}"
+                f"the rollback was undone after {self._pause_ms()} ms, so this member is still the primary: "
+                f"{describe_error(error)}"
             ) from error
         self.replication.fence.try_lower()
         report["pause_ms"] = self._pause_ms()
@@ -103,7 +104,8 @@ class Rollback:
     def _hash_early(self) -> dict[str, Any]:
         """Compare the hashes of both clusters before writes are paused, and measure how long the comparison takes.
 
-        The comparison is skipped if the revision numbers of the two clusters have diverged.
+        If the comparison is slow, the rollback reuses this result instead of hashing again while writes are paused. The
+        comparison is skipped if the revision numbers of the two clusters have diverged.
         """
         if not self.reverse.lockstep:
             return {}

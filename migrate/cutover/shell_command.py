@@ -22,8 +22,9 @@ def run_command(
 ) -> None:
     """Run a shell command.
 
-    Raises MigrateError unless the command succeeds within ``seconds``, or within ``grace`` seconds after ``shutdown``
-    is set. The grace period exists because an interrupted command can be harder to undo than a completed one.
+    Raises MigrateError unless the command succeeds within ``seconds``. Once ``shutdown`` is set, the remaining time is
+    cut to at most ``grace`` seconds. The command is not killed immediately, because an interrupted command can be
+    harder to undo than a completed one.
     """
     process = subprocess.Popen(
         command,

@@ -57,7 +57,7 @@ class Lag:
             self._settle()
 
     def reached(self, revision: int, transactions: int = 0) -> None:
-        """Record that the mirror has this revision on disk."""
+        """Record that the mirror has ``revision`` on disk. ``transactions`` counts the newly applied transactions."""
         with self._lock:
             self.mirrored = max(self.mirrored, revision)
             self.source = max(self.source, revision)

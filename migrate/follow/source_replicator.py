@@ -1,6 +1,7 @@
-"""Keep the mirror (the new member) in sync by watching one endpoint of the source cluster at a time.
+"""Keep the mirror (the new pyetcd server) in sync by watching one endpoint of the source cluster at a time.
 
-Whenever the watch ends, replication recovers and continues.
+If the watch fails, replication opens a new watch at the next endpoint. If the source has compacted revisions that the
+mirror needs, or if their histories differ, the source is copied again.
 """
 
 from __future__ import annotations
@@ -29,7 +30,8 @@ class Follower:
     """Keeps the mirror in sync with the source.
 
     ``lag`` is None until replication first starts. ``diverged`` is true if the mirror's history differs from the
-    source's history. The mirror's data can then no longer be used to verify the identity of the source.
+    source's history. The migration normally recognizes the source by comparing the two histories, which is impossible
+    in that case.
     """
 
     def __init__(self, leases: Leases, users: Users, journal: Journal, renewal: Recopy, troubles: ErrorTracker) -> None:

@@ -1,8 +1,9 @@
 """Watch all keys of the source cluster, and apply its transactions to the mirror in order.
 
 If the mirror has revision N, the watch starts at N instead of N+1, and the events that the mirror already has are
-skipped. The reason is that the source may have compacted at exactly N+1. A watch that starts at N+1 could then miss
-events of that revision without an error. A watch that starts at N fails with a compaction error instead.
+skipped. The reason is that the source may have compacted at exactly N+1. Such a compaction can remove events of
+revision N+1, such as deletions, but etcd still accepts a watch that starts at N+1. That watch would miss the removed
+events without an error. A watch that starts at N fails with a compaction error instead.
 """
 
 from __future__ import annotations
@@ -58,9 +59,12 @@ class FollowSession:
         self._stopped = threading.Event()
 
     def run(self, current: Callable[[], object]) -> None:
-        """Apply transactions until ``stop`` is called. Raises SourceLost, SourceCompacted or Diverged.
+        """Apply transactions until ``stop`` is called.
 
-        The callback ``current`` is called whenever the mirror has applied everything that the source has sent.
+        ``current`` is a callback that runs whenever the mirror has applied everything that the source has sent.
+
+        Raises SourceLost if the watch fails, SourceCompacted if the source has compacted revisions that the mirror
+        needs, or Diverged if the mirror's data differs from the source's data.
         """
         try:
             self._call = self.source.stream(WATCH, self._requests())

@@ -46,7 +46,7 @@ class Forward:
         return lambda: _cancel(future)
 
     def _verify_and_begin(self, path: str, message: bytes, on_response: OnResponse) -> None:
-        """Verify the cluster's identity, and then forward the request."""
+        """Verify that the current endpoint still belongs to the source cluster, and then forward the request there."""
         try:
             self.source.identity.admit(self.source.endpoint, path)
             self._begin(path, message, on_response)

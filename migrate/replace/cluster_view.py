@@ -15,7 +15,7 @@ class MemberView:
 
     Attributes:
         name: The member's name, which is empty until its first start.
-        answers: Whether the member responded and has a leader.
+        answers: Whether the member is healthy, which means that it responded and reported that it has a leader.
         applied: The index of its last applied entry.
     """
 
@@ -92,15 +92,19 @@ class MemberAddress:
 
 @dataclass(frozen=True, slots=True)
 class MemberPair:
-    """An old member and the new member that replaces it.
+    """A member that leaves the cluster (the old member), and the member that replaces it (the new member).
+
+    A rollback swaps the two roles, so the old member is then a pyetcd member and the new member is an etcd member.
 
     Attributes:
-        leaver: The ID of the member that leaves, or 0 if that member has already left.
-        old: The name and URLs of the member that leaves. A rollback needs them.
-        joins: The name and URLs of the member that joins.
-        stays: Whether the joining member never left the cluster, because its replacement was undone or never started.
+        leaver: The ID of the old member, or 0 if that member has already left.
+        old: The name and URLs of the old member. A rollback needs them.
+        joins: The name and URLs of the new member.
+        stays: Whether the new member is already a voter and does not have to join. For example, a rollback can begin
+            before the etcd member has been removed.
         compared: Whether the new member's hash was verified to match the hashes of the other members.
-        completes: Whether the new member must be restarted so that it stops emulating an older etcd version.
+        completes: Whether the replacement is being finalized. The new member must then be restarted, so that it stops
+            emulating an older etcd version.
     """
 
     leaver: int
@@ -118,7 +122,8 @@ class MemberPair:
     def is_idle(self) -> bool:
         """Whether this pair needs no membership change, because no member has to join or leave.
 
-        An idle pair is still kept in the state file, because a later run needs the pair to reverse the replacement.
+        For example, a rollback makes a pair idle if the pair's replacement had not started. The state file keeps an
+        idle pair, because that member must still be replaced if the user resumes the migration.
         """
         return self.stays and not self.leaver
 

@@ -13,7 +13,10 @@ from .cluster_view import ClusterView, MemberPair
 
 
 def mark_for_completion(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the member pairs, marked so that each pyetcd member restarts and reports its real version.
+    """Return a copy of each pair of old and new members with ``completes`` set.
+
+    That flag makes the replacement restart the pair's pyetcd member without ``--compat-release``. The member then
+    reports version 3.7 instead of emulating an older etcd version.
 
     Raises MigrateError if etcd members remain or if a member does not respond.
     """

@@ -25,8 +25,9 @@ MAX_LOG_LINE = 300
 class Launcher:
     """Starts members, which keep running after this process exits.
 
-    ``run`` is an optional shell command template with ``{name}``, ``{host}`` and ``{command}``. ``output`` prints a
-    message for the user.
+    ``run`` is the optional ``--run`` template, a shell command that starts a member, for example through ssh. In the
+    template, ``{name}``, ``{host}`` and ``{command}`` stand for the member's name, host and command line. ``output``
+    prints a message for the user.
     """
 
     def __init__(self, folder: Path, run: str, output: Callable[[str], None]) -> None:
@@ -71,7 +72,8 @@ class Launcher:
     def describe_members(self, places: Sequence[MemberAddress]) -> str:
         """Return a message that says where the members' command lines and logs are stored.
 
-        The message also says which members no process supervisor would restart after a crash.
+        If the members were started directly from their command lines, the message also warns that no process supervisor
+        restarts them after a crash.
         """
         lines = []
         for place in places:
@@ -129,7 +131,8 @@ def _has_failed(process: subprocess.Popen[bytes], seconds: float) -> bool:
 def fill_template(run: str, place: MemberAddress, words: Sequence[str]) -> str:
     """Replace ``{name}``, ``{host}`` and ``{command}`` in the ``--run`` template ``run``.
 
-    The member's command line is quoted twice, so that a program such as ssh receives it as a single argument.
+    The member's command line is quoted twice, because two shells parse it. The local shell passes the command line to a
+    program such as ssh as a single argument, and the remote shell splits it into words.
     """
     text = run.replace("{name}", shlex.quote(place.name)).replace("{host}", shlex.quote(peer_host(place)))
     return text.replace("{command}", shlex.quote(quote_command(words)))

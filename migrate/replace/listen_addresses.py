@@ -15,7 +15,7 @@ CommandLineLookup = Callable[[MemberView], Sequence[str]]
 def with_addresses(
     exchanges: Iterable[MemberPair], view: ClusterView, command_of: CommandLineLookup
 ) -> list[MemberPair]:
-    """Return the member pairs with each old member's listen URLs filled in, where they are known.
+    """Return the member pairs with the listen URLs of each old member filled in, if those URLs can be found.
 
     If an old member has already left, the URLs are read from the new member, which has inherited them.
     """

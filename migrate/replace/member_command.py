@@ -19,8 +19,8 @@ class Program:
     """The server program that the new members run, and its flags.
 
     Attributes:
-        words: The executable and its own arguments.
-        is_ours: Whether the program is pyetcd, which can emulate an earlier version.
+        words: The command that runs the server, without any etcd flags.
+        is_ours: Whether the program is pyetcd, which can emulate an earlier etcd version.
         flags: Additional etcd flags. ``{name}`` and ``{host}`` are replaced with the member's name and host.
     """
 
@@ -55,7 +55,7 @@ def command_line(program: Program, exchange: MemberPair, view: ClusterView, fold
 
 
 def _pyetcd_flags(exchange: MemberPair, view: ClusterView) -> Iterator[str]:
-    """Yield the flags of a new member that only pyetcd has.
+    """Yield the pyetcd-specific flags for a new member.
 
     ``--compat-release`` makes the member emulate the cluster's etcd version until the replacement is finalized. The
     ``--inherited-*`` flags let the member take over the client URLs of an old member on the same host.
@@ -69,7 +69,7 @@ def _pyetcd_flags(exchange: MemberPair, view: ClusterView) -> Iterator[str]:
 
 
 def _client_listen_urls(place: MemberAddress) -> str:
-    """Return a member's client listen URLs, or derive them from its advertised URLs if they are unknown."""
+    """Return a member's client listen URLs. If those URLs are unknown, derive them from the advertised client URLs."""
     return ",".join(place.listen_urls or map(_listen_url, place.client_urls))
 
 

@@ -1,4 +1,4 @@
-"""Query a member over HTTP for its time, its command line, and the members that it replicates to."""
+"""Query a member over HTTP for its time, its command line, and (if it is the leader) its Raft followers."""
 
 from __future__ import annotations
 

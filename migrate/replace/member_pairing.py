@@ -95,9 +95,10 @@ def _unresponsive_advice(view: ClusterView) -> str:
 
 
 def correct_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the member pairs, updated for membership changes that the user made manually.
+    """Return the pairs of leaving and joining members, updated for membership changes that the user made manually.
 
-    An old member that was added again has a new ID, and a new member that was removed must join again.
+    If the user added a leaving member back to the cluster, that member has a different ID, which the pair must record.
+    If the user removed a member that was meant to stay, that member must join again.
     """
     return [_correct_pair(view, each) for each in exchanges]
 
@@ -118,9 +119,9 @@ def _is_learner(view: ClusterView, place: MemberAddress) -> bool:
 def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
     """Return the member pairs for a rollback, which can begin at any stage of the replacement.
 
-    Old members that have left rejoin, old members that have not left stay, and new members that have joined leave. The
-    result keeps every pair, even if its replacement had not started, so that the rollback can itself be reversed.
-    Raises MigrateError.
+    In a rollback, each old member rejoins the cluster, or stays if it was never removed. Each new member that was
+    already added is removed. The result keeps every pair, even if its replacement had not started, so that the rollback
+    can itself be reversed. Raises MigrateError.
     """
     return [_reverse_pair(view, each) for each in exchanges]
 
@@ -129,7 +130,8 @@ def _reverse_pair(view: ClusterView, exchange: MemberPair) -> MemberPair:
     if not exchange.old.name:
         raise MigrateError(
             "cannot reverse the replacement, because the state file does not record which old member was replaced by "
-            f"{exchange.joins.name}; pass one --new for each member to specify its name and URLs"
+            f"{exchange.joins.name}; pass one --new for each member that must join the cluster, with that member's "
+            "name and URLs"
         )
     new = exchange.new_member(view)
     is_there = not exchange.has_left(view) and not exchange.stays

@@ -104,8 +104,9 @@ class Membership:
     def serves(self, view: ClusterView, url: str) -> bool:
         """Return whether the server that responds at ``url`` is a current member of the cluster.
 
-        The server can be a new member that listens on the client URL of the old member that it replaced. The new member
-        stops listening on that URL if the old member rejoins the cluster.
+        The preflight check uses this method to decide whether a port that is in use is a problem. A pyetcd member can
+        listen on the client URL of the etcd member that it replaced. That is not a problem, because the pyetcd member
+        releases the URL when the etcd member rejoins.
         """
         client = ClusterClient([url], self.access)
         try:
@@ -119,7 +120,10 @@ class Membership:
         return next(filter(None, (command_of(url, self.access) for url in member.client_urls)), [])
 
     def check_v2(self, view: ClusterView, *, accept_loss: bool) -> Iterator[Finding]:
-        """Check the responding members for keys and clients of the v2 API."""
+        """Yield a finding that says whether the responding members have v2 keys or clients that use the v2 API.
+
+        Any use of the v2 API is a blocker, or only a warning if ``accept_loss`` is true.
+        """
         endpoints = [normalize_endpoint(url) for each in view.members if each.answers for url in each.client_urls]
         return check_v2(self._all_members, endpoints, accept_loss=accept_loss)
 

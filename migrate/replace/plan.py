@@ -19,10 +19,10 @@ SECONDS_PER_MEMBER = 15  # to add, start, promote and remove; mostly etcd's wait
 BYTES_PER_SECOND = 20 << 20  # to send, write and open a snapshot on a small machine
 CLIENTS = (
     (
-        "endpoint lists: a new member on the same machine as an old member takes over its address. For other new "
-        "members, add their client URLs to your clients before you start"
+        "client endpoints: if a new member runs on the same machine as an old member, it takes over the old member's "
+        "address. For other new members, add their client URLs to your clients before you start"
     ),
-    "load balancers: update the backends in the same way. The health check is still GET /health",
+    "load balancers: add the same client URLs as backends. The health check is still GET /health",
     "certificates: each new member needs a certificate for its host name, from a CA that clients and members trust",
     "connections: a removed member closes its connections, and clients fail over to another endpoint",
 )
@@ -67,7 +67,7 @@ class ReplacePlan(PlanResult):
 
 
 def remaining_steps(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[str]:
-    """Describe all remaining steps."""
+    """Return a description of each remaining step of the replacement, in order. ``exchanges`` has the member pairs."""
     lines: list[str] = []
     remaining = list(exchanges)
     while exchange := next_pair(view, remaining):

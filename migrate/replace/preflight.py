@@ -34,7 +34,7 @@ LISTS_STALE_MEMBERS = "3.6"
 STALE_MEMBER_ADVICE = (
     "was removed earlier, but etcd 3.6 lists it again from a stale record. Do not remove it, because every etcd 3.6 "
     "member would crash and fail to restart. To repair the record, run 'etcdctl downgrade enable 3.5' and restart "
-    "each member with etcd 3.5.26 or a later 3.5 version. You can then replace the 3.5 members"
+    "each member with etcd 3.5.26 or a later 3.5 version. Then run the replacement on the downgraded cluster"
 )
 
 
@@ -93,7 +93,7 @@ def _has_release(view: ClusterView, release: str) -> bool:
 
 
 def check_versions(view: ClusterView) -> Iterator[Finding]:
-    """Check that the members' versions are compatible with the new members."""
+    """Check that the current members run an etcd version that the new members are compatible with."""
     versions = {each.version for each in view.members if each.answers}
     for version in sorted(versions):
         numbers = parse_version(version)
@@ -102,7 +102,10 @@ def check_versions(view: ClusterView) -> Iterator[Finding]:
                 "versions", BLOCKER, f"version {version} is not supported; the cluster must run etcd 3.5, 3.6 or 3.7"
             )
         elif numbers < STALE_MEMBERS_FIXED:
-            text = f"etcd {version} can keep stale records of removed members, which newer versions would list again"
+            text = (
+                f"etcd {version} can keep stale records of removed members, and newer versions would show those "
+                "members in the member list again"
+            )
             yield Finding(
                 "versions",
                 WARNING,
@@ -170,7 +173,10 @@ def _quota(view: ClusterView) -> Iterator[Finding]:
     quota = max((each.quota for each in view.members), default=0) or DEFAULT_QUOTA
     largest = max((each.size for each in view.members), default=0)
     if largest > 0.95 * quota:
-        text = f"{size(largest)} of {size(quota)} used; compact and defragment, or raise --quota-backend-bytes"
+        text = (
+            f"the largest database uses {size(largest)} of the storage quota of {size(quota)}; compact and "
+            "defragment, or raise --quota-backend-bytes"
+        )
         yield Finding("quota", BLOCKER, text)
     else:
         yield Finding("quota", OK, f"{size(largest)} of {size(quota)} used")

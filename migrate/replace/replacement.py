@@ -59,7 +59,7 @@ class Replacement:
         self._stopped = threading.Event()
 
     def stop(self) -> None:
-        """Stop the replacement after the current step. Running ``start`` again resumes with the next step."""
+        """Stop the replacement after the current step. Running the same command again resumes with the next step."""
         self._stopped.set()
 
     def end(self, _: dict[str, Any]) -> dict[str, Any]:
@@ -138,25 +138,25 @@ class Replacement:
         return command_line(self._program, exchange, view, str(self.record.path.parent.resolve()))
 
     def _start(self, view: ClusterView, exchange: MemberPair) -> None:
-        """Start the new member of the pair ``exchange``.
+        """Start the joining member of ``exchange``, which pairs a leaving member with its replacement.
 
-        Raises MigrateError if the member has already run with a data directory that this command does not manage. This
-        command would start the member on an empty directory, and the member would then forget how it voted in Raft
-        elections.
+        Raises MigrateError if the member has already run with a data directory that this command does not manage.
+        Otherwise, the member would be started on an empty directory, and would forget how it voted in Raft elections.
         """
         new, address, argv = exchange.new_member(view), exchange.joins, self._command_line(view, exchange)
         if new and new.name and not self._launcher.has_started(address, argv):
             raise MigrateError(
-                f"{address.name} does not respond. This command cannot restart the member, because the member was not "
-                "started from this data directory; restart that member, or remove it from the cluster"
+                f"{address.name} does not respond. This command cannot restart the member, because the member's data "
+                "is not in this command's --data-dir. Either restart the member yourself, or remove it from the "
+                "cluster"
             )
         self._launcher.start(address, argv)
 
     def _restart(self, view: ClusterView, exchange: MemberPair) -> None:
-        """Restart the new member so that it reports its real version.
+        """Restart the new member without ``--compat-release``, so that it stops emulating an older etcd version.
 
-        Raises MigrateError if the member was already restarted and still reports the old version. A systemd unit may be
-        overriding the command line in that case.
+        Raises MigrateError if the member was already restarted and still reports the emulated version. A systemd unit
+        may be overriding the command line in that case.
         """
         new, address = exchange.new_member(view), exchange.joins
         if new and new.answers and self._launcher.start_command_finished(address):
@@ -185,7 +185,10 @@ class Replacement:
         return {"name": learner.display_name, "entry": learner.applied, "of": leader.applied}
 
     def last_entry(self) -> tuple[float, int | None]:
-        """Return the Unix time of the last poll and the leader's last applied index, which is None without a leader."""
+        """Return the Unix time at which the cluster was last polled, and its leader's applied Raft index at that time.
+
+        The index is None if the cluster had no leader.
+        """
         leader = self.view.by_id(self.view.leader) if self.view else None
         return self._polled, leader.applied if leader else None
 

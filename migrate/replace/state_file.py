@@ -32,10 +32,11 @@ class ReplaceRecord:
     """The state file of a rolling member replacement. The file is written atomically.
 
     Attributes:
-        towards: The kind of member that joins: ``pyetcd``, or ``official`` for a rollback.
+        towards: The direction of the replacement: "pyetcd" for a migration, or "official" (upstream etcd) for a
+            rollback.
         endpoints: The cluster's last known client URLs.
         addresses: Every ``host:port`` at which the cluster has been seen.
-        settings: The program, flags and command that start the members, for each direction.
+        settings: The program, flags and command that start the members, keyed by the value of ``towards``.
     """
 
     path: Path
@@ -103,7 +104,10 @@ def _serves(member: MemberView) -> bool:
 
 
 def read_replacement(data_dir: Path) -> ReplaceRecord:
-    """Read the state file of a replacement, or return an empty record if there is none. Raises MigrateError."""
+    """Read the state file of the rolling member replacement in ``data_dir``.
+
+    Return an empty record if the file does not exist. Raises MigrateError.
+    """
     path = data_dir / NAME
     try:
         found = json.loads(path.read_text())
@@ -123,11 +127,12 @@ def read_replacement(data_dir: Path) -> ReplaceRecord:
 
 
 def resolve_pairs(record: ReplaceRecord, towards: str, view: ClusterView, new: Sequence[str]) -> list[MemberPair]:
-    """Return the pairs of an old member and the new member that replaces it.
+    """Return one MemberPair for each member to replace.
 
-    The pairs come from the state file if they match the --new options. Otherwise, the function creates new pairs.
+    ``new`` has the values of the --new options. If ``new`` is empty or names the same members as the state file, the
+    function returns the saved pairs, reversed if the direction has changed. Otherwise, the function creates new pairs.
 
-    ``new`` has the values of the --new options, if there are any. Raises MigrateError.
+    Raises MigrateError.
     """
     addresses, same_direction = parse_addresses(new), record.towards == towards
     known = [each.joins if same_direction else each.old for each in record.exchanges]

@@ -20,9 +20,9 @@ STATES = {
 def summary(record: ReplaceRecord, view: ClusterView | None) -> dict[str, Any]:
     """Return the status for JSON output. If ``view`` is None, the status has only the information from the state file.
 
-    The ``exchanges`` field of the result has one entry for each replaced member. In an entry, ``leaves`` is the old
-    member and ``joins`` is the new member. ``next`` is the next step as a value of Action, or "" if that member has
-    been replaced.
+    The ``exchanges`` field of the result has one entry for each pair of an old and a new member. In an entry,
+    ``leaves`` is the old member and ``joins`` is the new member. ``next`` is the next step as a value of Action, or ""
+    if the pair has no steps left.
     """
     exchanges = [_pair_status(each, view) for each in record.exchanges if not each.is_idle]
     is_completed = any(each.completes for each in record.exchanges)
@@ -60,6 +60,7 @@ def member_role(member: MemberView, view: ClusterView) -> str:
 def action_names(state: str) -> list[str]:
     """Return the names of the steps that replace one member, in order.
 
-    The restart step is included only if ``state`` is "completing" or "complete".
+    New members are restarted only when the replacement is finalized. The restart step is therefore included only if
+    ``state`` is "completing" or "complete".
     """
     return [each.value for each in Action if state in ("completing", "complete") or each is not Action.RESTART]

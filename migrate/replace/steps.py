@@ -106,7 +106,10 @@ def _promote_blocker(view: ClusterView, exchange: MemberPair) -> str:
     new = exchange.new_member(view)
     if new is None or view.has_quorum_with(new.id):
         return ""
-    return f"promoting the learner would lose quorum; members that do not respond: {_unresponsive_names(view)}"
+    return (
+        f"the cluster would lose quorum if {exchange.joins.name} were promoted; start the members that do not "
+        f"respond: {_unresponsive_names(view)}"
+    )
 
 
 def _transfer_blocker(view: ClusterView, exchange: MemberPair) -> str:
@@ -118,7 +121,10 @@ def _remove_blocker(view: ClusterView, exchange: MemberPair) -> str:
         return "the cluster has no leader"
     if view.has_quorum_without(exchange.leaver):
         return ""
-    return f"removing the member would lose quorum; members that do not respond: {_unresponsive_names(view)}"
+    return (
+        f"the cluster would lose quorum if {exchange.old.name} were removed; start the members that do not respond: "
+        f"{_unresponsive_names(view)}"
+    )
 
 
 def _restart_blocker(view: ClusterView, exchange: MemberPair) -> str:

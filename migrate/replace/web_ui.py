@@ -33,8 +33,8 @@ def build_page_model(replacement: Replacement) -> PageModel:
 def build_view(replacement: Replacement, actions: Actions) -> dict[str, Any]:
     """Return the view data of the web UI.
 
-    The ``point`` field of the result is the newest chart point. It has the time of the last poll and the index of the
-    last Raft entry that the leader has applied.
+    The ``point`` field of the result is the newest chart point. That point has the time at which the cluster was last
+    polled, and the index of the last Raft entry that the leader has applied.
     """
     is_last, status = replacement.has_ended, replacement.status()
     return {
@@ -81,7 +81,8 @@ def _next_commands(replacement: Replacement) -> list[tuple[str, str]]:
 
 def _no_plan(name: str) -> dict[str, Any]:
     raise MigrateError(
-        f"no plan is available for the action {name!r}, because a rolling replacement has no dry runs in the web UI"
+        f"cannot show a dry run of the action {name!r}, because the web UI of a rolling replacement does not support "
+        "dry runs"
     )
 
 

@@ -42,20 +42,26 @@ DELETE = 1
 COMPACTION_SECONDS = 2.0
 SAVE_INTERVAL_SECONDS = 1.0
 NOT_EXPORTED = (
-    "users and roles, because clients cannot write password hashes",
-    "the remaining TTLs of leases, which are instead renewed for as long as they exist on the source",
-    "the atomicity of transactions with more than 128 operations, which are split and make the revisions diverge",
-    "create and mod revisions, versions and the history, if the revision numbers have diverged",
+    "users and roles (the export writes as a client, and a client cannot copy password hashes)",
+    "the remaining TTLs of leases (the export renews each lease in the target for as long as the lease exists in the "
+    "source)",
+    "the atomicity of transactions with more than 128 operations (such a transaction is split, so the target's "
+    "revision numbers then differ from the source's)",
+    "the revision history and each key's create revision, mod revision and version (these are preserved only while "
+    "both clusters have the same revision numbers)",
 )
-REMEDY = "Check the URL, or pass --overwrite to accept that cluster and replace the keys in the target"
+REMEDY = (
+    "Check the URL, or pass --overwrite to continue with the cluster that is now at that URL. --overwrite replaces "
+    "the keys in the target cluster"
+)
 
 
 class Export:
     """Continuously replicates a source cluster to a target cluster through the target's client API.
 
-    ``position`` is the source revision up to which the target has all changes. It is also saved in the state file.
-    With a ``prefix``, only the keys with that prefix and their leases are replicated, and the rest of the target is
-    left alone.
+    ``position`` is the source revision up to which the target has all changes. The export saves ``position`` in the
+    state file. With a ``prefix``, only the keys with that prefix and their leases are replicated, and the rest of the
+    target is left alone.
     """
 
     def __init__(
@@ -93,7 +99,11 @@ class Export:
         self._knows_leases = not prefix  # only a reconciliation finds the leases that the keys of a prefix use
 
     def run(self) -> None:
-        """Replicate until ``stop`` is called. Raises MigrateError if the target must not be written to."""
+        """Replicate until ``stop`` is called.
+
+        Raises MigrateError if an endpoint belongs to the wrong cluster, or if the target has keys that may not be
+        overwritten.
+        """
         try:
             self._verify_clusters()
             self._find_position()
@@ -168,10 +178,10 @@ class Export:
     # -- cluster identity --------------------------------------------------------------------------------------------
 
     def _verify_clusters(self) -> None:
-        """Verify the identity of both clusters before anything is written. Raises WrongCluster.
+        """Verify that the source and the target are the clusters that the state file records. Raises WrongCluster.
 
-        A new export does not know the target's identity yet, so only the source is verified. In that case, nothing is
-        written to the target until ``_find_position`` has accepted the target.
+        This check runs before anything is written. A new export has no recorded target, so only the source is checked.
+        ``_find_position`` later checks that the target may be overwritten, and records the target.
         """
         source = ClusterIdentity(self.source, self.journal, "source", lambda cluster: None, lambda: REMEDY)
         if not (self.position or self.journal.get("target")):
@@ -183,7 +193,11 @@ class Export:
         except WrongCluster as problem:
             if not self.overwrite:
                 raise
-            self.log.warn("export: starting over with a different cluster", problem=str(problem))
+            self.log.warn(
+                "export: the source or the target is a different cluster than before; starting over because of "
+                "--overwrite",
+                problem=str(problem),
+            )
             self.position, self.lockstep, self.target.identity = 0, False, AnyCluster()
             self.journal.note(target=None)
             source.forget()
@@ -203,7 +217,9 @@ class Export:
         """Find the source revision up to which the target has all changes, and store it in ``position``.
 
         While the two clusters have the same revision numbers (lockstep), the method compares their hashes at the
-        target's current revision. If the hashes match, that revision is the position.
+        target's current revision. If the hashes match, that revision is the position. If they differ, or if no position
+        is saved yet, the method compares all keys and writes the differences. Without lockstep, a saved position is
+        normally used as it is.
         """
         target_revision = self.target.revision()
         if self.lockstep and target_revision == self.position:
@@ -263,8 +279,8 @@ class Export:
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
         """Write the source's transactions to the target.
 
-        While both clusters have the same revision numbers, each source transaction becomes one target transaction.
-        Otherwise, the transactions are merged into batches.
+        While both clusters have the same revision numbers (lockstep), each source transaction becomes one target
+        transaction, so that the numbers stay equal. Otherwise, the transactions are merged into batches.
         """
         decoded = [mirror.MirrorRequest.FromString(body) for body in requests]
         changes = [(each.revision, selected) for each in decoded if (selected := self._select(each.events))]

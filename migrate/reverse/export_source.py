@@ -13,7 +13,7 @@ from ..journal import Journal
 
 
 class SourceMember:
-    """Adapts a source cluster to the ``ReplicationSource`` interface, which a member normally implements."""
+    """Implements ``ReplicationSource`` for a remote cluster, so that an export can read it like a local member."""
 
     def __init__(self, source: ClusterClient) -> None:
         self.source = source

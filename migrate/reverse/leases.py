@@ -31,13 +31,14 @@ class ReverseLeases:
     Other threads may call ``ensure_granted``.
 
     Args:
-        source: The cluster that receives the leases.
-        original: The member or cluster whose leases are replicated.
-        has: Returns whether ``source`` has all changes up to a given revision of ``original``.
+        source: The destination, which receives the leases. The name comes from the migration, in which the old cluster
+            was the source until the cutover.
+        original: The member or cluster from which the leases are copied.
+        has: Returns whether the destination has all changes up to a given revision of ``original``.
         troubles: The tracker that records errors.
-        spared: The ID of a lease in ``source`` that was not replicated and must not be modified.
-        only_used: If true, only the leases that were passed to ``ensure_granted`` are renewed and revoked.
-            Set this option if other applications also use ``source``.
+        spared: The ID of a lease in the destination that was not replicated and must not be modified.
+        only_used: If true, only the leases that were passed to ``ensure_granted`` are renewed and revoked. Set this
+            option if other applications also use the destination.
     """
 
     def __init__(
@@ -132,7 +133,10 @@ class ReverseLeases:
         self.known.add(lease)
 
     def _revoke_empty(self, leases: list[int]) -> None:
-        """Revoke the leases that no longer exist on this member, once replication has deleted all their keys."""
+        """Revoke each of ``leases`` in the old cluster if replication has deleted all of the lease's keys there.
+
+        ``leases`` has the IDs of leases that no longer exist on this member.
+        """
         empty = [each.ID for each in describe_leases(self.source, leases, keys=True) if not each.keys]
         with self._lock:
             self.known = None
@@ -146,7 +150,7 @@ class ReverseLeases:
                 self._used.difference_update(empty)
 
     def _renew(self, here: dict[int, int], there: set[int]) -> None:
-        """Renew the leases in the old cluster that are due, even if they no longer exist on this member.
+        """Renew each lease in the old cluster that is due for renewal, even if it no longer exists on this member.
 
         ``here`` maps the IDs of this member's leases to their TTLs, and ``there`` has the lease IDs of the old cluster.
         No lease may expire in the old cluster, because the expiry would delete the lease's keys. Only replication may
@@ -164,9 +168,10 @@ class ReverseLeases:
 
 
 def primary_lease_id(claim: dict[str, Any] | None) -> int:
-    """Return the ID of the lease that the primary process keeps alive in the old cluster to show that it is running.
+    """Return the ID of the lease that the new member keeps alive in the old cluster while it is the primary.
 
-    The ID is derived from ``claim``, the value of the migration lock. The result is 0 if ``claim`` is None.
+    The lease shows other processes that the member is running (see cutover/primary_detection.py). The ID is derived
+    from ``claim``, the value of the migration lock. The result is 0 if ``claim`` is None.
     """
     return int(claim["id"], 16) >> 1 if claim else 0
 

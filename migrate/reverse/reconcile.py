@@ -21,12 +21,15 @@ def reconcile(
     spared: Callable[[Any, bool], bool],
     key_range: tuple[bytes, bytes] = (b"\0", b"\0"),
 ) -> int:
-    """Make the old cluster's keys in ``key_range`` match this member's current revision, and return that revision.
+    """Make the keys of ``cluster`` in ``key_range`` equal to the keys of ``original``.
+
+    ``cluster`` is the old cluster or the target of an export. The function reads ``original`` at its current revision,
+    and returns that revision. ``leases`` grants any leases that the written keys need.
 
     Before a differing key is replaced or deleted, the callback ``spared`` decides whether to keep the key instead. The
-    callback receives the KeyValue, and a flag that is true if the key exists only in the old cluster.
+    callback receives the KeyValue, and a flag that is true if the key exists only in ``cluster``.
 
-    Raises grpc.RpcError or SourceLost. Raises Compacted if this member compacts the revision during the comparison.
+    Raises grpc.RpcError or SourceLost. Raises Compacted if ``original`` compacts the revision during the comparison.
     """
     revision = original.revision
     start: bytes | None = key_range[0]

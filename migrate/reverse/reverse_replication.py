@@ -2,7 +2,8 @@
 
 Each transaction of the new member is written to the old cluster as one client transaction. The two clusters are in
 ``lockstep`` while they have the same revision numbers and key versions. Lockstep lets a rollback proceed without a new
-copy of the data. Lockstep ends if another client writes to the old cluster, or if transactions are split or merged.
+copy of the data. Lockstep ends if another client writes to the old cluster, if replication splits a transaction that is
+too large for the old cluster, or if replication merges transactions to catch up.
 
 Without lockstep, a change may be written twice if a response is lost. The old cluster still gets the correct values,
 deletions and leases, because writing the same change again does not alter them.
@@ -41,7 +42,7 @@ CATCH_UP_PERIODS = 6  # "soon" as a multiple of TREND_SECONDS
 IDLE_SECONDS = 0.02
 SAVE_INTERVAL_SECONDS = 1.0
 REPLACED = "replaced.jsonl"
-FOREIGN = "the old cluster has an unexpected revision"
+FOREIGN = "the old cluster has an unexpected revision, for example because another client wrote to it"
 
 
 class ReverseReplicator:
@@ -119,7 +120,9 @@ class ReverseReplicator:
         """Find the last revision of this member that has been completely replicated to the old cluster.
 
         While the two clusters have the same revision numbers (lockstep), the method compares their hashes at the old
-        cluster's current revision. If the hashes match, that revision is stored in ``position``.
+        cluster's current revision. If the hashes match, that revision is stored in ``position``. If they differ, the
+        method compares and repairs all keys of the old cluster. Without lockstep, the saved position is used, and some
+        changes may be written again.
         """
         if self.unmended:
             self._reconcile("the previous attempt to compare and repair the keys of the old cluster was interrupted")
@@ -140,11 +143,14 @@ class ReverseReplicator:
             self._reconcile_after(old_revision - self.position)
 
     def shares_history(self, cluster: ClusterClient) -> bool | None:
-        """Return whether ``cluster`` has the revision history that this member replicated to the old cluster.
+        """Check whether ``cluster`` is the old cluster, by comparing its revision history with this member's history.
 
-        Later writes by other clients do not affect the result. The result is None if the revision numbers of this
-        member and the old cluster have diverged. In that case, the old cluster can be identified only by the keys and
-        mod revisions that remote_cluster/identity.py has recorded.
+        Return True if the histories match, False if they differ, or None if they cannot be compared. Later writes by
+        other clients do not affect the result.
+
+        The histories cannot be compared after lockstep has ended, because the same change then has a different revision
+        number on each side. In that case, the old cluster can be identified only by the keys and mod revisions that
+        remote_cluster/identity.py has recorded.
         """
         if not self.lockstep:
             return None
@@ -174,7 +180,7 @@ class ReverseReplicator:
         try:
             changes = self.member.changes(self.position, BATCH)
         except Compacted:
-            self._reconcile("this member has compacted revisions that the old cluster has not received")
+            self._reconcile("this member compacted its history before all revisions were replicated to the old cluster")
             return
         if not changes:
             self._work.stopped.wait(IDLE_SECONDS)
@@ -219,7 +225,8 @@ class ReverseReplicator:
             self.unmended = self.unmended or foreign != 0
             self.foreign_writes += max(foreign, 0)
             self.log.warn(
-                "mirror: the revision numbers of the old cluster have diverged from those of this member",
+                "mirror: the revision numbers of the old cluster have diverged from those of this member, so a "
+                "rollback will have to copy the data again",
                 foreign_writes=self.foreign_writes,
             )
             self._save_position()
@@ -253,7 +260,8 @@ class ReverseReplicator:
     def _save_position(self) -> None:
         """Save the last replicated revision in the state file if the revision has changed.
 
-        A failed write is harmless, because replication can determine its position from the old cluster.
+        A failure to write the state file is harmless, because replication can determine its position from the old
+        cluster.
         """
         self._saved_at = time.monotonic()
         values = {"reverse_at": self.position, "lockstep": self.lockstep, "foreign_writes": self.foreign_writes}
@@ -264,8 +272,8 @@ class ReverseReplicator:
     def status(self) -> dict[str, Any]:
         """Return the last replicated revision and the lag.
 
-        While replication is stalled, ``lockstep`` (whether the revision numbers match) is unknown and reported as
-        false.
+        The ``lockstep`` field says whether this member and the old cluster have the same revision numbers. While
+        replication is stalled, that is unknown, and the field is false.
         """
         problem = self.last_error
         lockstep = self.lockstep and not problem

@@ -24,7 +24,7 @@ Changes = Sequence[tuple[bool, bytes]]
 
 
 def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
-    """Write operations as client transactions, and return the cluster's resulting revision.
+    """Apply ``operations`` to ``cluster`` in one or more transactions, and return the cluster's resulting revision.
 
     Raises UnexpectedWrite if the cluster has changed unexpectedly. The failing transaction wrote nothing in that case.
 
@@ -43,7 +43,9 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
             raise
         if not response.succeeded:
             cluster.identity.refused()
-            raise UnexpectedWrite(f"{cluster.endpoint} changed unexpectedly; another client is writing to that cluster")
+            raise UnexpectedWrite(
+                f"the data at {cluster.endpoint} changed unexpectedly; another client is writing to that cluster"
+            )
         revision = response.header.revision
         cluster.identity.wrote(part, revision)
     return revision

@@ -1,4 +1,4 @@
-"""Pipeline transactions to another cluster without merging them, so that both clusters keep equal revisions.
+"""Pipeline transactions to another cluster one for one, so that both clusters keep the same revision numbers.
 
 The other cluster is the old cluster after a cutover, or the target of an export. Sending one transaction at a time
 would be slow, because that cluster would sync its disk once per transaction. Pipelined transactions share a disk sync,
@@ -10,9 +10,9 @@ The number of transactions in flight is called the window. The window grows or s
 transactions succeeded. If the connection goes to the other cluster's leader, most transactions are applied in order. If
 the connection goes to a follower, only two or three transactions at a time stay in order.
 
-Between two transactions, the connection can end up at the wrong cluster. The guard after a deletion only requires a key
-to be absent, which would also be true in most wrong clusters. Such a guard is therefore combined with a second guard,
-which checks for a change that only the intended cluster has.
+gRPC can reconnect silently between two transactions, and a different cluster may be listening at the address by then.
+The guard after a deletion only requires a key to be absent, which would also be true in most wrong clusters. Such a
+guard is therefore combined with a second guard, which checks for a change that only the intended cluster has.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ Guards = list[rpc.Compare]
 class Step(NamedTuple):
     """One transaction of this member that is waiting to be replicated to the other cluster.
 
-    ``atomic`` is true if the operations can be written as a single transaction. For that, the operations must fit
-    within the other cluster's request limits, and must not change any key twice.
+    ``atomic`` is true if the other cluster accepts the transaction unchanged, in a single request. For that, the
+    operations must fit within the other cluster's request limits, and must not change any key twice.
     """
 
     revision: int
@@ -59,11 +59,11 @@ class LockstepWriter:
         self.together = 1
 
     def write_all(self, changes: Iterable[tuple[int, Changes]]) -> Iterator[tuple[int, int]]:
-        """Write all changes, and yield each transaction's revision on this member and in the other cluster, in order.
+        """Write all changes to ``cluster``, and yield each transaction's original revision and its revision there.
 
-        The two revisions are equal as long as no other client writes to the cluster and no transaction has to be split.
-        Raises grpc.RpcError, SourceLost, or Unanswered as ``write`` does. The transactions that were written before the
-        error have already been yielded.
+        The transactions are yielded in order. The two revisions are equal as long as no other client writes to
+        ``cluster`` and no transaction has to be split. Raises grpc.RpcError, SourceLost, or Unanswered as ``write``
+        does. The transactions that were written before the error have already been yielded.
         """
         waiting = deque(make_step(revision, each) for revision, each in changes)
         while waiting:
@@ -95,10 +95,10 @@ def make_step(revision: int, changes: Changes) -> Step:
 
 
 def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[Step, Guards]]:
-    """Return up to ``most`` transactions from the start of ``waiting`` that can be in flight together.
+    """Return the first transactions in ``waiting`` that can be in flight together. ``most`` is the maximum number.
 
     Each transaction is paired with its guards, which are the comparisons that prevent it from being applied out of
-    order. The argument ``left`` has the guards of the first transaction.
+    order. The first transaction gets the guards in ``left``.
     """
     window: list[tuple[Step, Guards]] = []
     trail = PendingChanges(left)
@@ -116,8 +116,8 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
 class PendingChanges:
     """Tracks the keys that pipelined transactions change, and builds guards from those keys.
 
-    A guard is a comparison that prevents a transaction from being applied out of order. The argument ``left`` has the
-    guards that are true in the other cluster before the first transaction is applied.
+    A guard is a comparison that prevents a transaction from being applied out of order. ``left`` is the list of initial
+    guards, which are the comparisons that hold in the destination cluster before the first transaction is applied.
     """
 
     def __init__(self, left: Guards) -> None:
@@ -128,12 +128,12 @@ class PendingChanges:
     def after(self, step: Step) -> Guards | None:
         """Record the transaction ``step``, and return the guards for the transaction that follows it.
 
-        The guards are comparisons that are true only in the intended cluster, and only after ``step`` has been applied.
-        Return None if there are no such comparisons.
+        The guards are comparisons that hold only after ``step`` has been applied. They also fail if the request reaches
+        a cluster other than the destination. Return None if there are no such comparisons.
 
-        If ``step`` only deletes keys, the guard checks that one deleted key is absent. The method chooses a key that no
-        earlier transaction in flight has changed. Any other key could be absent merely because an earlier transaction
-        has not created the key yet.
+        If ``step`` only deletes keys, the guard checks that one deleted key is absent. That key must not be changed by
+        any earlier transaction in flight. For example, if an earlier transaction creates the key, the key is also
+        absent before that transaction is applied. The guard could then pass too early.
         """
         keys = list(map(operation_key, step.operations))
         gone = next((key for key in keys if key not in self._touched), None)
@@ -172,8 +172,8 @@ def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[Step, Guards
     """Send all transactions in ``window`` concurrently, and yield the revision of each applied transaction.
 
     If requests fail, the function raises the first error after all requests have finished. An Unanswered error is
-    raised in preference to other errors, because a write that may still be applied must not overlap with the next
-    attempt.
+    raised in preference to other errors, because it makes the caller wait before it retries. Without that wait, the
+    unanswered write could be applied during the retry.
     """
     requests = [rpc.TxnRequest(success=step.operations, compare=guards) for step, guards in window]
     responses = cluster.together(TXN, requests, rpc.TxnResponse.FromString, RESPONSE_TIMEOUT_SECONDS)

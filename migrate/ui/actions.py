@@ -38,9 +38,10 @@ FENCES = ("auth", "corrupt", "nospace", "none")
 
 
 class Actions:
-    """Runs the actions that the web UI requests.
+    """Runs the actions that a user starts in the web UI.
 
-    ``handlers`` are the commands of the control socket. ``offered`` maps each action name to one of those commands.
+    ``handlers`` maps each command of the control socket to the function that executes it. ``offered`` maps the name of
+    each available action to an ActionSpec, which names the command to run.
     """
 
     def __init__(self, handlers: Mapping[str, CommandHandler], offered: Mapping[str, ActionSpec]) -> None:
@@ -95,6 +96,7 @@ def validate_action(offered: Mapping[str, ActionSpec], name: str, given: Any) ->
             )
     if given.get("fence", "auth") not in FENCES:
         raise MigrateError(
-            f"the web UI supports only these fences (methods of blocking writes to the source): {', '.join(FENCES)}"
+            "the web UI does not support this fence; choose one of these ways to block writes to the source: "
+            f"{', '.join(FENCES)}"
         )
     return {"verb": offer.verb, **given, **offer.always}

@@ -21,7 +21,7 @@ ProgressSource = Callable[[], tuple[str, int, int]]
 
 @contextmanager
 def bar(poll: ProgressSource) -> Iterator[None]:
-    """Show a progress bar while the block runs."""
+    """Show a progress bar during the ``with`` block. The function ``poll`` returns the current progress."""
     if not sys.stderr.isatty():
         yield
         return

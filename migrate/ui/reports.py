@@ -76,7 +76,8 @@ def _reverse(reverse: Result) -> str:
         parts.append(
             "the old cluster has the same history as the new member, so its revision numbers are the same"
             if reverse["lockstep"]
-            else "the revision numbers of the old cluster and the new member have diverged"
+            else "the revision numbers of the old cluster and the new member have diverged, so a rollback will have "
+            "to copy the data again"
         )
     if "foreign_writes" in reverse:
         parts.append(f"other clients have made {count(reverse['foreign_writes'], 'write')} to the old cluster")

@@ -4,8 +4,9 @@ The HTTP server has its own threads, so it works before the new member starts an
 
 - ``GET /`` returns the HTML document, which contains no data.
 - ``GET /metrics`` returns the Prometheus metrics.
-- ``GET /events`` sends server-sent events: ``points`` once, and then the view data twice a second.
-- ``GET /plan/NAME`` describes what an action will do.
+- ``GET /events`` sends server-sent events: first the recent chart points, and then all data that the page shows, twice
+  a second.
+- ``GET /plan/FENCE`` returns the dry run of a cutover with that fence.
 - ``POST /do/ACTION`` starts an action with JSON arguments. The result appears in the events.
 
 The last three routes require the access token.
@@ -44,9 +45,9 @@ class PageModel:
     """The data and the actions of a web UI.
 
     Attributes:
-        picture: Returns the JSON view data. See Feed.
+        picture: Returns all data that the page shows, for JSON output. Feed calls this function twice a second.
         metrics: Returns the metrics in the Prometheus text format.
-        plan: Describes what the named action will do. Raises MigrateError.
+        plan: Receives the name of a fence, and returns the dry run of a cutover with that fence. Raises MigrateError.
     """
 
     page: Page

@@ -1,4 +1,7 @@
-"""Implement ``status --watch``, which redraws the status on a terminal and otherwise prints one line per change."""
+"""Implement ``status --watch``.
+
+On a terminal, the status is redrawn in place. For other output, one line is printed per change.
+"""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def build_page_model(migration: Migration, handlers: Mapping[str, CommandHandler]) -> PageModel:
-    """Return the web UI's model of a migration. ``handlers`` are the commands of the control socket."""
+    """Return the web UI's model of a migration. ``handlers`` maps control socket commands to their functions."""
     actions = Actions(handlers, MIGRATION_ACTIONS)
     return PageModel(
         page=live_page("migration"),

@@ -60,7 +60,7 @@ def play(store: Store, transactions: list[list[tuple[bytes, bytes | None, int]]]
 
 
 @given(history)
-def test_replaying_source_events_reproduces_the_rows_revision_and_hash(
+def test_applying_source_events_gives_the_same_rows_and_revision_and_hash_as_the_source(
     transactions: list[list[tuple[bytes, bytes | None, int]]],
 ) -> None:
     there, here = Store(MemoryBackend()), Store(MemoryBackend())
@@ -77,7 +77,7 @@ def test_replaying_source_events_reproduces_the_rows_revision_and_hash(
     here.check()
 
 
-def test_replay_detects_a_skipped_source_transaction_when_a_later_transaction_changes_the_same_key() -> None:
+def test_mirror_detects_a_skipped_transaction_when_a_later_transaction_changes_the_same_key() -> None:
     there, here = Store(MemoryBackend()), Store(MemoryBackend())
     told = play(there, [[(b"a", b"1", 0)], [(b"a", b"2", 0), (b"b", b"1", 0)], [(b"c", b"1", 0)], [(b"b", b"2", 0)]])
     found = [replay_revision(here, revision, events)[1] for revision, events in told if revision != 3]
@@ -86,7 +86,7 @@ def test_replay_detects_a_skipped_source_transaction_when_a_later_transaction_ch
         replay_revision(here, 3, told[1][1])
 
 
-def test_lag_in_seconds_is_measured_from_the_last_progress_request_that_the_mirror_has_caught_up_with(
+def test_lag_in_seconds_is_the_age_of_the_newest_source_revision_report_that_the_mirror_has_reached(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     now = [100.0]

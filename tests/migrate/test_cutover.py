@@ -127,7 +127,7 @@ def test_migration_that_uses_an_alarm_to_block_source_writes_survives_a_crash_an
         plain.kill()
 
 
-def test_compactions_are_replicated_to_the_old_cluster(source: Server, mirror: Mirror) -> None:
+def test_compactions_after_the_cutover_are_replicated_to_the_old_cluster(source: Server, mirror: Mirror) -> None:
     """The old cluster stays bounded in size, a lost response keeps lockstep, and a rollback can compare hashes."""
     assert run_subcommand("verify", mirror.data_dir)["passed"]
     run_subcommand("cutover", mirror.data_dir, "--fence", "nospace")

@@ -35,7 +35,7 @@ def test_forced_cutover_requires_a_complete_mirror_that_is_not_already_the_prima
     assert not state_condition(state, has_copy=False).met
 
 
-def test_last_sync_time_advances_only_when_the_mirror_catches_up_with_a_previously_polled_source_revision() -> None:
+def test_last_sync_time_advances_only_when_the_mirror_reaches_a_revision_that_the_source_reported() -> None:
     member: Any = SimpleNamespace(revision=5)
     health = Health(member, member, member)
     for now, (source_revision, member.revision, synced_at) in enumerate(

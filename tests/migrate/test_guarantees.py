@@ -9,32 +9,37 @@ from tests.upstream_tools import ROOT
 PROMISES = {
     "A migration never replicates from, writes to or deletes from the wrong cluster, even if the address is wrong "
     "and the cluster IDs are equal.": (
-        "test_event_leads_to_expected_migration_state test_wrong_cluster_is_rejected_at_startup_in_every_state "
+        "test_each_event_in_each_migration_state_leads_to_the_state_in_the_rules_table "
+        "test_wrong_cluster_is_rejected_at_startup_in_every_migration_state "
         "test_export_checks_identity_of_source_and_target"
     ),
     "The source and the new member never accept writes at the same time. Two migrations of one cluster never both "
     "become the primary.": (
-        "test_event_leads_to_expected_migration_state test_second_cutover_is_rejected_and_names_the_lock_holder "
+        "test_each_event_in_each_migration_state_leads_to_the_state_in_the_rules_table "
+        "test_cutover_of_a_second_migration_fails_with_an_error_that_names_the_lock_holder "
         "test_copy_of_primary_data_directory_cannot_start_while_original_runs"
     ),
     "A migration never loses a write that either side has acknowledged.": (
-        "test_event_leads_to_expected_migration_state test_cutover_and_rollback_under_load_lose_no_writes"
+        "test_each_event_in_each_migration_state_leads_to_the_state_in_the_rules_table "
+        "test_cutover_and_rollback_under_load_lose_no_writes"
     ),
     "When the source becomes the primary again, the migration removes its fence, root user and alarms.": (
-        "test_event_leads_to_expected_migration_state"
+        "test_each_event_in_each_migration_state_leads_to_the_state_in_the_rules_table"
     ),
     "An interrupted cutover or rollback is always undone or finished.": (
-        "test_event_leads_to_expected_migration_state "
-        "test_graceful_stop_during_cutover_unblocks_writes_to_the_source_and_reports_it"
+        "test_each_event_in_each_migration_state_leads_to_the_state_in_the_rules_table "
+        "test_graceful_stop_during_cutover_unblocks_the_source_and_reports_that_the_cutover_was_undone"
     ),
     "A migration never blocks writes for a cutover or rollback that is known to fail.": (
         "test_nospace_alarm_blocks_cutover_and_rollback"
     ),
     "A migration recovers from a temporarily full disk.": (
-        "test_event_leads_to_expected_migration_state test_migration_recovers_from_full_disk_in_every_state"
+        "test_each_event_in_each_migration_state_leads_to_the_state_in_the_rules_table "
+        "test_migration_recovers_from_a_full_disk_before_and_after_the_cutover"
     ),
     "Only one process uses a data directory, and a migration rejects a directory that contains other data.": (
-        "test_event_leads_to_expected_migration_state test_commands_cannot_use_directory_of_running_mirror "
+        "test_each_event_in_each_migration_state_leads_to_the_state_in_the_rules_table "
+        "test_commands_cannot_use_directory_of_running_mirror "
         "test_migration_rejects_a_data_directory_that_was_imported_from_etcd"
     ),
     "An export requires `--overwrite` to replace the keys of a target that is not a copy of the source.": (
@@ -44,7 +49,7 @@ PROMISES = {
         "test_mirror_rejects_writes_and_cannot_be_started_as_a_normal_server"
     ),
     "The old cluster is never modified after `stop --complete` has finished.": (
-        "test_event_leads_to_expected_migration_state"
+        "test_each_event_in_each_migration_state_leads_to_the_state_in_the_rules_table"
     ),
 }
 

@@ -87,7 +87,9 @@ def refused(mirror: Mirror, *named: str) -> None:
 
 
 @pytest.mark.all
-def test_wrong_cluster_is_rejected_at_startup_in_every_state(source: Server, bystander: Server, tmp_path: Path) -> None:
+def test_wrong_cluster_is_rejected_at_startup_in_every_migration_state(
+    source: Server, bystander: Server, tmp_path: Path
+) -> None:
     """The same command runs with a mistyped address in each state, from the first copy to reverse replication."""
     before = state_of(bystander)
     right = Mirror([source.endpoint], tmp_path / "mirror")
@@ -148,8 +150,10 @@ def test_replication_pauses_while_a_different_cluster_is_running_at_the_configur
         way.lead(bystander.endpoint)
         with pytest.raises(grpc.RpcError):
             here.put(b"app/forwarded", b"2")
-        assert until(lambda: "is not the cluster of this migration" in mirror.status().get("last_error", ""))
-        assert "is not the cluster" in run_subcommand("verify", mirror.data_dir, check=False)["stderr"]
+        assert until(
+            lambda: "does not belong to the cluster that this migration uses" in mirror.status().get("last_error", "")
+        )
+        assert "does not belong to the cluster" in run_subcommand("verify", mirror.data_dir, check=False)["stderr"]
         assert run_subcommand("cutover", mirror.data_dir, "--fence", "auth", check=False)["exit_status"] == 1
         assert mirror.status()["state"] == "following"
         way.lead(source.endpoint)
@@ -162,7 +166,7 @@ def test_replication_pauses_while_a_different_cluster_is_running_at_the_configur
         way.lead(bystander.endpoint)
         here.put(b"app/3", b"2", lease)
         here.delete(b"app/4")
-        assert until(lambda: "is not the cluster" in mirror.status()["reverse"].get("last_error", ""))
+        assert until(lambda: "does not belong to the cluster" in mirror.status()["reverse"].get("last_error", ""))
         assert (
             run_subcommand("rollback", mirror.data_dir, "--max-pause=1", "--max-lag=0", check=False)["exit_status"] == 1
         )
@@ -250,7 +254,7 @@ def test_overwrite_flag_allows_migration_to_continue_with_a_different_cluster(
 
 
 @pytest.mark.all
-def test_mirror_can_verify_the_identity_of_a_fully_compacted_source_only_if_a_mirrored_key_is_unchanged(
+def test_fully_compacted_source_is_recognized_until_all_of_its_keys_have_been_overwritten(
     source: Server, tmp_path: Path
 ) -> None:
     """The source first compacts everything that the mirror knows except for one old key among many newer keys."""
@@ -280,7 +284,7 @@ def test_mirror_can_verify_the_identity_of_a_fully_compacted_source_only_if_a_mi
 
 
 @pytest.mark.all
-def test_migration_still_tells_the_old_cluster_from_a_different_cluster_after_external_writes_to_the_old_cluster(
+def test_old_cluster_is_still_recognized_and_another_is_rejected_after_other_clients_write_to_it(
     source: Server, twin: Server, tmp_path: Path
 ) -> None:
     """Other clients write to the old cluster, which also compacts. The migration is killed and restarted."""

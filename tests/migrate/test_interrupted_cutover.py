@@ -97,7 +97,7 @@ def status(data_dir: Path) -> dict[str, Any]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("how", ["SIGTERM", "SIGINT", "SIGHUP", "stop"])
-def test_graceful_stop_during_cutover_unblocks_writes_to_the_source_and_reports_it(
+def test_graceful_stop_during_cutover_unblocks_the_source_and_reports_that_the_cutover_was_undone(
     mirror: Mirror, gate: Gate, beside: ThreadPoolExecutor, how: str
 ) -> None:
     said = cut_over(mirror, gate, beside)
@@ -214,7 +214,7 @@ def may_write(source: Server, name: str) -> bool:
     return True
 
 
-def test_status_command_unblocks_source_writes_when_the_state_file_has_an_older_format(
+def test_status_command_removes_a_leftover_fence_even_if_the_state_file_has_an_older_format(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     closed, journal = tmp_path / "closed", tmp_path / "migrate" / "state.json"
@@ -247,7 +247,7 @@ def test_stop_command_works_while_the_process_restarts_to_load_a_new_copy(source
         mirror.kill()
 
 
-def test_stop_ends_the_process_during_the_initial_copy(tmp_path: Path) -> None:
+def test_stop_command_ends_the_migration_process_during_the_initial_copy(tmp_path: Path) -> None:
     mirror = Mirror(["127.0.0.1:1"], tmp_path)
     mirror.launch()
     assert until(lambda: b"waiting for the source" in mirror.log.read_bytes())

@@ -62,7 +62,7 @@ def test_state_in_memory_matches_state_file_after_disk_error(
     assert sorted(path.name for path in journal.folder.iterdir() if path.name != "fenced") == ["state.json"]
 
 
-def test_migration_state_changes_in_memory_only_if_the_new_state_file_replaced_the_old_file(
+def test_new_state_takes_effect_after_a_disk_error_only_if_the_state_file_was_already_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     journal = Journal(tmp_path)
@@ -77,7 +77,7 @@ def test_migration_state_changes_in_memory_only_if_the_new_state_file_replaced_t
     assert journal.state is Journal(tmp_path).state is State.REVERSING
 
 
-def test_callback_receives_the_error_message_if_reading_the_source_revision_raises_an_unexpected_exception() -> None:
+def test_query_for_the_source_revision_passes_an_unexpected_exception_to_its_callback() -> None:
     def fail() -> int:
         raise ValueError("nobody foresaw this")
 

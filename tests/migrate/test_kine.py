@@ -116,7 +116,7 @@ def test_one_time_copy_keeps_revisions_and_ttls_and_leaves_kine_unchanged(
         copy.kill()
 
 
-def test_restarted_mirror_catches_up_with_kine_and_cutover_runs_the_write_blocking_command(
+def test_cutover_from_kine_with_a_fence_command_succeeds_after_the_mirror_was_restarted(
     kine: Kine, tmp_path: Path
 ) -> None:
     mirror, marker = Mirror([kine.endpoint], tmp_path / "mirror"), tmp_path / "stopped"

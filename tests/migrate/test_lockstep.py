@@ -94,7 +94,7 @@ def history_of(transactions: list[list[tuple[bytes, bool]]]) -> tuple[History, d
 
 
 @given(st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40), st.randoms(use_true_random=False))
-def test_pipelined_transactions_produce_the_same_history_in_any_arrival_order(
+def test_pipelined_transactions_reproduce_the_original_history_in_any_arrival_order(
     transactions: list[list[tuple[bytes, bool]]], order: random.Random
 ) -> None:
     history, held = history_of(transactions)
@@ -115,7 +115,7 @@ class Recognised(AnyCluster):
 
 
 @given(st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40))
-def test_every_pipelined_transaction_is_rejected_by_a_cluster_with_the_wrong_identity(
+def test_each_replicated_transaction_is_rejected_if_it_reaches_the_wrong_cluster(
     transactions: list[list[tuple[bytes, bool]]],
 ) -> None:
     """The connection can switch to a copy between two transactions, so the copy must reject each one on its own."""
@@ -136,7 +136,7 @@ def test_delete_transactions_are_pipelined_even_when_they_include_the_cluster_id
     assert len(next_window(deletes, MAX_IN_FLIGHT, [Recognised().condition()])) == 4
 
 
-def test_transactions_that_arrive_in_order_are_sent_once() -> None:
+def test_no_transaction_is_resent_if_the_target_cluster_receives_them_in_order() -> None:
     history, _ = history_of([[(KEYS[n % 4], False)] for n in range(200)])
 
     class InOrder(random.Random):
@@ -160,7 +160,7 @@ class Lost(grpc.RpcError):
         return "connection lost"
 
 
-def test_pipelined_writes_fail_without_retrying_rejected_transactions_if_a_later_response_is_lost() -> None:
+def test_lost_response_raises_unanswered_instead_of_resending_earlier_rejected_transactions() -> None:
     """The transaction with the lost response may still be applied, which must not happen after its own retry."""
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)])
 

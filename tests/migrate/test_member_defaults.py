@@ -84,7 +84,7 @@ def test_member_uses_ports_2379_and_2380_without_extra_flags_when_those_ports_ar
     assert (chosen.ports, chosen.restart_flags) == ({"client": 2379, "peer": 2380}, [])
 
 
-def test_member_listens_on_and_advertises_the_next_free_pair_of_ports(taken: set[int]) -> None:
+def test_member_uses_and_advertises_the_next_free_pair_of_ports_if_the_default_port_is_taken(taken: set[int]) -> None:
     taken |= {2379, 4380}
     config = quiet_member_config("data", choose("--name=new").flags)
     assert {str(url) for url in config.listen_client_urls + config.advertise_client_urls} == {"http://127.0.0.1:5379"}
@@ -102,7 +102,7 @@ def test_resumed_migration_keeps_its_ports(taken: set[int]) -> None:
     assert choose().ports == {"client": 5379, "peer": 5380}
 
 
-def test_user_specified_listen_url_is_kept_and_is_also_advertised_to_peers(
+def test_peer_listen_url_from_the_user_is_kept_and_is_also_advertised(
     taken: set[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("ETCD_LISTEN_PEER_URLS", "http://127.0.0.1:2379")

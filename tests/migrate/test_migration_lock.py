@@ -47,7 +47,7 @@ def claims(server: Server) -> int:
 
 @pytest.mark.all
 @pytest.mark.parametrize("source", ["etcd", "etcd-3.5"], indirect=True)
-def test_second_cutover_is_rejected_and_names_the_lock_holder(
+def test_cutover_of_a_second_migration_fails_with_an_error_that_names_the_lock_holder(
     source: Server, rivals: tuple[Mirror, Mirror], tmp_path: Path
 ) -> None:
     first, second = rivals
@@ -124,7 +124,7 @@ def test_copy_of_primary_data_directory_cannot_start_while_original_runs(source:
         assert until(lambda: lives(source))
         copy.launch()
         assert copy.process is not None and copy.process.wait(120) == 1
-        assert "is a copy, and the member default is already running as the primary" in copy.log.read_text()
+        assert "on which the member default is already running as the primary" in copy.log.read_text()
         revision = Client(first.endpoint).put(b"k", b"1")
         assert until(lambda: first.status()["reverse"]["position"] == revision)
         assert first.status()["reverse"]["lockstep"]

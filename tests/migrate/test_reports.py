@@ -38,7 +38,9 @@ RAW = re.compile(r"[{\[]|1700000000|6b6579")
     ("status", "text"),
     [(RUNNING, "other clients have made 2 writes"), (STOPPED, "following"), (STOPPED_EXPORT, "4")],
 )
-def test_status_output_contains_no_unformatted_values(status: dict[str, Any], text: str, terminal: bool) -> None:
+def test_status_output_contains_no_raw_dicts_lists_timestamps_or_hex_keys(
+    status: dict[str, Any], text: str, terminal: bool
+) -> None:
     printed = reports.format_status(status, terminal=terminal)
     assert text in printed and not RAW.search(printed)
 

@@ -63,7 +63,7 @@ def test_password_on_command_line_is_redacted_everywhere(source: Server, tmp_pat
 
 
 @pytest.mark.all
-def test_failed_write_blocking_command_is_reported_without_its_arguments(source: Server, tmp_path: Path) -> None:
+def test_error_for_a_failed_fence_command_omits_the_arguments_of_the_command(source: Server, tmp_path: Path) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror", f"--user=root:{SECRET}", "--enable-pprof")
     mirror.start()
     try:
@@ -120,6 +120,6 @@ def test_missing_password_without_tty_suggests_env_variable(source: Server, tmp_
     assert refused["exit_status"] == 1 and "ETCDCTL_PASSWORD" in refused["stderr"]
 
 
-def test_status_of_a_stopped_migration_hides_the_arguments_of_user_commands() -> None:
+def test_status_of_a_stopped_migration_hides_the_arguments_of_the_fence_and_unfence_commands() -> None:
     fence = {"kind": "command", "command": f"a --password {SECRET}", "undo": f"b --password {SECRET}"}
     assert SECRET not in str(without_passwords({"state": "reversing", "fence": fence}))

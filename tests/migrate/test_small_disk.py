@@ -66,7 +66,9 @@ def is_full(problem: dict[str, Any], name: str) -> bool:
 
 
 @pytest.mark.all  # test_lifecycle.py also covers a full disk in these states
-def test_migration_recovers_from_full_disk_in_every_state(source: Server, mirror: Mirror, disk: SmallDisk) -> None:
+def test_migration_recovers_from_a_full_disk_before_and_after_the_cutover(
+    source: Server, mirror: Mirror, disk: SmallDisk
+) -> None:
     there, here = Client(source.endpoint), Client(mirror.endpoint)
 
     disk.fill()  # state following: work that needs no new file continues

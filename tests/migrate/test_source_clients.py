@@ -41,7 +41,7 @@ def reading(own: int, others: int, **open_streams: int) -> dict[str, Counters]:
     return {"a": Counters("a", Counter(open_streams), Counter(), Counter({CLIENT_VERSION: own, "3.5": others}))}
 
 
-def test_count_of_source_clients_excludes_short_lived_streams_and_requests_from_the_migration_process() -> None:
+def test_client_counts_exclude_the_migrations_own_requests_and_any_short_lived_streams() -> None:
     found = count_requests([reading(1, 7, Watch=1), reading(90, 7, Watch=1, LeaseKeepAlive=1)], own_watches=1)
     assert (found["direct_requests"], found["direct_streams"], found["client_versions"]) == ({}, {}, {"3.5": 7})
 
@@ -76,7 +76,7 @@ def test_lease_counts_as_renewed_only_if_its_expiry_time_changes(
 
 @pytest.mark.parametrize(
     ("fence", "auth_enabled", "effect"),
-    [("auth", False, "user name is empty"), ("auth", True, "revokes their write"), ("none", False, "does not block")],
+    [("auth", False, "user name is empty"), ("auth", True, "revokes the write"), ("none", False, "does not block")],
 )
 def test_cutover_warnings_list_the_leased_keys_and_explain_the_effect_of_blocking_writes(
     fence: str, auth_enabled: bool, effect: str

@@ -49,7 +49,9 @@ def copy_once(folder: Path, *flags: str) -> dict[str, Any]:
         ),
     ],
 )
-def test_terminal_shows_only_errors_and_events_of_the_migration(line: dict[str, str], sentence: str) -> None:
+def test_terminal_shows_a_log_line_only_if_it_is_an_error_or_is_about_the_migration(
+    line: dict[str, str], sentence: str
+) -> None:
     assert as_sentence(line) == sentence
 
 
@@ -70,7 +72,7 @@ def running_on_a_terminal(folder: Path, words: list[str], until_text: bytes) -> 
 
 
 @pytest.mark.all
-def test_migrate_commands_print_no_json_on_a_terminal_and_work_without_the_data_dir_option(
+def test_whole_migration_on_a_terminal_needs_no_data_dir_option_and_prints_text_instead_of_json(
     source: Server, tmp_path: Path
 ) -> None:
     Client(source.endpoint).put(b"k", b"v")
@@ -96,7 +98,7 @@ def test_migrate_commands_print_no_json_on_a_terminal_and_work_without_the_data_
 
 
 @pytest.mark.all
-def test_migrate_on_a_terminal_fails_and_leaves_no_directory_if_the_source_never_responds(tmp_path: Path) -> None:
+def test_interactive_start_gives_up_and_leaves_no_directory_if_the_source_never_responds(tmp_path: Path) -> None:
     status, output = on_a_terminal(["migrate", f"--from=127.0.0.1:{next(free_ports)}", *urls()], tmp_path)
     assert status == 1 and "Error: " in output and not os.listdir(tmp_path)
 
@@ -138,7 +140,7 @@ def test_resumed_one_time_copy_starts_over_if_the_source_has_compacted(source: S
 
 
 @pytest.mark.all
-def test_one_time_copy_includes_users_and_reads_tls_files_from_the_environment(
+def test_once_option_copies_users_from_a_tls_source_with_credentials_from_the_environment(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     secured = SecuredSource(tmp_path / "source", "secret")

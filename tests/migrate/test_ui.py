@@ -123,10 +123,12 @@ def test_failed_action_is_reported_in_the_event_stream(owner: Visitor) -> None:
     with owner.listen() as stream:
         while "error" not in (picture := next_picture(stream))["action"]:
             pass
-    assert picture["action"]["error"] == "a cutover requires the state 'following', but the state is 'copying'"
-    assert picture["conditions"] == [
-        {"met": False, "text": "a cutover requires the state 'following', but the state is 'copying'"}
-    ]
+    blocker = (
+        "a cutover requires the state 'following', but the state is 'copying'. A migration is in the state "
+        "'following' while the mirror replicates from the source"
+    )
+    assert picture["action"]["error"] == blocker
+    assert picture["conditions"] == [{"met": False, "text": blocker}]
     assert "waiting for the source" in picture["troubles"][0]["text"]
 
 

@@ -141,7 +141,7 @@ def test_commands_skip_a_learner_that_is_the_first_source_endpoint(source: Serve
 
 
 @pytest.mark.parametrize("key", ["service/leader", "_hidden"])
-def test_v2_keys_block_both_migration_methods_unless_the_accept_v2_loss_option_is_given(
+def test_v2_keys_block_a_copy_and_a_rolling_replacement_unless_the_user_accepts_their_loss(
     tmp_path: Path, key: str
 ) -> None:
     source = upstream_server(tmp_path / "source", "--enable-v2", program=(str(require_tool("etcd-3.5")),))

@@ -79,7 +79,7 @@ def test_duplicate_name_or_url_of_new_members_is_rejected() -> None:
             parse_addresses([first, wrong])
 
 
-def test_address_of_existing_member_is_rejected() -> None:
+def test_new_member_is_rejected_if_an_existing_member_uses_its_peer_url() -> None:
     with pytest.raises(MigrateError, match=r"the member a already uses .*; choose another port for p"):
         pair_members(cluster("abc"), [replace(make_address("a"), name="p"), make_address("q"), make_address("r")])
 
@@ -102,7 +102,7 @@ def test_mapping_of_old_to_new_members_is_corrected_after_manual_membership_chan
     assert correct_pairs(view, untouched) == untouched
 
 
-def test_rollback_returns_members_to_their_original_addresses() -> None:
+def test_rollback_pairs_each_new_member_with_the_original_member_at_its_original_address() -> None:
     """Member p has replaced a, q has joined while b is still present, and c is unchanged."""
     there = [
         MemberPair(1, make_address("a"), make_address("p")),

@@ -41,7 +41,7 @@ def test_rollback_from_any_step_restores_original_members(turns: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_switching_repeatedly_between_replacement_and_rollback_ends_with_the_members_of_the_last_direction(
+def test_repeatedly_reversed_replacement_ends_with_only_new_or_only_old_members_as_last_requested(
     seed: int,
 ) -> None:
     """A member that was dropped from the plan during a reversal would never be replaced."""
@@ -108,11 +108,12 @@ def test_member_is_not_removed_if_the_rest_would_lose_quorum() -> None:
     step = next_step(fake.view, exchange)
     assert step is not None and step.act is Action.REMOVE
     assert (
-        step.obstacle(fake.view, exchange) == "removing the member would lose quorum; members that do not respond: a, c"
+        step.obstacle(fake.view, exchange)
+        == "the cluster would lose quorum if b were removed; start the members that do not respond: a, c"
     )
 
 
-def test_failed_new_member_is_restarted_before_other_steps() -> None:
+def test_replacement_restarts_a_failed_new_member_before_it_continues() -> None:
     fake = _fake(3)
     while "remove" not in fake.acts:
         fake.turn()
@@ -147,7 +148,7 @@ def test_finalizing_a_replacement_restarts_all_members_with_the_leader_restarted
     assert fake.restarted[-1] == leader
 
 
-def test_finalizing_a_replacement_starts_a_failed_member_before_restarting_others() -> None:
+def test_member_that_is_down_during_finalization_is_started_before_others_are_restarted() -> None:
     fake = _over()
     fake.exchanges = mark_for_completion(fake.view, fake.exchanges)
     fake.fail(next(each.id for each in fake.view.members if each.name == "p1"))
