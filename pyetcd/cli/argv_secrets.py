@@ -1,4 +1,4 @@
-"""Hides the secrets in this process's command line, because every user of the machine can read it with ``ps``.
+"""Hides the secrets in this process's command line, because ``ps`` shows the command line to every user.
 
 The arguments that ``ps`` shows change only when a process calls ``exec``. The process therefore re-executes itself
 immediately with redacted arguments, and keeps its PID. The re-executed program receives the original arguments through
@@ -34,7 +34,7 @@ def original_arguments() -> list[str]:
 
 
 def reexecute(argv: Sequence[str]) -> NoReturn:
-    """Re-execute this program with the given arguments, hiding their secrets. Raises OSError."""
+    """Re-execute this program with the given arguments, and hide their secrets from ``ps``. Raises OSError."""
     redacted, python = without_secrets(argv), sys.orig_argv[: len(sys.orig_argv) - len(sys.argv) + 1]
     if redacted != list(argv):
         os.environ[PIPE] = str(_write_to_pipe(argv))
@@ -51,7 +51,8 @@ def _write_to_pipe(argv: Sequence[str]) -> int:
     os.set_blocking(write_fd, False)
     if os.write(write_fd, content) < len(content):
         raise OSError(
-            "cannot hide secrets from the process list, because the command line is too long to pass through a pipe"
+            "cannot hide secrets from the process list, because the arguments are too long for the pipe that passes "
+            "them to the restarted process; shorten the command line"
         )
     os.close(write_fd)
     os.set_inheritable(read_fd, True)

@@ -18,7 +18,7 @@ NAME = "etcd"
 
 
 def is_etcd_alias(program: str) -> bool:
-    """Return whether the path with which the server was started has the name ``etcd``."""
+    """Return whether the server was started under the name ``etcd``. ``program`` is the path in ``argv[0]``."""
     return os.path.basename(program) == NAME
 
 

@@ -18,8 +18,9 @@ SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 def on_shutdown(on_signal: Callable[[], object]) -> None:
     """Call ``on_signal`` whenever the process receives SIGTERM, SIGINT or SIGHUP.
 
-    The previous SIGTERM handler runs afterward, so a running member shuts down gracefully. This also applies to SIGHUP,
-    which the process receives when its terminal closes.
+    For all three signals, the SIGTERM handler that was installed before this call runs after ``on_signal``. That
+    handler shuts down a running member gracefully. SIGHUP is included because the process receives it when its terminal
+    closes.
 
     Call this function on the main thread, after server/process/signals.py has installed the member's own handler.
     """
@@ -38,8 +39,8 @@ def on_shutdown(on_signal: Callable[[], object]) -> None:
 def exit_on_next_signal() -> None:
     """Make the next shutdown signal terminate the process immediately.
 
-    This function replaces the handlers that ``on_shutdown`` installed. No signal is lost, because those handlers have
-    already passed every earlier signal to their callback.
+    This function replaces the handlers that ``on_shutdown`` installed. A signal that arrived before this call is not
+    lost, because it has already been reported to the ``on_signal`` callback of ``on_shutdown``.
     """
     for number in SHUTDOWN_SIGNALS:
         if signal.getsignal(number) is not signal.SIG_IGN:
@@ -49,8 +50,8 @@ def exit_on_next_signal() -> None:
 def terminate_after_close(close: Callable[[], object]) -> None:
     """Call the function ``close`` on a background thread, and then terminate this process.
 
-    The process terminates even if the migration has not started its member yet. ``close`` must not return until the
-    process has sent all its pending responses.
+    ``pyetcd migrate stop`` uses this function during the initial copy, when there is no member to shut down yet.
+    ``close`` must not return until the process has sent all its pending responses.
     """
 
     def end() -> None:

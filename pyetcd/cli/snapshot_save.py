@@ -47,10 +47,10 @@ def _save(args: argparse.Namespace) -> int:
     if saved.unconfirmed:
         entries = "entry" if saved.unconfirmed == 1 else f"{saved.unconfirmed} entries"
         effect = (
-            "The snapshot ends before that point, so it can lack acknowledged writes."
+            "The snapshot includes only entries that were recorded as committed, so acknowledged writes may be missing."
             if args.committed_only
-            else "The snapshot includes the whole WAL, so that no acknowledged write is lost. To save only what is "
-            "known to be committed, use --committed-only."
+            else "The snapshot includes the whole WAL, so no acknowledged write is lost, but it may include writes "
+            "that were never committed. To save only what is known to be committed, use --committed-only."
         )
         print(f"Warning: the member had not recorded the last {entries} as committed. {effect}", file=sys.stderr)
     print(f"Snapshot saved at {args.filename} (revision {saved.revision})")

@@ -18,7 +18,7 @@ _IN_USE = re.compile(r"listen tcp (?P<address>\S+): (bind|listen): address alrea
 
 
 def print_last_line(text: str) -> None:
-    """Print the message as the last line of output if standard error is a terminal."""
+    """Print ``text`` to standard error after the log output. Do nothing if standard error is not a terminal."""
     if text and sys.stderr.isatty():
         print(f"\npyetcd: {text}", file=sys.stderr, flush=True)
 
@@ -45,8 +45,9 @@ def describe_usage_error(problem: UsageError) -> str:
 def is_mistyped_command(argument: str) -> bool:
     """Return whether an unexpected first argument should be reported as an unknown command.
 
-    The result is always True if standard error is a terminal. Otherwise, the result is True only if the argument
-    resembles a pyetcd command. If the result is False, the caller reports the error with etcd's JSON log lines.
+    On a terminal, a person reads the error, so the result is always True. Otherwise, a script may expect etcd's output,
+    so the result is True only if the argument resembles a pyetcd command. If the result is False, the caller logs the
+    error as JSON in the same way as etcd.
     """
     from pyetcd.command_line.parser import did_you_mean
 

@@ -1,4 +1,4 @@
-"""Redact secrets in command lines. This module lists the flags of all commands that can contain a secret."""
+"""Redact secrets in command lines. This module lists every pyetcd flag whose value can contain a secret."""
 
 from __future__ import annotations
 

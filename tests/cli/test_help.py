@@ -150,7 +150,7 @@ def test_usage_error_ends_with_a_suggestion(
         ("conformance hunt --server x", "--known-violations --known --know --kno --kn", "known", "file"),
     ],
 )
-def test_old_option_names_and_abbreviations_set_the_same_value(
+def test_old_option_names_and_abbreviations_work_like_the_current_option_name(
     command: str, spellings: str, attribute: str, value: object
 ) -> None:
     for option in spellings.split():

@@ -48,7 +48,9 @@ def test_ready_server_prints_url_data_directory_and_next_steps(tmp_path: Path, e
     assert rest == ""
 
 
-def test_suggested_command_stores_a_key_without_etcdctl(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_example_command_that_make_serve_prints_stores_a_key_if_etcdctl_is_not_installed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setenv("PATH", "")
     with Etcd() as etcd:
         _, url, _, body = shlex.split(first_put(etcd.url))

@@ -51,7 +51,7 @@ def test_target_cluster_credentials_come_from_the_to_user_option_and_not_from_et
 
 
 @pytest.mark.parametrize("content", [b"word", b"word\n", b"word\r\n", b"\xef\xbb\xbfword\r\n", b"word\n\n"])
-def test_password_file_ignores_byte_order_mark_and_trailing_newlines(tmp_path: Path, content: bytes) -> None:
+def test_byte_order_mark_and_trailing_newlines_in_a_password_file_are_ignored(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "password").write_bytes(content)
     assert given("--user=root", f"--password-file={tmp_path / 'password'}") == ("root", "word")
 
@@ -63,7 +63,7 @@ def test_invalid_password_file_is_reported_by_path(tmp_path: Path, content: byte
         given("--user=root", f"--password-file={tmp_path / 'password'}")
 
 
-def test_password_file_keeps_spaces(tmp_path: Path) -> None:
+def test_spaces_in_a_password_file_are_part_of_the_password(tmp_path: Path) -> None:
     (tmp_path / "password").write_text(" a b \n")
     assert given("--user=root", f"--password-file={tmp_path / 'password'}").password == " a b "
 

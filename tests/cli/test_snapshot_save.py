@@ -73,8 +73,8 @@ def keys_in(snapshot: Path) -> bytes:
     [
         (1, [], b"abc", ""),
         (1, ["--committed-only"], b"abc", ""),
-        (3, [], b"abc", "the last 2 entries as committed. The snapshot includes"),
-        (3, ["--committed-only"], b"a", "the last 2 entries as committed. The snapshot ends before"),
+        (3, [], b"abc", "the last 2 entries as committed. The snapshot includes the whole WAL"),
+        (3, ["--committed-only"], b"a", "the last 2 entries as committed. The snapshot includes only"),
     ],
 )
 def test_snapshot_includes_wal_entries_beyond_the_commit_index_unless_an_option_excludes_them(
@@ -208,7 +208,7 @@ def test_snapshot_saved_from_a_single_node_data_directory_restores_the_same_stat
 
 
 @pytest.mark.all
-def test_snapshot_saved_from_a_killed_leader_restores_the_last_acknowledged_write_in_etcd(
+def test_etcd_has_the_last_acknowledged_write_after_restoring_a_snapshot_of_a_killed_leader(
     tmp_path: Path, upstream: Server
 ) -> None:
     require_raft_extension()

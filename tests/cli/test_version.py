@@ -47,6 +47,8 @@ def test_commit_of_an_enclosing_git_repository_is_not_reported_as_the_pyetcd_com
     assert find_commit(packages) == "0123abc"
 
 
-def test_commit_is_unknown_if_git_is_not_installed(clone: tuple[Path, str], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_git_commit_is_unknown_if_git_is_not_installed(
+    clone: tuple[Path, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("PATH", str(clone[0]))
     assert find_commit(clone[0]) == ""

@@ -1,9 +1,12 @@
-"""Builds a new base snapshot from an archive. A base snapshot is a full copy of the data to which a restore applies the
-later changes.
+"""Builds a new base snapshot from an archive.
+
+A base snapshot is a full copy of the data. A restore starts from a base snapshot and applies the later changes.
 
 The work runs in a child process, so that its CPU and memory usage does not delay the backup.
+
 ``python -m pyetcd.cli.backup.base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE`` writes the snapshot and prints its
-compaction revision. The process reads the encryption key from standard input, in hex.
+compaction revision. HISTORY is the timeline number (see ``make``), and MOMENT is the snapshot's timestamp. The process
+reads the encryption key from standard input, in hex.
 """
 
 from __future__ import annotations
@@ -41,7 +44,10 @@ class BaseMaker:
         self._process: subprocess.Popen[str] | None = None
 
     def __call__(self, base: BaseSnapshot, target: Path) -> int:
-        """Write the snapshot to ``target``, and return its compaction revision. Raises BackupError or OSError."""
+        """Build the snapshot that ``base`` describes, and write it to ``target``.
+
+        Return the revision at which the snapshot's history is compacted. Raises BackupError or OSError.
+        """
         argv = [str(each) for each in (self.archive, base.history, base.revision, base.moment, target)]
         command = [*python_module(__name__), *argv]
         with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as self._process:
@@ -62,9 +68,11 @@ class BaseMaker:
 def make(storage: Storage, history: int, revision: int, timestamp: int, target: Path) -> int:
     """Write a snapshot file to ``target``, and return the snapshot's compaction revision.
 
-    The snapshot contains the data as of ``revision``. An archive can contain several sequences of revisions, which are
-    called timelines, and ``history`` is the number of the timeline to use. The snapshot omits the revisions that the
-    source cluster had compacted.
+    The snapshot contains the data as of ``revision``. It omits the history that the source cluster had already
+    compacted at that point.
+
+    ``history`` is the number of the timeline that contains ``revision``. An archive starts a new timeline when, for
+    example, the source is restored from a backup and reuses revision numbers.
     """
     archive = Archive(storage)
     with open_restore_point(archive, archive.timeline.plan_restore(revision, history, timestamp)) as found:

@@ -67,7 +67,8 @@ def _describe_no_match(args: argparse.Namespace, query: HistoryQuery) -> str:
 class _Printer:
     """Prints archived changes as they are read.
 
-    ``last`` holds the timeline number and the revision of the last printed change.
+    ``last`` holds the timeline number and the revision of the last printed change. The timeline is needed because
+    revision numbers repeat if the source cluster was restored from a backup.
     """
 
     def __init__(self, args: argparse.Namespace, query: HistoryQuery) -> None:

@@ -65,8 +65,8 @@ def _recover_keys(args: argparse.Namespace) -> int:
             found = _read_keys(args, lambda key: key.startswith(prefix))
             if not found.keys:
                 raise BackupError(
-                    f"no key began with {format_key(prefix)} at revision {found.revision}. To find the time of a "
-                    "deletion, run 'pyetcd backup history --deleted'"
+                    f"no key with the prefix {format_key(prefix)} existed at revision {found.revision}. To find the "
+                    "time of a deletion, run 'pyetcd backup history --deleted'"
                 )
             recovery = KeyRecovery(target, found.lease_ttls, args.overwrite, args.leased_keys or "skip", args.dry_run)
             return _report(recovery.run(found.keys), found.revision, args)

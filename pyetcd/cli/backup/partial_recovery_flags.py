@@ -103,7 +103,10 @@ def usage_problem(args: argparse.Namespace) -> str:
         for names in (KEY_OPTIONS, OBJECT_OPTIONS)
     )
     if for_keys and for_objects:
-        return f"{for_keys[0]} recovers keys and {for_objects[0]} recovers Kubernetes objects, so use only one of them"
+        return (
+            f"cannot combine {for_keys[0]} (an option for keys) with {for_objects[0]} (an option for Kubernetes "
+            "objects); use only one of them"
+        )
     if not for_objects:
         is_complete = args.prefix is not None and args.to
         return "" if is_complete else "pass --prefix and --to, or pass --kubeconfig with --namespace or --kind"

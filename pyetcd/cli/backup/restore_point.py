@@ -60,7 +60,11 @@ def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevi
 
 
 def _latest(archive: Archive) -> ResolvedRevision:
-    """Return the newest restorable revision. Raises NotRestorable if the files of a newer revision were lost."""
+    """Return the newest restorable revision.
+
+    Raises NotRestorable if the archive had newer revisions whose files were lost, so that ``--at latest`` never
+    silently restores older data.
+    """
     timeline = archive.timeline
     ranges = timeline.restorable_ranges()
     if not ranges:
@@ -83,16 +87,16 @@ def _latest(archive: Archive) -> ResolvedRevision:
 def describe_early_end(archive: Archive) -> str:
     """Return a message that explains why the archive's change files end before the last revision in its manifest."""
     return (
-        f"the backup had reached revision {archive.timeline.manifest.revisions[-1].last}, but the files end earlier. "
-        "This is normal in a copy that was made while the backup was running"
+        f"the backup had reached revision {archive.timeline.manifest.revisions[-1].last}, but the archive's change "
+        "files end before that revision. This is normal if the archive was copied while the backup was running"
     )
 
 
 class ProgressLine:
     """Shows the progress of a restore on a terminal.
 
-    A restore reads the changes up to three times: to find the compacted versions, to count the database pages, and to
-    write the pages.
+    A restore reads the changes up to three times: to find the key versions that compaction has removed, to count the
+    database pages, and to write the pages.
     """
 
     def __init__(self) -> None:
@@ -100,7 +104,7 @@ class ProgressLine:
         self._is_shown = sys.stderr.isatty()
 
     def over(self, changes: Iterator[Change], last: int) -> Iterator[Change]:
-        """Yield the changes unmodified, and show the progress toward the final revision ``last``."""
+        """Yield the changes unmodified, and show the progress. ``last`` is the revision being restored."""
         for each in changes:
             if self._is_shown and time.monotonic() >= self._next:
                 self._next = time.monotonic() + REFRESH_SECONDS
@@ -115,8 +119,8 @@ def to_server_state(
 ) -> PastState:
     """Convert a restore point to the form that the server uses to write a snapshot file or to serve the data.
 
-    If ``is_dense`` is true, the result omits the revisions that the source cluster had compacted. Raises
-    CorruptArchive, BrokenFile or OSError.
+    If ``is_dense`` is true, the result is smaller, because it omits the key versions that the source cluster had
+    removed by compaction. Raises CorruptArchive, BrokenFile or OSError.
     """
     leases = restore_point.leases
     check_snapshot_revision(restore_point.archive, restore_point.way.base, restore_point.base)

@@ -40,7 +40,7 @@ def _print(given: argparse.Namespace, result: dict[str, Any], text: Callable[[],
 
 
 def _print_switch(given: argparse.Namespace, result: dict[str, Any], headline: str, advice: str = "") -> None:
-    """Print the result of a command that has changed the state of the migration."""
+    """Print the result of ``cutover``, ``rollback`` or ``stop``. ``given`` has the parsed command-line options."""
     fields = partial(reports.format_fields, result, reports.SWITCH, terminal=sys.stdout.isatty())
     _print(given, result, lambda: reports.paragraphs(headline, fields(), advice))
 
@@ -138,7 +138,10 @@ def _rollback(given: argparse.Namespace, data_dir: Path) -> int:
 def _stop(given: argparse.Namespace, data_dir: Path) -> int:
     if given.complete:
         result = send_with_retry(data_dir, "stop", complete=True, unfence=given.unfence)
-        advice = f"From its next start, run the member as an ordinary server:\n{result.get('start_command', 'pyetcd')}"
+        advice = (
+            "The next time you start the member, run it as an ordinary "
+            f"server:\n{result.get('start_command', 'pyetcd')}"
+        )
         _print_switch(given, result, "The migration is complete, and the member keeps running.", advice)
     else:
         result = retry_while_starting(data_dir, lambda: stop_process(data_dir))

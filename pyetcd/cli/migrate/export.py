@@ -13,7 +13,7 @@ FIRST_CONTACT_SECONDS = 8.0  # The wait for each of the two clusters.
 
 
 def export(given: argparse.Namespace) -> int:
-    """Run the export until the process receives SIGINT or SIGTERM."""
+    """Continuously replicate the source cluster to the target cluster, until the process receives SIGINT or SIGTERM."""
     import signal
 
     import grpc

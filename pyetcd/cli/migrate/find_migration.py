@@ -45,7 +45,10 @@ def find_migration() -> Path:
 
 
 def command_for(words: str, data_dir: Path) -> str:
-    """Return the command line of a subcommand. It includes ``--data-dir`` only if that option is necessary."""
+    """Return the command line that runs the ``pyetcd migrate`` subcommand ``words`` on ``data_dir``.
+
+    The command line omits ``--data-dir`` if the subcommand would find that directory by itself.
+    """
     with suppress(MigrateError, OSError):
         if find_migration().samefile(data_dir):
             return f"pyetcd migrate {words}"
@@ -81,10 +84,10 @@ def send_with_retry(data_dir: Path, verb: str, timeout: float | None = None, **a
 def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool = False) -> dict[str, Any]:
     """Call the function ``request``, which contacts the migration process, and return the function's result.
 
-    The request is retried while the migration process is starting, for example after a restart to load a new copy of
-    the data. If ``once`` is true, a request that was interrupted before its response arrived is not retried. Raises
-    NotRunning if the migration process is neither running nor starting, or if the process does not start within
-    ``START_SECONDS``.
+    The request is retried while the migration process is starting. For example, the process restarts itself after it
+    has copied the source again. Set ``once`` for a request that must not run twice. Such a request is not retried if it
+    was sent but got no response. Raises NotRunning if the migration process is neither running nor starting, or if the
+    process does not start within ``START_SECONDS``.
     """
     deadline = time.monotonic() + START_SECONDS
     while True:

@@ -42,10 +42,10 @@ class Choices:
     """The settings of the new member.
 
     Attributes:
-        settings: The server settings that the user specified.
+        settings: The parsed server settings that the user specified, without the automatic choices.
         ports: The automatically chosen ``client`` and ``peer`` ports. Ports that the user specified are not included.
-        restart_flags: The server flags that the member needs at every start.
-        flags: The server flags for the member's first start, which include ``restart_flags``.
+        restart_flags: The command-line flags that the member needs at every start, including any chosen ports.
+        flags: The command-line flags for the member's first start, which include ``restart_flags``.
     """
 
     data_dir: str
@@ -56,7 +56,10 @@ class Choices:
 
 
 def choose(given: argparse.Namespace, server_flags: Sequence[str]) -> Choices:
-    """Choose the missing settings without creating anything. Raises MigrateError."""
+    """Choose the new member's data directory and ports if the user did not specify them.
+
+    The function does not create the directory. Raises MigrateError.
+    """
     settings, endpoints = effective_settings(server_flags), split_endpoints(given.source)
     data_dir = given.data_dir or settings.text("data-dir")
     if config_file(server_flags):  # As in etcd, a configuration file replaces all server flags.
@@ -81,9 +84,9 @@ def choose_data_dir(endpoints: Sequence[str], *, once: bool) -> str:
     """Return the data directory to use if the user did not specify a directory.
 
     If the current directory has an unfinished migration of the same source, that migration is resumed. Otherwise, the
-    result is the first unused name of ``migrated.etcd``, ``migrated-2.etcd`` and so on. A one-time copy (``once``)
-    never reuses the directory of a continuous migration, because that directory may belong to a mirror that is kept for
-    disaster recovery.
+    result is ``migrated.etcd``, or ``migrated-2.etcd`` if that name is taken, and so on. A one-time copy (``once``)
+    never reuses the directory of a continuous migration, because that migration may be a disaster recovery mirror,
+    which is left unfinished on purpose.
     """
     targets = set(map(normalize_endpoint, endpoints))
     for path in sorted(Path().glob("migrated*.etcd")):

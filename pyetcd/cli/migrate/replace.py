@@ -31,7 +31,7 @@ FAILED = 1
 REPLACED_MESSAGE = "finished: all members have been replaced"
 ROLLED_BACK_MESSAGE = "finished: the cluster has only etcd members again"
 NEXT_STEP = "When you no longer need to roll back, run: pyetcd migrate replace complete --data-dir {}"
-COMPLETE = "complete: the cluster version will rise to 3.7 within a few seconds"
+COMPLETE = "the migration is complete: the cluster version will rise to 3.7 within a few seconds"
 
 
 def replace_members(arguments: Sequence[str]) -> int:
@@ -72,7 +72,8 @@ def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord,
 def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberPair]) -> Program:
     """Return the server program that the new members run.
 
-    Raises MigrateError if the program is needed on this machine and is missing.
+    Raises MigrateError if this command must start a member directly on this machine, and the program is not installed
+    here.
     """
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.launch import is_local_host
@@ -180,7 +181,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
         if towards == TO_PYETCD
         else ROLLED_BACK_MESSAGE
     )
-    _print_line(ends if is_over else "stopped: run the same command again to resume")
+    _print_line(ends if is_over else "the replacement has stopped: run the same command again to resume")
     if is_over:
         _print_line(launcher.describe_members([each.joins for each in record.exchanges]))
     if is_over and ends == REPLACED_MESSAGE:
@@ -201,7 +202,8 @@ def _prepare_replacement(
 ) -> bool:
     """Resume the saved rolling replacement or begin a new replacement.
 
-    If the preflight checks fail, print their results and return False.
+    Return True if the replacement can proceed. If a preflight check fails, print the plan with the results of all
+    checks, and return False.
     """
     from pyetcd.migrate.replace.listen_addresses import with_addresses
     from pyetcd.migrate.replace.plan import make_replace_plan
@@ -227,9 +229,10 @@ def _prepare_replacement(
 def _prepare_completion(
     record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
 ) -> bool:
-    """Begin the final step of a rolling replacement, which restarts each pyetcd member so that it emulates etcd 3.7.
+    """Begin the final step of a rolling replacement, which restarts each pyetcd member without ``--compat-release``.
 
-    Raises MigrateError if an etcd member is still in the cluster or if a member is down.
+    The members then stop emulating an older etcd version, and report version 3.7. Raises MigrateError if an etcd member
+    is still in the cluster or if a member is down.
     """
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.finalize import mark_for_completion
@@ -238,13 +241,13 @@ def _prepare_completion(
 
     if record.exchanges and record.towards != towards:
         raise MigrateError(
-            "cannot complete the migration after a rollback has started; run 'pyetcd migrate replace start' and wait "
-            "for it to finish first"
+            "cannot complete the migration after a rollback has started. To migrate to pyetcd again, run 'pyetcd "
+            "migrate replace start'. When all members have been replaced, repeat this command"
         )
     if "{command}" not in (settings["run"] or "{command}") and not given.run:
         raise MigrateError(
-            "cannot restart the members, because the shell command that you passed earlier with --run only starts "
-            "members; pass a --run command that restarts a member and omits the member's --compat-release flag"
+            "cannot restart the members, because the --run command that you passed earlier can start a member but "
+            "cannot restart it; pass a --run command that restarts a member without the --compat-release flag"
         )
     view = membership.poll()
     exchanges = mark_for_completion(view, resolve_pairs(record, towards, view, given.new))

@@ -1,6 +1,7 @@
 """The internal command ``pyetcd migrate replace restart COMMAND``.
 
-It stops the member that uses the data directory of COMMAND, and then executes COMMAND.
+COMMAND is a member's command line. This command stops the process that uses the ``--data-dir`` in COMMAND, and then
+executes COMMAND.
 """
 
 from __future__ import annotations
@@ -24,7 +25,11 @@ def restart(command: Sequence[str]) -> int:
     """Replace this process with the member's command. The function returns only if the command cannot be executed."""
     path = next((arg.removeprefix(FLAG) for arg in command if arg.startswith(FLAG)), "")
     if not os.path.isdir(path):
-        print(f"Error: cannot restart the member: {FLAG}{path} is not a directory", file=sys.stderr)
+        print(
+            f"Error: cannot restart the member: {FLAG}{path} is not a directory; run this command on the member's "
+            "machine",
+            file=sys.stderr,
+        )
         return FAILED
     try:
         pass_on_lock(_stop_holder_and_lock(path))

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 def connect_membership(given: argparse.Namespace, record: ReplaceRecord) -> Membership:
     """Return a client for the cluster's membership API.
 
-    The client connects to the saved endpoints or to the ``--from`` URLs.
+    The client connects to the endpoints in the state file. If the file has none, the client uses the ``--from`` URLs.
     """
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.membership import Membership

@@ -28,10 +28,10 @@ def serve_mirror(
     signaled: Callable[[], object] = lambda: None,
     stopping: Callable[[], object] = lambda: None,
 ) -> int:
-    """Run the new member until it is stopped, and return the exit status.
+    """Run the mirror (the new pyetcd member) until it is stopped, and return the exit status.
 
-    The class MirrorServer receives and documents the arguments ``serving``, ``takes_writes`` and ``stopping``. The
-    callback ``signaled`` is called for each shutdown signal.
+    For the arguments ``serving``, ``takes_writes`` and ``stopping``, see MirrorServer. The callback ``signaled`` is
+    called for each shutdown signal.
     """
     leave_out_unused_libraries()
     from pyetcd.server.mirror.server import MirrorServer

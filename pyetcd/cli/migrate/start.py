@@ -75,8 +75,8 @@ def start(given: argparse.Namespace, server_flags: Sequence[str]) -> int:
 class Start:
     """One run of ``pyetcd migrate start``. The constructor locks the data directory.
 
-    If ``for_person`` is true, the output is meant for a person. The command then prints the settings that it chose, a
-    summary, and the commands to run next.
+    If ``for_person`` is true, the command prints human-readable text: the settings that it chose, a summary, and the
+    commands to run next.
     """
 
     def __init__(
@@ -121,8 +121,8 @@ class Start:
             self._restart()
         if closed := leftover_fence_message(self._journal):
             self._log.error(
-                f"mirror: {closed}; run 'pyetcd migrate status' on this data directory, because that command also "
-                "unblocks writes to the source"
+                f"mirror: {closed}. To unblock writes to the source, run 'pyetcd migrate status' on this data "
+                "directory. That command removes a leftover fence before it prints the status"
             )
         if self._options.once and status == 0:
             status = self._report_copy()
@@ -149,7 +149,7 @@ class Start:
     # -- Before the member starts -----------------------------------------------------------------------------------
 
     def _prepare(self, closing: ExitStack) -> None:
-        """Open the control socket and the web UI, and copy the source. Raises MigrateError."""
+        """Open the control socket and the web UI, and copy the source cluster's data. Raises MigrateError."""
         migration = self._migration
         if self._options.once:
             check_can_copy_once(self._journal)

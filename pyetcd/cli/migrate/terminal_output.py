@@ -87,9 +87,9 @@ def as_sentence(line: dict[str, Any]) -> str:
 def exit_on_interrupt(message: str) -> Iterator[None]:
     """Make Ctrl-C print ``message`` and exit the process immediately while the ``with`` block runs.
 
-    This behavior ends early if the member installs its own signal handler. With Python's default KeyboardInterrupt, the
-    process would wait for requests in other threads, and some libraries would print a traceback. An immediate exit is
-    safe, because the files on disk are consistent at all times.
+    If the block starts a pyetcd server, the server's own signal handler takes over from then on. With Python's default
+    KeyboardInterrupt, the process would wait for requests in other threads, and some libraries would print a traceback.
+    An immediate exit is safe, because the files on disk are consistent at all times.
     """
 
     def leave(*_: object) -> None:
@@ -114,11 +114,11 @@ def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, serve
         steps = [("stop --complete", "Complete the migration."), ("rollback", "Or return to the old cluster.")]
     else:
         writes = "forwards writes to the source" if forwards else "rejects writes until the cutover"
-        headline = f"The mirror follows the source. It serves reads at {serves} and {writes}."
+        headline = f"The mirror follows the source. It serves reads at {serves}, and it {writes}."
         fence = " --fence none" if forwards else ""
         steps = [
             ("verify", "Compare the mirror with the source."),
-            (f"cutover{fence} --dry-run", "Find the remaining clients of the source."),
+            (f"cutover{fence} --dry-run", "Find clients that still use the source."),
             (f"cutover{fence}", "Make the mirror the primary."),
         ]
     commands = table((command_for(verb, data_dir), f"# {purpose}") for verb, purpose in steps)

@@ -29,7 +29,8 @@ MAX_HASHES = 5
 class RecordedHash(NamedTuple):
     """A hash that the cluster reported during the backup, together with the timeline of the hashed revision.
 
-    A timeline is a separate sequence of revisions in the archive.
+    A timeline is one sequence of revisions in the archive. A new timeline starts if the source cluster is restored from
+    an older backup, or if the clock of the backup machine is changed.
     """
 
     history: int
@@ -79,7 +80,7 @@ def _check_indexes(archive: Archive) -> Iterator[str]:
 
 
 def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> bool:
-    """Return whether the archive has every revision that the recorded hash covers.
+    """Return whether the archive has every revision that is covered by ``answer``, a hash from the cluster.
 
     A restore can reproduce the hash only if all of these revisions are present.
     """
@@ -125,10 +126,10 @@ def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], obje
 
 
 def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]:
-    """Restore the revision of each recorded hash, and yield a message for each error or hash mismatch.
+    """Compare restored data with each hash that the cluster reported, and yield a message for each error or mismatch.
 
-    The restored data is compacted to the same revision as the source cluster, because the hash depends on the
-    compaction.
+    A hash depends on the compact revision. The restored data is therefore compacted to the compact revision that the
+    cluster had when it computed the hash.
     """
     for history, answer in hashes:
         try:
@@ -146,8 +147,8 @@ def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]
 def restored_hash(archive: Archive, answer: SourceHash, history: int = 0) -> int:
     """Restore the data at the revision of a recorded hash, and return the HashKV value of the restored data.
 
-    ``answer`` is the hash that the cluster reported, and ``history`` is its timeline number. Raises BackupError,
-    BrokenFile or OSError.
+    ``answer`` is the hash that the cluster reported, and ``history`` is the number of the timeline that contains the
+    hashed revision. Raises BackupError, BrokenFile or OSError.
     """
     with open_restore_point(archive, archive.timeline.plan_restore(answer.revision, history)) as found:
         store = Store(in_memory(to_server_state(dataclasses.replace(found, compacted=answer.compacted))))

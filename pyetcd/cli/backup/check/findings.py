@@ -19,9 +19,7 @@ class Findings:
         self.print_result("FAILED", problem)
 
     def report_step(self, part: str, problems: Iterable[str]) -> None:
-        """Print each problem as a failure. If there are no problems, print the description ``part`` as a passed
-        check.
-        """
+        """Print each problem as a failure, or print "ok" if there are none. ``part`` describes what was checked."""
         before = self.problems
         for problem in problems:
             self.fail(problem)
