@@ -30,8 +30,8 @@ class LocalPort:
     """Authorizes the requests to one port by their headers.
 
     Args:
-        names: Host names of this machine, in addition to localhost and all IP addresses. A name that starts with a dot
-            matches all of its subdomains.
+        names: The host names that the ``Host`` header may contain. localhost and all IP addresses are always allowed. A
+            name that starts with a dot matches all of its subdomains.
         key: The bearer token that requests must send. If empty, any program may send requests.
     """
 
