@@ -43,7 +43,8 @@ class Archive:
     def _list(self) -> None:
         """List the archive's files.
 
-        The manifest and the idle marker are read first, so that the listing includes every file that they refer to.
+        The manifest and the idle marker (``latest.json``, the last time at which the source had no new changes) are
+        read first. The listing then includes every file that those two files refer to.
         """
         self.problems: list[str] = []
         idle_marker, has_manifest = self._read_idle_marker()
@@ -102,7 +103,7 @@ class Archive:
 
     @contextmanager
     def snapshot(self, base: BaseSnapshot) -> Iterator[Path]:
-        """Yield a local path of a snapshot after checking its SHA-256 checksum.
+        """A context manager that verifies the SHA-256 checksum of the snapshot ``base`` and provides its local path.
 
         Raises the same errors as ``blocks``.
         """

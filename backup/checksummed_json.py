@@ -21,7 +21,7 @@ def decode_json(data: bytes, path: str, legacy_fields: Set[str] = frozenset()) -
     """Return the fields of a JSON file, including its checksum. Raises CorruptArchive.
 
     Earlier pyetcd versions wrote no checksum, and ``legacy_fields`` names the fields that those versions wrote. A file
-    that has no other fields is accepted without a checksum.
+    is accepted without a checksum if all of its fields are in ``legacy_fields``.
     """
     try:
         fields: dict[str, Any] = json.loads(data)

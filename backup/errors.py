@@ -24,9 +24,10 @@ class EncryptionKeyError(BackupError):
 
 
 class NotRestorable(BackupError):
-    """The archive cannot restore the requested time or revision. The message names the nearest restorable point.
+    """The archive cannot restore the requested time or revision. The message says what can be restored instead.
 
-    ``nearest`` holds the nearest restorable times, as Unix time in milliseconds.
+    If the requested time is in a gap, ``nearest`` holds the nearest restorable times before and after the gap, as Unix
+    time in milliseconds.
     """
 
     def __init__(self, text: str, *nearest: int) -> None:

@@ -1,18 +1,22 @@
-"""The file names in an archive. Names encode revisions and times, so a listing is enough to build the timeline.
+"""The file names in an archive. Names encode revisions and times, so a listing shows what can be restored.
 
-A base snapshot's name has the history, the revision, the compact revision, the auth state and the time:
+Every revision belongs to a numbered timeline, which is a separate sequence of revisions. Restoring a cluster from an
+older backup starts a new timeline, because the cluster then reuses revision numbers for different changes. A change of
+the clock also starts a new timeline, so that the times within a timeline never decrease. In the code, the number of a
+timeline is called ``history``.
+
+A base snapshot's name has the timeline number, the revision, the compact revision, a number that encodes the
+authentication state (``BaseSnapshot.auth``) and the time:
 
     base_0001_000000001234_000000001000_2_20261223T093105.123Z.db
 
-A change file's name starts with ``changes_`` or ``late_``. It has the history, the first and last revision, and the
-times between which the changes arrived:
+A change file's name has the timeline number, the first and last revision, and the times between which the changes
+arrived:
 
     changes_0001_000000001235_000000001300_20261223T093105.123Z_20261223T093106.140Z
 
-Every revision belongs to a numbered history, which is a separate sequence of revisions. Restoring a cluster from an
-older backup starts a new history, because the cluster then reuses revision numbers for different changes. A change of
-the clock also starts a new history, so that the times within a history never decrease. Messages and documentation call
-a history a timeline.
+The name starts with ``late_`` instead of ``changes_`` if the backup received the changes too late to know when they
+were written.
 """
 
 from __future__ import annotations
@@ -110,7 +114,10 @@ def read_names(names: Iterable[str]) -> tuple[list[BaseSnapshot], list[ChangeFil
 
 
 def _drop_merged(changes: list[ChangeFile]) -> list[ChangeFile]:
-    """Sort change files by revision and then by time, and drop each file whose changes the preceding file contains."""
+    """Sort change files by revision and then by time, and leave out the redundant files.
+
+    A file is redundant if the file before it in that order already contains all of its changes.
+    """
     kept: list[ChangeFile] = []
     for each in sorted(changes, key=lambda c: (c.history, c.first, c.since, -c.last, -c.until)):
         if not (kept and _contains(kept[-1], each)):

@@ -12,7 +12,7 @@ from .restorable_ranges import RestorableRange, Timeline
 
 
 class GapKind(StrEnum):
-    """The cause of a gap."""
+    """The reason why an archive has a gap, which is a period that cannot be restored by time."""
 
     COMPACTED = "compacted"
     LATE = "late"
@@ -25,7 +25,10 @@ class GapKind(StrEnum):
 
 CAUSES = {
     GapKind.COMPACTED: "they were compacted before the backup received them",
-    GapKind.LATE: "the changes in this period arrived late, so their times are unknown; restore with --revision",
+    GapKind.LATE: (
+        "the backup did not receive the changes in this period as they happened, so their times are unknown; "
+        "restore with --revision"
+    ),
     GapKind.RESTORED: "the source cluster was restored from an older backup, so a new timeline starts",
     GapKind.CLOCK: "the clock of the backup machine was changed, so a new timeline starts",
     GapKind.MISSING_CHANGES: "a change file is missing from the archive",
@@ -37,8 +40,8 @@ CAUSES = {
 class Gap(NamedTuple):
     """A period for which the archive cannot restore a point in time.
 
-    Revisions ``first`` to ``last`` of the timeline number ``history`` are lost. If ``last`` is less than ``first``, no
-    revision is lost, but the times of the changes in this period are unknown.
+    The revisions from ``first`` to ``last`` are lost. ``history`` is the number of their timeline (see file_names.py).
+    If ``last`` is less than ``first``, no revision is lost, but the times of the changes in this period are unknown.
     """
 
     since: int
@@ -61,7 +64,7 @@ class Gap(NamedTuple):
 
 
 def find_gaps(timeline: Timeline) -> list[Gap]:
-    """Return the gaps, oldest first."""
+    """Return the periods for which the archive cannot restore a point in time, oldest first."""
     ranges, breaks = timeline.restorable_ranges(), list(_breaks(timeline))
     gaps = [_between(timeline, breaks, *pair) for pair in pairwise(ranges)]
     gaps += _at_the_ends(timeline, breaks, ranges)
@@ -79,11 +82,11 @@ def find_gaps(timeline: Timeline) -> list[Gap]:
 
 
 def _next_mark(run: list[ChangeFile], start: int) -> int:
-    """Return the end time of a gap that extends into the change file ``run[start]``.
+    """Return the end time of the gap that continues into the change file ``run[start]``.
 
-    ``run`` is a sequence of consecutive change files. The result is the first end time, in ``run[start]`` or a later
-    file, that is after the start time of ``run[start]``. If no file ends after that start time, the result is the start
-    time itself.
+    ``run`` is a sequence of consecutive change files. While the backup is catching up after a gap, the restorable time
+    does not advance, so each new file ends at the time at which ``run[start]`` starts. The gap lasts until the end of
+    the first file that ends later. If there is no such file yet, the result is the start time of ``run[start]``.
     """
     since = run[start].since
     return next((run[at].until for at in range(start, len(run)) if run[at].until > since), since)
@@ -92,9 +95,10 @@ def _next_mark(run: list[ChangeFile], start: int) -> int:
 def _breaks(timeline: Timeline) -> Iterator[Gap]:
     """Yield a gap wherever revisions are missing between two change files, or a new timeline starts.
 
-    The times in the file names help to identify the cause. If the source cluster was compacted or restored, the backup
-    process starts the next file at the exact time at which the previous file ends. If the two times differ, a file was
-    lost or the clock was changed.
+    To find the cause of a gap, the function compares the end time of the file before the gap with the start time of the
+    file after the gap. When the backup process detects that the source cluster was compacted or restored, the process
+    deliberately makes these two times equal. Different times therefore mean that a file was lost or the clock was
+    changed.
     """
     for run, following in pairwise(timeline.runs):
         before, after = run[-1], following[0]
@@ -128,7 +132,11 @@ def _between(timeline: Timeline, breaks: list[Gap], before: RestorableRange, aft
 
 
 def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableRange]) -> Iterator[Gap]:
-    """Yield the gaps before the first and after the last restorable range of each timeline."""
+    """Yield the gaps at the start and at the end of each timeline.
+
+    Such a gap holds revisions that were archived, but that lie before the timeline's first restorable range or after
+    its last restorable range.
+    """
     spans = [*timeline.stored_revisions, *timeline.losses.revisions]
     for history in sorted({each.history for each in spans}):
         first = min(each.first for each in spans if each.history == history)
@@ -145,10 +153,11 @@ def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableR
 
 
 def _damage(timeline: Timeline, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
-    """Return the kind of lost file that held any of the revisions ``first`` to ``last``.
+    """Return whether a lost change file or a lost snapshot held any of the revisions ``first`` to ``last``.
 
-    The result is MISSING_CHANGES for a change file, MISSING_SNAPSHOT for a snapshot, or None if no lost file held these
-    revisions. ``history`` is the timeline number, and ``breaks`` lists the gaps between change files.
+    The result is MISSING_CHANGES for a change file, MISSING_SNAPSHOT for a snapshot, or None for neither. ``timeline``
+    is the catalog of the archive's files, and ``history`` is the number of the timeline that the revisions belong to.
+    ``breaks`` lists the gaps between change files.
     """
     missing = [(each.history, each.first, each.last) for each in breaks if each.is_damage]
     if any(own == history and low <= last and high >= first for own, low, high in missing + timeline.losses.revisions):

@@ -74,9 +74,10 @@ class HistoryReader:
     def _in_time_range(self, query: HistoryQuery) -> list[Segment]:
         """Return the segments (revision ranges of archive files) that can have changes in the query's time range.
 
-        A change file can hold a change that arrived after the end time in the file's name. The method therefore also
-        checks the files that end before the range, newest first. That check stops at the first file whose last change
-        arrived before the range.
+        The end time in a change file's name is the time of the last poll of the source, and the file can also hold
+        changes that arrived after that poll. A file is therefore left out as too old only if its last change also
+        arrived before ``query.since``. All older change files of the same timeline are then left out without being
+        read.
         """
         chosen: list[Segment] = []
         history, is_too_old = 0, False

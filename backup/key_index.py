@@ -111,7 +111,7 @@ class KeyIndex:
         return self._columns[3]
 
     def positions(self, first: int, last: int) -> slice:
-        """Return the positions of the changes from revision ``first`` to revision ``last``."""
+        """Return the slice of this index that holds the changes of revisions ``first`` to ``last``, inclusive."""
         return slice(bisect_left(self.revisions, first), bisect_right(self.revisions, last))
 
     def blocks(self, archive: Archive, revisions: Iterable[int]) -> Iterator[ArchiveBlock]:

@@ -12,7 +12,7 @@ MANIFEST = "manifest.json"
 
 
 class RevisionSpan(NamedTuple):
-    """The revisions from ``first`` to ``last`` of the timeline number ``history``."""
+    """The revisions from ``first`` to ``last`` in one timeline. ``history`` is the number of that timeline."""
 
     history: int
     first: int
@@ -22,7 +22,8 @@ class RevisionSpan(NamedTuple):
 class SourcePosition(NamedTuple):
     """A record of how far the source cluster had advanced, as a Raft index and a revision.
 
-    ``revision`` was read after the cluster had reached ``raft_index``. ``history`` is the timeline number.
+    ``revision`` was read after the cluster had reached ``raft_index``. ``history`` is the number of the timeline that
+    ``revision`` belongs to (see file_names.py).
     """
 
     history: int = 0
@@ -35,9 +36,10 @@ class Manifest(NamedTuple):
 
     Attributes:
         revisions: The revisions that were stored in change files.
-        files: The names of the files whose loss cannot be detected from missing revisions, such as snapshots.
-        is_stopped: Whether the backup process shut down cleanly. If false, the archive may have been copied while the
-            backup was running, so the manifest may list new files that the copy does not have.
+        files: The names of the files that are tracked by name, such as snapshots. Losing such a file leaves no hole in
+            ``revisions``.
+        is_stopped: Whether the backup process shut down cleanly. If false, this archive may be a copy of a running
+            backup, which can lack the newest files that the manifest lists.
         source: The last known position of the source cluster.
     """
 

@@ -59,8 +59,12 @@ class Losses(NamedTuple):
 class Timeline:
     """A catalog of an archive's snapshots and change files, which determines the restorable revisions and times.
 
-    ``idle_marker`` records that the source cluster had no changes for some time after the last file, which makes that
-    period restorable too. ``runs`` groups the change files into sequences in which no revision is missing.
+    One Timeline object covers all numbered timelines of the archive. Each timeline is a separate sequence of revisions,
+    and the code calls its number ``history``.
+
+    ``idle_marker`` records a time after the newest change file at which the source cluster still had no new changes.
+    The archive can restore up to that time. ``runs`` groups the change files into sequences in which no revision is
+    missing.
     """
 
     def __init__(
@@ -76,9 +80,10 @@ class Timeline:
 
     @property
     def history(self) -> int:
-        """The number of the newest history (called a timeline in messages), or 0 if the archive is empty.
+        """The highest timeline number in the archive, or 0 if the archive is empty.
 
-        A new history starts whenever the source cluster is restored from an older backup or the clock is changed.
+        A timeline is a separate sequence of revisions. A new timeline starts whenever the source cluster is restored
+        from an older backup or the clock is changed.
         """
         return max((each.history for each in self._extents), default=0)
 
@@ -89,15 +94,18 @@ class Timeline:
 
     @property
     def until(self) -> int:
-        """The end time of the newest change file or the time in the idle marker, whichever is later.
+        """The latest time that the change files cover, or 0 if there is no change file.
 
-        The result is 0 if there is no change file.
+        If the source had no changes after the newest change file, the result includes that idle period.
         """
         return max(self.changes[-1].until if self.changes else 0, self.idle_marker.until if self.idle_marker else 0)
 
     @property
     def newest(self) -> tuple[int, int]:
-        """The timeline number and the revision of the newest data, whether or not the data can be restored."""
+        """The pair (``history``, revision) for the newest data, whether or not the data can be restored.
+
+        ``history`` is the number of the timeline that the revision belongs to.
+        """
         return max(((each.history, each.last) for each in self._extents), default=(0, 0))
 
     @property
@@ -107,7 +115,10 @@ class Timeline:
 
     @cached_property
     def _extents(self) -> list[RevisionSpan]:
-        """The revisions of all snapshots and change files, including those of lost files."""
+        """The ranges of revisions that the snapshots and change files cover.
+
+        The list includes the ranges of files that the manifest lists but that have been lost.
+        """
         bases = [RevisionSpan(each.history, each.oldest, each.revision) for each in self.bases + self.losses.snapshots]
         return [*bases, *self.stored_revisions, *self.losses.revisions]
 
@@ -127,9 +138,9 @@ class Timeline:
     def losses(self) -> Losses:
         """The revisions and files that are listed in the manifest and have been lost from the archive.
 
-        If an archive is copied while the backup is running, the copy's manifest can list files that were written too
-        late to be copied. Unless the backup had shut down cleanly, missing files after the last change file therefore
-        do not count as lost.
+        If the manifest records a clean shutdown, every missing file counts as lost. Otherwise, this archive may be a
+        copy of a running backup, and its manifest can list files that were written too late to be copied. In that case,
+        a missing file that is newer than the last change file does not count as lost.
         """
         absent, last = self.absent, self.last
         if self.manifest.is_stopped or last is None:
@@ -150,7 +161,10 @@ class Timeline:
         return any(plan.base.auth == base.auth and plan.base.revision < base.revision for plan in plans)
 
     def container_of(self, file: ChangeFile) -> ChangeFile | None:
-        """Return the change file that has the blocks of ``file``. This is the file itself or a merged file."""
+        """Return the change file that now holds the data of ``file``, or None if there is no such file.
+
+        The result is either ``file`` itself or a larger file into which ``file`` was merged.
+        """
         start = bisect_left(self.changes, (file.history, file.last), key=lambda each: (each.history, each.last))
         for at in range(start, len(self.changes)):
             each = self.changes[at]
@@ -163,7 +177,10 @@ class Timeline:
     # -- restoring a revision ----------------------------------------------------------------------------------------
 
     def history_of(self, revision: int) -> int:
-        """Return the number of the newest timeline that reached ``revision``. The revision need not be restorable."""
+        """Return the number of the newest timeline whose range of revisions includes ``revision``.
+
+        The same revision number can occur in several timelines. The revision need not be restorable.
+        """
         for history in sorted({each.history for each in self._extents}, reverse=True):
             spans = [each for each in self._extents if each.history == history]
             if min(each.first for each in spans) <= revision <= max(each.last for each in spans):
@@ -171,10 +188,10 @@ class Timeline:
         return self.history
 
     def plan_restore(self, revision: int, history: int = 0, moment: int = 0) -> RestorePlan:
-        """Return the best plan for restoring a revision. Raises NotRestorable.
+        """Return the preferred plan for restoring a revision, which is the first result of ``plans``.
 
-        ``history`` is the timeline number, which defaults to ``history_of(revision)``. If the time ``moment`` is set,
-        users and roles are restored as of that time.
+        ``history`` is the number of the revision's timeline, and defaults to ``history_of(revision)``. If the time
+        ``moment`` is set, users and roles are restored as of that time. Raises NotRestorable.
         """
         history = history or self.history_of(revision)
         if plan := next(self.plans(revision, history, moment), None):
@@ -182,7 +199,7 @@ class Timeline:
         raise NotRestorable(f"revision {revision} is not in the archive: {self._describe_nearest(revision, history)}")
 
     def plans(self, revision: int, history: int, moment: int = 0) -> Iterator[RestorePlan]:
-        """Yield every plan that can restore a revision in the timeline number ``history``, best first.
+        """Yield every plan that can restore ``revision``, best first. ``history`` is the number of its timeline.
 
         The first plans apply change files to a snapshot at or before the revision. The remaining plans use a later
         snapshot in which the revision has not been compacted.
@@ -198,7 +215,8 @@ class Timeline:
     def _changes_between(self, base: BaseSnapshot, revision: int) -> list[ChangeFile] | None:
         """Return the change files that lead from the snapshot ``base`` to ``revision``, plus one following file.
 
-        Return None if a revision in between is missing.
+        The following file can hold the TTL of a lease that was granted just before ``revision``. Return None if a
+        revision in between is missing.
         """
         for run in self.runs:
             if run[0].history == base.history and run[0].first - 1 <= base.revision <= run[-1].last:
@@ -238,9 +256,10 @@ class Timeline:
         return found
 
     def _ranges_with_changes(self) -> Iterator[RestorableRange]:
-        """Yield a restorable range for each gapless sequence of change files whose revisions include a snapshot.
+        """Yield a restorable range for each gapless sequence of change files that can be applied to a snapshot.
 
-        The range starts at the oldest revision that any snapshot in the sequence can restore.
+        A snapshot qualifies if its revision is within the sequence or immediately before it. The range starts at the
+        oldest revision that any such snapshot can restore, and ends with the last change file of the sequence.
         """
         for run in self.runs:
             history, start, last = run[0].history, run[0].first - 1, run[-1].last

@@ -23,8 +23,8 @@ class Leases:
     """The lease information that was recorded after the base snapshot.
 
     ``seconds`` maps lease IDs to granted TTLs, and includes leases that have expired or were revoked. ``living`` holds
-    the IDs of the leases that still exist. If ``are_all`` is true, ``living`` is the complete list, so it replaces the
-    leases in the base snapshot.
+    the IDs of the recorded leases that still exist. If ``are_all`` is true, no other leases exist. Otherwise, the
+    leases in the base snapshot also exist, except for those in ``ended``.
     """
 
     seconds: dict[int, int] = field(default_factory=dict)
@@ -43,13 +43,16 @@ class Leases:
         self.ended.update(block.ended_leases)
 
     def live_leases(self, base_leases: Set[int]) -> Set[int]:
-        """Return the IDs of the leases that existed at the restore point, given the IDs in the base snapshot."""
+        """Return the IDs of the leases that existed at the restore point.
+
+        ``base_leases`` holds the lease IDs in the snapshot from which the restore starts.
+        """
         return self.living if self.are_all else self.living | (base_leases - self.ended)
 
 
 @dataclass(frozen=True)
 class RestorePoint:
-    """Everything that is needed to write or serve the data at one revision.
+    """Everything that is needed to restore the data at one revision to a file, or to serve that data to clients.
 
     ``base`` is the path of a local snapshot file. ``compacted`` is the source's compact revision at that point.
     """
@@ -84,7 +87,7 @@ class RestorePoint:
 def open_with_fallback(
     archive: Archive, wanted: ResolvedRevision, warn: Callable[[str], object]
 ) -> Iterator[RestorePoint]:
-    """Open a restore point, and fall back to another snapshot if the preferred snapshot or its changes are corrupt.
+    """Open a restore point, and try another snapshot if the preferred snapshot or a change file after it is corrupt.
 
     ``warn`` is called with a message if the preferred snapshot is not used. Raises NotRestorable, and the same errors
     as ``open_restore_point``.
@@ -126,9 +129,10 @@ def open_restore_point(archive: Archive, plan: RestorePlan, moment: int = 0) -> 
     """
     if lost := next(filter(plan.needs, archive.timeline.losses.empty_files), None):
         raise CorruptArchive(
-            f"{archive.path_of(lost.name)} is missing. The file recorded no writes, but it may have recorded leases. "
-            f"The restore stops because {MANIFEST} lists the file as required. To restore without the missing file, "
-            f"move {MANIFEST} out of the archive"
+            f"{archive.path_of(lost.name)} is missing. The file held no key changes, but it may have recorded that "
+            f"leases were granted or ended. The restore stops because {MANIFEST} lists the file as required. To "
+            f"restore without the missing file, move {MANIFEST} out of the archive. The restored leases may then be "
+            "outdated"
         )
     compacted, leases = plan.base.compacted, Leases()
     for _, block in _blocks(archive, plan):

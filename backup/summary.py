@@ -44,8 +44,9 @@ def as_text(archive: Archive) -> str:
 def _position(span: RestorableRange | Gap) -> tuple[int, int, bool]:
     """Return the key that sorts restorable ranges and gaps by timeline number and then by start time.
 
-    If the clock was set back, the gap that starts the new timeline ends before it begins. Such a gap sorts first in its
-    timeline.
+    Setting the clock back starts a new timeline (a separate sequence of revisions) with a gap. That gap has a start
+    time from the old clock, which is later than its end time from the new clock. Such a gap sorts first in its
+    timeline, regardless of its start time.
     """
     is_gap = isinstance(span, Gap)
     return span.history, 0 if is_gap and span.until <= span.since and span.last < span.first else span.since, is_gap

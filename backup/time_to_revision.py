@@ -1,8 +1,8 @@
 """Resolve a point in time to the revision that was current at that time.
 
-The archive has two kinds of timing information. A mark records the source's revision at a point in time, and is polled
-about once a second. An arrival records when the backup received a change. The arrival is shortly after the write, or
-much later if the backup was not running.
+The archive has two kinds of timing information. A mark records the source's revision at a point in time. The backup
+creates a mark about once a second by polling the source. An arrival records when the backup received a change. A change
+normally arrives shortly after it was written, but arrives much later if the backup was not running.
 
 A change therefore happened after the last mark with a lower revision, and before the arrival of the change. If those
 two times are far apart, the revision at any time between them is unknown.
@@ -29,7 +29,8 @@ MAX_ARRIVAL_DELAY_MILLISECONDS = 10_000
 class RevisionTimestamp(NamedTuple):
     """A revision of the source cluster, and a time at which the cluster had reached that revision.
 
-    If the time is the arrival time of a change, the source may already have been at a later revision.
+    If ``moment`` is the time at which the backup received a change, the source may already have been at a later
+    revision by then.
     """
 
     moment: int
@@ -37,9 +38,10 @@ class RevisionTimestamp(NamedTuple):
 
 
 class ResolvedRevision(NamedTuple):
-    """A revision to restore, with its timeline number (``history``) and a time at which it was current (``moment``).
+    """A revision to restore.
 
-    If ``history`` is 0, the newest timeline that has the revision is used. If ``moment`` is 0, no particular time was
+    ``history`` is the number of the revision's timeline (see file_names.py), or 0 for the newest timeline that has the
+    revision. ``moment`` is the requested time, at which the source was at this revision, or 0 if no particular time was
     requested.
     """
 
@@ -111,11 +113,12 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
 
 
 def _history_at(archive: Archive, timestamp: int) -> _History:
-    """Return the timeline that was being recorded at ``timestamp``. Raises NotRestorable.
+    """Return the change files of the timeline that was being recorded at ``timestamp``. Raises NotRestorable.
 
-    If the clock was set back, several timelines can cover ``timestamp``, and the function chooses the newest timeline.
-    However, if the backup was also polling the source at ``timestamp`` in an older timeline, the function rejects the
-    time as ambiguous.
+    A timeline is a separate sequence of revisions. If the clock was set back, ``timestamp`` can lie between the start
+    and the end of several timelines, and the function chooses the newest of them. That choice is safe only if the
+    backup was not recording at ``timestamp`` in any of the older timelines. Otherwise, the function rejects the time as
+    ambiguous.
     """
     timeline = archive.timeline
     groups = [list(files) for _, files in groupby(timeline.changes, key=lambda each: each.history)]
@@ -140,7 +143,7 @@ def _history_at(archive: Archive, timestamp: int) -> _History:
 
 
 def _is_observed(archive: Archive, history: _History, timestamp: int) -> bool:
-    """Return whether the backup process was polling the source when its clock showed this time."""
+    """Return whether the backup was polling the source when the backup machine's clock showed ``timestamp``."""
     return not any(
         before < timestamp < after and after - before > MAX_ARRIVAL_DELAY_MILLISECONDS
         for block in _blocks_around(archive, history.files, timestamp)
@@ -151,7 +154,7 @@ def _is_observed(archive: Archive, history: _History, timestamp: int) -> bool:
 def _blocks_around(archive: Archive, files: list[ChangeFile], timestamp: int) -> list[ArchiveBlock]:
     """Return the blocks whose timing information is needed to find the revision at ``timestamp``.
 
-    The changes are removed from the returned blocks.
+    The returned blocks are copies that contain only times and revisions, without the keys and values.
     """
     at = bisect_right(files, timestamp, key=lambda each: each.since) - 1
     begin = bisect_left(files, files[at].since, key=lambda each: each.since) - 1
@@ -207,10 +210,10 @@ def read_arrivals(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
 
 
 def is_late(block: ArchiveBlock) -> bool:
-    """Return whether the block has a change that arrived late.
+    """Return whether a block of a change file holds a change whose time of writing is unknown.
 
-    A change is late if it arrived so long after the preceding poll of the source that the time at which the change was
-    written is unknown.
+    A change was written after the preceding poll of the source, and before the backup received the change. The change
+    is late if these two times are more than MAX_ARRIVAL_DELAY_MILLISECONDS apart.
     """
     marks, known, newest = read_marks([block]), block.first - 1, 0
     for timestamp, revision in read_arrivals([block]):

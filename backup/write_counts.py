@@ -89,7 +89,7 @@ class WriteCounter:
         return seconds, counts
 
     def totals(self) -> dict[str, WriteStats]:
-        """Return the counts since the start."""
+        """Return the write statistics for each key prefix since this object was created."""
         with self._lock:
             return {prefix: replace(stats) for prefix, stats in self._totals.items()}
 
@@ -101,10 +101,10 @@ class WriteCounter:
                 self._totals[prefix if prefix in self._totals or len(self._totals) < LABELS else OTHERS].count(event)
 
     def _run(self) -> None:
-        """Run the watch on the background thread.
+        """Watch all keys and count their changes. This method runs on the background thread.
 
-        If no endpoint accepts the watch on the first attempt, the method returns. If a watch was established and is
-        then lost, the method keeps reconnecting indefinitely.
+        If no endpoint accepts the watch on the first attempt, the method returns, and ``wait`` reports the error. If a
+        watch was established and is then lost, the method keeps reconnecting indefinitely.
         """
         for _ in self.source.endpoints:
             self._watch_until_lost()

@@ -1,4 +1,4 @@
-"""List an API server's objects to verify that it can decrypt and decode them."""
+"""Verify that a Kubernetes API server can decrypt and decode its stored objects, by listing the objects."""
 
 from __future__ import annotations
 

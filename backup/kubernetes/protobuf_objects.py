@@ -1,7 +1,8 @@
 """Convert the protobuf objects that the Kubernetes API server stores in etcd to their JSON form.
 
 ``schemas.json`` is generated from the Go types of ``k8s.io/api`` by ``make kubernetes-schemas``. Its ``kinds`` table
-maps "API version, space, kind" to a message name. Its ``messages`` table describes each field number with three values:
+maps an API version and a kind, such as "apps/v1 Deployment", to a message name. Its ``messages`` table describes each
+field number with three values:
 
 - The JSON name. An empty name means that the fields of the nested message belong to the enclosing object.
 - The type: a key of ``_SCALARS`` or ``_WRAPPERS``, or a message name. ``[]`` marks a list, and ``{}`` marks a map.
@@ -93,7 +94,7 @@ class _Decoder:
         return self.message(_schemas()["messages"][kind], raw, path)
 
     def _add_unknown(self, result: Object, name: str, raw: Any, path: tuple[str, ...]) -> None:
-        """Record a protobuf field that the schemas do not describe, because a newer Kubernetes version added the field.
+        """Record a protobuf field that the schemas do not describe, such as a field of a newer Kubernetes version.
 
         The field is ignored if its value is zero or empty, because Kubernetes encodes unset fields with such values.
         """
@@ -114,7 +115,10 @@ def _add_repeatable(result: Object, name: str, value: Any) -> None:
 
 
 def _guess_value(raw: Any, depth: int) -> Any:
-    """Return a field of unknown type as a number, as text, as a nested message, or else as its size."""
+    """Decode a field of unknown type as a number, as text or as a nested message.
+
+    If none of these fits, return a placeholder such as "(12 bytes)".
+    """
     if not isinstance(raw, bytes):
         return raw if isinstance(raw, int) else "(a protobuf group)"
     with suppress(UnicodeDecodeError):

@@ -96,7 +96,11 @@ class KubernetesAPI:
             return False
 
     def _resource(self, object_id: ObjectID) -> Object:
-        """Return the discovery entry of a kind. An unknown kind is looked up again, because its CRD may be new."""
+        """Return the API discovery entry for the object's kind.
+
+        If the kind is not in the cache, the API server is queried again, because the kind's CustomResourceDefinition
+        may be new.
+        """
         version = object_id.api_version
         for is_fresh in (False, True):
             if is_fresh:

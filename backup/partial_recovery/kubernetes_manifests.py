@@ -64,7 +64,7 @@ def in_creation_order(objects: list[ArchivedObject]) -> list[ArchivedObject]:
 
 
 def skip_reason(archived: ArchivedObject, selected: Mapping[tuple[str, str, str], ArchivedObject]) -> str:
-    """Return the reason for not creating an object, or "" if the object should be created.
+    """Return why the recovery must not re-create an archived Kubernetes object, or "" if it should be re-created.
 
     ``selected`` maps (kind, namespace, name) to each object that was selected for recovery.
     """
@@ -94,9 +94,9 @@ def skip_reason(archived: ArchivedObject, selected: Mapping[tuple[str, str, str]
 
 
 def _has_workload_owner(pod: ArchivedObject) -> bool:
-    """Return whether a built-in controller manages a Pod.
+    """Return whether a Pod has an owner of a built-in kind, in which case Kubernetes re-creates the Pod.
 
-    The result is also True for a static Pod, because a static Pod is owned by its Node.
+    The owner is usually a workload such as a ReplicaSet. For a static Pod, the owner is its Node.
     """
     return any(owner.get("apiVersion") in ("v1", "apps/v1", "batch/v1") for owner in pod.owners)
 
@@ -171,7 +171,10 @@ def _prepare_pod(manifest: Object) -> None:
 
 
 def _prepare_job(manifest: Object) -> None:
-    """Remove the generated selector, which contains the Job's old UID."""
+    """Remove the generated selector and labels from a Job's manifest, because they contain the Job's old UID.
+
+    The API server generates them again with the UID of the re-created Job.
+    """
     spec = manifest["spec"]
     if not spec.get("manualSelector"):
         spec.pop("selector", None)

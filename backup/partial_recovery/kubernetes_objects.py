@@ -1,9 +1,9 @@
-"""Create archived Kubernetes objects again through a running API server.
+"""Re-create archived Kubernetes objects through a running API server.
 
-The recovery has two passes. The first pass creates the objects without owner references, because the garbage collector
-would delete an object whose owner has a new UID. The second pass links the objects to their new owners and restores
-the status of custom resources. Between the passes an object has the label UNFINISHED, so that running the command again
-completes an interrupted recovery.
+The recovery has two passes. The first pass creates the objects without owner references. A re-created owner gets a new
+UID, so an archived reference would point to an owner that no longer exists, and the garbage collector would delete the
+object. The second pass links the objects to their new owners and restores the status of custom resources. Between the
+passes an object has the label UNFINISHED, so that running the command again completes an interrupted recovery.
 """
 
 from __future__ import annotations
@@ -68,7 +68,10 @@ class ObjectRecovery:
             try:
                 self._finish(archived)
             except RequestRefused as error:
-                detail = f"the object exists, but its owners or status are not restored: {error}"
+                detail = (
+                    f"the object was created, but restoring its owner references or its status failed: {error}; "
+                    "run the command again to retry"
+                )
                 yield RecoveryOutcome(Action.FAIL, str(archived.id), detail)
 
     def _check_namespaces(self) -> None:
@@ -121,7 +124,7 @@ class ObjectRecovery:
         notes = [self._choose_volume(archived, manifest) if kind == CLAIM else "", self._describe_lost_owners(archived)]
         if archived.unknown_fields:
             notes.append(
-                "the object is recovered without these fields, because pyetcd does not know them: "
+                "the object is recovered without these fields, because pyetcd's Kubernetes schemas lack them: "
                 f"{', '.join(archived.unknown_fields)}"
             )
         if needs_second_pass := bool(archived.owners) or _has_custom_status(archived):
@@ -182,7 +185,7 @@ class ObjectRecovery:
             for owner in (_owner_id(archived, each) for each in archived.owners)
             if not self._is_recovered(owner) and self._api.get(owner) is None
         ]
-        return f"the reference to its deleted owner is removed: {', '.join(lost)}" if lost else ""
+        return f"the object is recovered without references to these deleted owners: {', '.join(lost)}" if lost else ""
 
     def _is_recovered(self, object_id: ObjectID) -> bool:
         archived = self._by_name.get(object_id[1:]) or self._by_name.get((object_id.kind, "", object_id.name))
@@ -216,7 +219,7 @@ class ObjectRecovery:
     def _choose_volume(self, claim: ArchivedObject, manifest: Object) -> str:
         """Remove the volume name from a PersistentVolumeClaim's manifest if the volume's storage no longer exists.
 
-        Returns a note for the user about the volume that the claim gets.
+        Returns a note that tells the user whether the claim gets its old volume or a new, empty volume.
         """
         name = manifest["spec"].get("volumeName")
         if not name:
@@ -254,9 +257,9 @@ class ObjectRecovery:
         return self._api.patch(archived.id, {"status": with_generation(archived.fields["status"], old, new)}, "status")
 
     def _link_owners(self, archived: ArchivedObject, current: Object) -> None:
-        """Set an object's owner references to the new UIDs of its owners.
+        """Restore the owner references of a re-created object, using the UIDs that its owners have now.
 
-        A reference that a controller has added in the meantime is kept.
+        If a controller has added a reference since the object was re-created, that reference is kept.
         """
         references = {each["uid"]: each for each in current["metadata"].get("ownerReferences") or ()}
         for reference in archived.owners:
@@ -296,7 +299,7 @@ def _is_usable(volume: Object, claim: ObjectID) -> bool:
 
 
 def _content(fields: Object) -> Object:
-    """Return the fields of an object that a user sets, for comparing two objects.
+    """Return the user-defined fields of a Kubernetes object, for comparing two objects.
 
     Null values are omitted. Annotations are also omitted, because controllers change them.
     """

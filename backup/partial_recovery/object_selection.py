@@ -1,4 +1,8 @@
-"""Select the archived Kubernetes objects to recover, together with the objects that they need."""
+"""Select the archived Kubernetes objects to recover, together with their prerequisites.
+
+The prerequisites of an object are its Namespace, the CustomResourceDefinition of its kind and, for a
+PersistentVolumeClaim, its PersistentVolume.
+"""
 
 from __future__ import annotations
 
@@ -33,14 +37,14 @@ class ObjectQuery(NamedTuple):
     name: str = ""
 
     def normalized(self) -> ObjectQuery:
-        """Return a query for everything in the namespace if this query names a Namespace object.
+        """If this query names a Namespace object, return a query for everything in that namespace.
 
         Any other query is returned unchanged.
         """
         return ObjectQuery(self.name) if self.name and self.kind.lower() in ("namespace", "namespaces") else self
 
     def may_need(self, key: bytes) -> bool:
-        """Return whether an etcd key can hold a selected object, or an object that a selected object needs."""
+        """Return whether an etcd key can hold a selected object or a prerequisite of one, such as its Namespace."""
         if not self.namespace or f"/{self.namespace}/".encode() in key:
             return True
         suffixes = (NAMESPACES + self.namespace.encode(), SYSTEM_NAMESPACE)
@@ -84,7 +88,11 @@ class ObjectSelector:
     """
 
     def __init__(self, values: Mapping[bytes, bytes], etcd_prefix: str, encryption_keys: EncryptionKeys) -> None:
-        """Create the selector. Raises BackupError if ``etcd_prefix`` is empty and the prefix cannot be detected."""
+        """Create the selector.
+
+        If ``etcd_prefix`` is empty, the API server's prefix is detected from the keys in ``values``. Raises BackupError
+        if the detection fails.
+        """
         self._prefix = f"/{etcd_prefix.strip('/')}".rstrip("/").encode() if etcd_prefix else _detect_prefix(values)
         paths = ((key[len(self._prefix) :], value) for key, value in values.items() if key.startswith(self._prefix))
         self._values = {path: value for path, value in paths if path[:1] == b"/" and not path.startswith(IGNORED)}
@@ -93,7 +101,11 @@ class ObjectSelector:
         self.unreadable: dict[str, str] = {}
 
     def select(self, query: ObjectQuery) -> list[ArchivedObject]:
-        """Return the matching objects, the objects that they own, and their prerequisites. Raises BackupError."""
+        """Return the objects that match ``query``, and the objects that those objects own. Raises BackupError.
+
+        The result also includes the Namespaces, CustomResourceDefinitions and PersistentVolumes that any of these
+        objects needs.
+        """
         if query.kind:
             selected = self._with_dependents(self._matching(query))
         else:
@@ -138,7 +150,7 @@ class ObjectSelector:
     def _with_dependents(self, selected: list[ArchivedObject]) -> list[ArchivedObject]:
         """Extend ``selected`` with the objects that the selected objects own, directly or indirectly.
 
-        The owned objects must be recovered too, because Kubernetes deletes them together with their owner.
+        When an owner was deleted, Kubernetes also deleted the objects that it owned, so they must be recovered too.
         """
         namespaces = {each.id.namespace.encode() for each in selected}
         owned: dict[str, list[ArchivedObject]] = {}
@@ -162,7 +174,7 @@ class ObjectSelector:
     def _definition_paths(self) -> dict[tuple[str, str], bytes]:
         """A map from the group and kind of each custom resource to the etcd key of its CustomResourceDefinition.
 
-        The keys omit the API server's etcd prefix.
+        The etcd keys are stored without the API server's prefix.
         """
         paths = (path for path in self._values if path.startswith(DEFINITIONS))
         specs = ((path, each.fields["spec"]) for path in paths if (each := self._decode(path, is_required=False)))

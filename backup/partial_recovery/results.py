@@ -18,7 +18,10 @@ class RecoveryAction(StrEnum):
 
 
 class RecoveryOutcome(NamedTuple):
-    """The action for one key or object. ``detail`` gives the reason, or says what the user must know."""
+    """The result of recovering one etcd key or Kubernetes object.
+
+    ``detail`` gives the reason for the action, or a note for the user, such as that a Service has a new cluster IP.
+    """
 
     action: RecoveryAction
     name: str

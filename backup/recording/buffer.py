@@ -30,9 +30,9 @@ class ChangeBuffer:
     The buffer holds changes, leases and marks. A mark records the source cluster's revision at a point in time. Only
     complete revisions are buffered.
 
-    ``last`` is the newest revision received. ``opening`` is the newest mark that has been written to the archive.
-    ``recent`` optionally holds the most recently archived changes, as serialized WatchResponses that end with revision
-    ``last``.
+    ``last`` is the newest revision received. ``opening`` is the newest mark that has been written to the archive. When
+    a backup resumes, the constructor gets the last archived revision as ``last``, and the archived changes that lead up
+    to that revision as ``recent``, in the form of serialized WatchResponses.
     """
 
     def __init__(self, history: int, last: int, opening: RevisionTimestamp, recent: Iterable[bytes] = ()) -> None:
@@ -83,10 +83,11 @@ class ChangeBuffer:
             self._earlier, self._has_all_recent = [], False
 
     def remember_earlier(self, events: Iterable[Event], last: int) -> None:
-        """Store the most recent changes of a snapshot file, for detecting a later restore of the source cluster.
+        """Store the most recent changes of a snapshot file, so that ``recent_changes`` includes them.
 
-        The backup detects a restore by comparing these changes with the cluster's history. Only the ``events`` up to
-        revision ``last`` are stored. The buffer must already have received revision ``last``.
+        The backup compares these changes with the source cluster's history to detect that the cluster was restored.
+        Only the ``events`` up to revision ``last`` are stored. ``last`` must not be higher than the buffer's newest
+        revision.
         """
         with self.changed:
             if self._has_all_recent:
@@ -103,7 +104,8 @@ class ChangeBuffer:
     def ends_with(self, events: Iterable[Any]) -> bool:
         """Return whether ``events`` match the events of the last buffered revision.
 
-        A new watch receives that revision a second time, and passes its events to this method.
+        Each new watch starts at that revision. The caller passes in the events that the new watch delivers for the
+        revision, to check that the source's history is unchanged.
 
         ``events`` may lack some of the buffered events, because a compaction at that revision can drop events at the
         source.
@@ -124,7 +126,11 @@ class ChangeBuffer:
             self._compacted = revision
 
     def leases(self, granted: dict[int, int], ended: Iterable[int], *, are_all: bool = False) -> None:
-        """Record the TTLs of granted leases by ID, and the IDs of expired or revoked leases."""
+        """Record the leases that were granted, and the IDs of the leases that have expired or were revoked.
+
+        ``granted`` maps lease IDs to TTLs. If ``are_all`` is true, ``granted`` lists all existing leases instead of
+        only the new leases.
+        """
         with self.changed:
             self._leases |= granted
             self._ended = self._ended.difference(granted).union(ended)
@@ -148,18 +154,19 @@ class ChangeBuffer:
 
     @property
     def safe_until(self) -> RevisionTimestamp:
-        """The latest time that will be restorable once the buffer is written, with the source's revision at that time.
+        """The latest time to which the archive can restore once this buffer is written, and the revision at that time.
 
-        The result comes from the latest poll of the source cluster whose revision the buffer has already received.
+        Each poll of the source cluster yields a time and a revision. The result is the latest poll for which the buffer
+        has received all changes up to the polled revision.
         """
         with self.changed:
             return max((each for each in self._marks if each.revision <= self.last), default=self.opening)
 
     def cut(self, *, always: bool = False) -> tuple[ChangeFile, ArchiveBlock] | None:
-        """Empty the buffer, and return the name of the change file to write and an archive block with the data.
+        """Empty the buffer, and return the description of the next change file and a block with the buffered data.
 
-        If nothing has happened at the source since the previous call, the method returns None. If ``always`` is true,
-        the method returns a file even in that case.
+        If nothing has happened at the source since the previous call, the method returns None, unless ``always`` is
+        true.
         """
         with self.changed:
             marks = [self.opening, *(each for each in self._marks if each.revision <= self.last)]

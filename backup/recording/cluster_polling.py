@@ -61,8 +61,9 @@ class SourcePoller:
     def _mark(self, raft_index: int) -> None:
         """Read the source cluster's revision, and record the revision in the buffer with the time of the request.
 
-        Nothing is added to the buffer if the response is slow and reports a new revision. Such a revision may have been
-        written long after the request was sent.
+        Nothing is added to the buffer if the response takes longer than FAST_RESPONSE_MILLISECONDS and reports a new
+        revision. Such a revision may have been written long after the request was sent, so it would be recorded with
+        too early a time.
         """
         timestamp, reached = self.clock(), self.buffer.last
         revision = self._revision()
@@ -75,7 +76,10 @@ class SourcePoller:
             self.buffer.mark(RevisionTimestamp(timestamp, revision))
 
     def _revision(self) -> int:
-        """Return the source's revision, using a read that also detects a new compaction."""
+        """Return the source's revision, and record any new compaction in the buffer.
+
+        The method reads at the last known compact revision. That read fails if the source has compacted again.
+        """
         try:
             header = self._header(max(self.compacted, 1))
         except grpc.RpcError as refusal:

@@ -37,7 +37,8 @@ def add_indexes(storage: Storage, rows: Rows) -> None:
 def needs_index(file: BaseSnapshot | ChangeFile, size: int) -> bool:
     """Return whether an archive file needs a key index.
 
-    A file needs an index if it is too large to read for every query, unless the file will soon be merged.
+    Only large files need an index, because a query can read a small file in full. A file that is waiting to be merged
+    gets no index, because the merge replaces the file.
     """
     if isinstance(file, BaseSnapshot):
         return size >= MIN_SNAPSHOT_BYTES

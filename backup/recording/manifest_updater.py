@@ -64,7 +64,7 @@ class ManifestUpdater:
         """Write the manifest if it has changed, but limit how often routine changes are written.
 
         The manifest is written immediately if it is new, or if its snapshots, its ``is_stopped`` flag or its timeline
-        number have changed. The first known Raft index of the source cluster is also written immediately.
+        number have changed. It is also written immediately when the source cluster's Raft index first becomes known.
         """
         with self._lock:
             saved = self._saved
@@ -113,9 +113,10 @@ def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> b
 
 
 def _names(timeline: Timeline, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
-    """Return the names of the files that the manifest must list individually, such as snapshots.
+    """Return the names of the files that the manifest must list by name instead of by a range of revisions.
 
-    The loss of such a file cannot be detected from missing revision numbers.
+    These are the snapshots and the change files without changes, because losing such a file leaves no hole in the
+    revisions. The files in ``lost`` are already missing, and are included so that their loss stays on record.
     """
     files = [*timeline.bases, *(each for each in timeline.changes if each.last < each.first), *lost]
     return frozenset(each.name for each in files)

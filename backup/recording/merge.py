@@ -55,8 +55,8 @@ def merge_small_files(storage: Storage) -> None:
 def _delete_originals(archive: Archive, merged: ChangeFile | None, parts: list[ChangeFile]) -> None:
     """Delete the original files ``parts``, which the file ``merged`` replaces.
 
-    Raises CorruptArchive if the merged file is corrupt. In that case, the original files are kept, and the merged file
-    is deleted if the original files have all of its changes.
+    Raises CorruptArchive if the merged file is corrupt. In that case, the original files are kept. The corrupt file is
+    deleted if the remaining original files still cover all revisions in its name.
     """
     if merged:
         try:
@@ -72,8 +72,11 @@ def _delete_originals(archive: Archive, merged: ChangeFile | None, parts: list[C
 def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[ChangeFile]]:
     """Yield groups of adjacent small change files that can be merged.
 
-    ``run`` is a sequence of change files without missing revisions. The first file of ``run`` is never merged, and
-    neither is a file whose changes arrived late. Readers need the names of those files to detect gaps.
+    ``run`` is a sequence of change files without missing revisions. Two kinds of files are never merged, because
+    readers derive gaps from their names:
+
+    - The first file of ``run``. The times in its name show the cause and the end of the gap before it.
+    - A ``late_`` file. Its name shows that the backup received the changes too late to know when they were written.
     """
     group: list[ChangeFile] = []
     for each in run[1:]:
@@ -86,7 +89,10 @@ def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[Chang
 
 
 def is_unmerged(changes: ChangeFile, size: int) -> bool:
-    """Return whether a change file is still waiting to be merged, judging by its small size and short time span."""
+    """Return whether a change file is still waiting to be merged.
+
+    A file counts as waiting if it is small, covers only a few seconds and is not a ``late_`` file.
+    """
     return changes.until - changes.since <= SECOND_MILLISECONDS and size <= SECOND_BYTES and not changes.late
 
 

@@ -37,11 +37,11 @@ class Recorder:
     """Continuously backs up one cluster to an archive.
 
     ``cluster`` is the cluster's ID. The caller must have locked ``storage`` for writing. ``describe`` is a function
-    that reads a snapshot file. Raises BackupError or OSError if the archive cannot be read, and SourceError if the
-    source is unreachable.
+    that returns the revisions, the storage version and the newest changes of a snapshot file. Raises BackupError or
+    OSError if the archive cannot be read, and SourceError if the source is unreachable.
 
     Attributes:
-        gaps: The number of the archive's gaps, including those that existed at startup.
+        gaps: How many gaps the archive has, including those that existed at startup.
         safe_until: The latest time that can be restored from ``storage``, as Unix time in milliseconds.
         is_readable: False while the archive cannot be opened, in which case no time can be restored.
     """
@@ -109,9 +109,10 @@ class Recorder:
     def _new_history(self, history: int, previous_end: int = 0) -> Session:
         """Return a backup session that starts a new timeline at the source cluster's current revision.
 
-        ``history`` is the number of the new timeline. If the source was restored from an older backup, ``previous_end``
-        is the end time of the previous timeline. The first change file of the new timeline then starts at exactly that
-        time. Readers use the matching times to distinguish a restore from a clock change.
+        A timeline is a separate sequence of revisions, and ``history`` is the number of the new timeline. If the source
+        was restored from an older backup, ``previous_end`` is the end time of the previous timeline. The first change
+        file of the new timeline then starts at exactly that time. After a clock change, the two times differ, so
+        readers can distinguish a restore from a clock change.
         """
         mark = RevisionTimestamp(self.clock(), self._context.source.revision())
         opening = RevisionTimestamp(previous_end, 0) if previous_end else mark
@@ -147,16 +148,16 @@ class Recorder:
             self._late_since = changes.since
             since = time_format.format_time(changes.since)
             self.report_gap(
-                f"the backup received the changes since {since} with a delay, so their times are unknown. "
-                "To restore this period, use --revision instead of --at"
+                f"the backup fell behind the cluster at {since}, so the times of the delayed changes are unknown. "
+                "To restore to a point in this period, use --revision instead of --at"
             )
 
     def _report_jump(self, milliseconds: int) -> None:
         self.errors.record(
             f"the system clock jumped {'forward' if milliseconds > 0 else 'back'} by "
             f"{time_format.format_duration(abs(milliseconds))}",
-            "the backup continues to timestamp changes as if the clock had not jumped. If the clock stays at "
-            "the new time, the backup adopts that time and starts a new timeline in the archive",
+            "the backup continues to timestamp changes as if the clock had not jumped. If the jump is not undone, the "
+            "backup adopts the new time and starts a new timeline (a separate sequence of revisions) in the archive",
         )
 
     def _report_corrupt_end(self, file: ChangeFile, damage: CorruptArchive) -> None:

@@ -116,9 +116,10 @@ class Auditor:
 
 
 def _can_restore(timeline: Timeline, base: BaseSnapshot, written: ChangeFile | None) -> bool:
-    """Return whether the last written revision can be restored from the snapshot ``base`` or from a newer snapshot.
+    """Return whether the newest archived revision can be restored from the snapshot ``base`` or a newer snapshot.
 
-    ``written`` is the last change file that the backup process wrote, if there is one.
+    ``written`` is the last change file that this backup process wrote, or None. The revision to restore is the last
+    revision of that file or the revision of ``base``, whichever is higher.
     """
     revision = max(base.revision, written.last if written and written.history == base.history else 0)
     return any(
@@ -128,9 +129,10 @@ def _can_restore(timeline: Timeline, base: BaseSnapshot, written: ChangeFile | N
 
 
 class _Paced(Supervised):
-    """A background thread that repeats a task, and that limits its CPU usage by pausing longer after a slow run.
+    """A background thread that repeats a task. To limit CPU usage, it pauses longer if the task took longer.
 
-    After a successful run, the pause lasts between ``least`` and ``most`` seconds.
+    After the task succeeds, the pause is at least ``least`` seconds and at most ``most`` seconds. After the task fails,
+    the thread retries within a few seconds.
     """
 
     def __init__(self, name: str, step: Callable[[], object], recorder: Recorder, least: float, most: float) -> None:

@@ -21,8 +21,9 @@ class SourceGuard:
 
     A restored cluster reuses revision numbers for different changes, so its changes must not be added to ``buffer``.
 
-    The backup records the cluster's responses only while the event ``is_confirmed`` is set. A successful check sets the
-    event. The event is cleared when the watch ends, because a restore ends every watch.
+    The backup records the cluster's responses only while the flag ``is_confirmed`` is set. A successful check sets the
+    flag. A cluster cannot be restored without interrupting the backup's watch, so the flag is cleared whenever that
+    watch ends.
     """
 
     def __init__(self, source: ClusterClient, buffer: ChangeBuffer, position: SourcePosition) -> None:
@@ -54,8 +55,9 @@ class SourceGuard:
         Return the revision from which to continue the comparison. If ``start`` is compacted, the result is the source's
         compact revision.
 
-        The check uses a watch instead of Range requests, because a Range request can crash etcd. The crash occurs if
-        one transaction deleted and re-created the key, and the cluster was compacted at that revision.
+        The check uses a watch instead of Range requests, because a Range request can crash etcd. etcd crashes if one
+        transaction deleted and re-created the requested key, and the cluster was then compacted at the revision of that
+        transaction.
         """
         last, missing = expected[-1].kv.mod_revision, {each.SerializeToString() for each in expected}
         create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=start, fragment=True)
@@ -80,11 +82,11 @@ class SourceGuard:
         return last
 
     def check_position(self) -> None:
-        """Raise TimelineChanged if the source's revision has decreased, or has grown more than its Raft index.
+        """Raise TimelineChanged if the source's revision has decreased, or has advanced faster than its Raft index.
 
         Normally, each new revision needs a Raft log entry. A restore breaks this rule, because the restore starts a new
-        log and ``--bump-revision`` adds revisions without log entries. The check therefore works even if the restored
-        cluster has already passed the old revision number and compacted its history.
+        log and ``--bump-revision`` adds revisions without log entries. This check needs only the two numbers, so it
+        works even if the restored cluster has already passed the old revision number and compacted its history.
         """
         known, last = self.position, self._buffer.last
         header = self._source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header

@@ -17,9 +17,10 @@ RECENT_FILES = 16
 
 
 def repair_end(archive: Archive, report: Callable[[ChangeFile, CorruptArchive], object]) -> Archive:
-    """Cut off the corrupt data at the end of the archive, so that those changes are read from the source again.
+    """Cut off any corrupt data at the end of the archive. The backup then reads the removed changes from the source.
 
-    ``report`` is called for each corrupt file. Returns a new listing. Raises BackupError or OSError.
+    ``report`` is called for each corrupt file. Returns an Archive that lists the files after the repair. Raises
+    BackupError or OSError.
     """
     while newest := archive.timeline.last:
         try:
@@ -46,11 +47,10 @@ def _save_intact_blocks(archive: Archive, file: ChangeFile) -> ChangeFile | None
 
 
 def resume_point(archive: Archive) -> tuple[ChangeBuffer, BaseSnapshot | None] | None:
-    """Return the ChangeBuffer and the base snapshot with which a restarted backup continues the newest timeline.
+    """Return the ChangeBuffer and the base snapshot that a restarted backup needs to continue the archive.
 
-    The buffer starts after the last archived revision. That revision can be restored from the returned snapshot.
-
-    Returns None if that timeline has no files. Raises BackupError or OSError.
+    The buffer starts after the last archived revision of the newest timeline. That revision can be restored from the
+    returned snapshot. Returns None if the newest timeline has no files. Raises BackupError or OSError.
     """
     timeline = archive.timeline
     history, newest = timeline.history, timeline.last

@@ -1,4 +1,4 @@
-"""Delete data that is older than the retention period, after a newer snapshot has replaced it.
+"""Replace the data that is older than the retention period with a newer snapshot, and delete the expired files.
 
 The new snapshot is built from an older snapshot and the changes after it, without contacting the cluster.
 """
@@ -37,10 +37,12 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
     The snapshot is built from the archive's files, and only if both of these conditions hold:
 
     - The snapshot would be at least BASE_REVISIONS revisions ahead of the newest snapshot.
-    - The snapshot would have the source cluster's current users and roles, which ``auth`` identifies.
+    - The users and roles in the archive are up to date. ``auth`` is the source cluster's current authentication state
+      (see ``BaseSnapshot.auth``).
 
-    If the users or roles have changed, the backup is already downloading a snapshot from the cluster. Restores would
-    prefer a built snapshot to that download, and would get outdated users and roles.
+    If the users or roles have changed, the backup is already downloading a snapshot from the cluster. A snapshot that
+    is built from the archive would still have the old users and roles. If its revision were higher than that of the
+    downloaded snapshot, restores would choose the built snapshot.
 
     Raises BackupError or OSError.
     """
@@ -66,11 +68,13 @@ def apply_retention(
 ) -> None:
     """Delete expired files, so that the earliest restorable time moves forward to about the timestamp ``oldest``.
 
-    Files are deleted only if the archive begins more than ``leeway`` milliseconds before ``oldest``. A file that is
-    dated after ``current_time`` is assumed to have been written with a wrong clock.
+    Files are deleted only if the archive begins more than ``leeway`` milliseconds before ``oldest``. A change file that
+    is dated after ``current_time`` is assumed to have been written with a wrong clock. Such a file does not block the
+    cleanup, and is deleted once the files after it expire.
 
-    If the disk is full, the expired files are deleted to make room for a new snapshot. The context manager
-    ``pause_writes`` pauses the backup during that step, so that new change files do not use the freed space.
+    Normally, a new snapshot is added before the expired files are deleted. If the disk is full, the files are deleted
+    first to make room for that snapshot. The context manager ``pause_writes`` pauses the backup during that step, so
+    that new change files do not use the freed space.
 
     Raises BackupError or OSError. After an error, the next call resumes the cleanup.
     """
@@ -92,7 +96,8 @@ def apply_retention(
 def _last_expired(timeline: Timeline, oldest: int, current_time: int) -> ChangeFile | None:
     """Return the newest change file that has expired, or None if no change file has expired.
 
-    That file and all earlier change files are not needed to keep the time ``oldest`` restorable.
+    ``oldest`` is the earliest time that must stay restorable. The returned file and all earlier change files can be
+    replaced with a snapshot.
     """
     found = None
     for file, following in pairwise(timeline.changes):
@@ -108,9 +113,10 @@ def _plan_for(timeline: Timeline, file: ChangeFile) -> RestorePlan | None:
 
 
 def _start_after(file: ChangeFile, plan: RestorePlan | None) -> BaseSnapshot:
-    """Return the description of a snapshot that would hold the data as of the end of the change file ``file``.
+    """Return the metadata for a new snapshot that replaces the change file ``file`` and all earlier files.
 
-    The function does not build the snapshot. The snapshot's auth state comes from the restore plan ``plan``.
+    The snapshot has the revision and the time at which ``file`` ends, and the auth state of the restore plan ``plan``.
+    The function does not build the snapshot.
     """
     return BaseSnapshot(file.history, file.last, 0, plan.base.auth if plan else 0, file.until)
 
@@ -134,7 +140,7 @@ class _Cleanup:
         self._make_base = make_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
-        """Delete the files before the snapshot ``start``, unless no intact snapshot would remain."""
+        """Delete the files that are older than ``start``, unless no intact snapshot would remain."""
         bases = self._archive.timeline.bases
         if remaining := [each for each in bases if not is_expired(each, start)]:
             self._archive.verify(remaining[0])
@@ -144,13 +150,14 @@ class _Cleanup:
     def replace_start(
         self, start: BaseSnapshot, plan: RestorePlan, pause_writes: AbstractContextManager[object]
     ) -> None:
-        """Build the snapshot ``start``, and then delete the files before it."""
+        """Build the snapshot that ``start`` describes, and then delete the files that are older than that snapshot."""
         for lost in self._archive.timeline.losses.snapshots:
             if lost.auth != plan.base.auth and is_expired(lost, start) and is_expired(plan.base, lost):
                 raise CorruptArchive(
                     f"cannot delete expired data yet, because the snapshot {self._archive.path_of(lost.name)} is "
-                    "missing. That snapshot contained a change to users or roles. The deletion resumes when the next "
-                    "snapshot becomes older than the retention period"
+                    "missing. That snapshot contained a change to users or roles, so a snapshot that replaces the "
+                    "expired data would have outdated users and roles. The deletion resumes when the next snapshot "
+                    "becomes older than the retention period"
                 )
         try:
             _build_base(self._archive.storage, start, self._make_base)
@@ -167,10 +174,11 @@ class _Cleanup:
     def _replace_start_on_full_disk(
         self, start: BaseSnapshot, pause_writes: AbstractContextManager[object], disk_full: OSError
     ) -> None:
-        """Add the snapshot ``start`` to an archive whose disk is full.
+        """Replace the expired files with the snapshot that ``start`` describes, although the archive's disk is full.
 
         The method builds the snapshot in a temporary directory, deletes the expired files, and then copies the snapshot
-        into the archive. Raises ``disk_full`` if deleting the expired files would not free enough space.
+        into the archive. If deleting the expired files would not free enough space, the method re-raises the caller's
+        error ``disk_full``.
         """
         storage = self._archive.storage
         with TemporaryDirectory(prefix="pyetcd-backup-") as directory:
@@ -184,7 +192,7 @@ class _Cleanup:
                 _build_base(storage, start, lambda _, target: _copy(built, target, compacted))
 
     def _expired(self, start: BaseSnapshot) -> list[str]:
-        """Return the names of the files before the snapshot ``start``, in the order in which to delete them.
+        """Return the names of the files that are older than ``start``, in the order in which to delete them.
 
         Snapshots are deleted before change files, so that readers never see a snapshot that is followed by a gap.
         """

@@ -10,8 +10,9 @@ class RetentionCutoff:
 
     ``retention`` is the retention period in milliseconds.
 
-    If the system clock jumped a year ahead, the entire archive would look expired. A jump therefore takes effect only
-    after it has lasted for ``retention``. Until then, the cutoff follows the monotonic clock.
+    If the system clock jumped a year ahead, the entire archive would look expired. After a forward jump, the cutoff
+    therefore follows the monotonic clock. The jump takes effect only if the system clock stays ahead for an entire
+    retention period.
     """
 
     def __init__(self, retention: int) -> None:
@@ -20,7 +21,11 @@ class RetentionCutoff:
         """Pairs of a monotonic time and the system clock's offset from it, with the smallest offset first."""
 
     def at(self, current_time: int, monotonic: int) -> int:
-        """Return the cutoff for a reading of the system clock and the monotonic clock, in milliseconds."""
+        """Return the time before which archived data may be deleted.
+
+        The arguments are the current readings of the system clock and the monotonic clock. All times are in
+        milliseconds.
+        """
         offset, offsets = current_time - monotonic, self._offsets
         while offsets and offsets[-1][1] >= offset:
             offsets.pop()

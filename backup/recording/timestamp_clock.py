@@ -16,8 +16,8 @@ FORWARD_HOLD_MILLISECONDS, BACKWARD_HOLD_MILLISECONDS = 60_000, 5000
 class RecordingClock:
     """A callable clock that returns the Unix time in milliseconds. The time never decreases, except through ``reset``.
 
-    While the system clock disagrees with the monotonic clock, the result follows the monotonic clock. ``on_jump``
-    receives the size of each jump, in milliseconds.
+    If the system clock jumps by more than TOLERANCE_MILLISECONDS, this clock ignores the jump and follows the monotonic
+    clock. ``on_jump`` is then called with the size of the jump, in milliseconds.
     """
 
     def __init__(self, on_jump: Callable[[int], object]) -> None:
@@ -35,7 +35,8 @@ class RecordingClock:
     def continue_from(self, timestamp: int) -> bool:
         """Make sure that this clock never returns a time before ``timestamp``, and return True.
 
-        If ``timestamp`` is far ahead of this clock, change nothing and return False.
+        If ``timestamp`` is more than TOLERANCE_MILLISECONDS ahead of this clock, change nothing and return False. The
+        caller treats that case as a change of the system clock.
         """
         if timestamp > self() + TOLERANCE_MILLISECONDS:
             return False

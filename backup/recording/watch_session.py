@@ -1,4 +1,8 @@
-"""A backup session, which records one gapless range of revisions with a watch, polling and a base snapshot."""
+"""A backup session, which records one gapless range of revisions.
+
+A session downloads a base snapshot, watches the source cluster for changes, and polls the cluster for its revision,
+leases and compactions.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +55,11 @@ class SnapshotInfo(Protocol):
 
 
 class SessionContext(NamedTuple):
-    """The objects that all sessions of one backup process share. ``describe`` is a function that reads a snapshot."""
+    """The objects that all sessions of one backup process share.
+
+    ``describe`` is a function that returns the revisions, the storage version and the newest changes of a snapshot
+    file.
+    """
 
     source: PinnedClient
     cluster: int
@@ -80,9 +88,10 @@ class Session:
 
     Attributes:
         base: The snapshot that the recorded changes can be applied to, or None until a snapshot has been downloaded.
-        settled_auth: The number that identifies the users and roles in ``base``, or None if ``base`` may be outdated.
-        restorable_until: The latest time that a damaged archive can restore until a new snapshot has been downloaded.
-            ``replace_base`` sets this attribute.
+        settled_auth: The authentication state of ``base`` (see ``BaseSnapshot.auth``), or None if ``base`` may be
+            outdated.
+        restorable_until: Normally None. If the archive is damaged, ``replace_base`` sets this attribute to the latest
+            time that can still be restored. The attribute is reset once a new snapshot has been downloaded.
     """
 
     def __init__(
@@ -132,7 +141,7 @@ class Session:
         self.base = self.settled_auth = None
 
     def _step(self, action: Callable[[], object]) -> None:
-        """Call ``action`` if the session is active and the source cluster is known not to have been restored.
+        """Call ``action`` if the session is active and ``guard`` has confirmed that the source was not restored.
 
         If ``action`` detects that the cluster was restored from an older backup, the session ends.
         """

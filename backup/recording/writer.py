@@ -17,12 +17,13 @@ from .buffer import ChangeBuffer
 class Writer:
     """Writes buffered changes to the archive's storage, which must be locked for writing.
 
-    ``on_late`` is called for changes that arrived long after they happened.
+    ``on_late`` is called for each change file whose changes arrived too late to know when they were written (see
+    ``is_late``).
 
     Attributes:
         bytes: The number of bytes written since startup.
         newest_file: The last change file that was written.
-        newest_mark: The latest time that has been written, with the source's revision at that time.
+        newest_mark: The latest time that the written files cover, with the source's revision at that time.
         lock: A lock that is held during each write. Holding the lock pauses the writer.
     """
 
@@ -40,9 +41,9 @@ class Writer:
         """Write all buffered data to the archive.
 
         Set ``ends`` if the buffer is being written for the last time. The method then writes a change file even if
-        there are no changes, to record the latest time at which the source was still at the last revision.
+        there are no changes, to record until when the source had no further changes.
 
-        Raises OSError. The next call then writes the unwritten data first.
+        Raises OSError. After an error, the next call first writes the data that could not be written.
         """
         with self.lock:
             self._write_pending()

@@ -21,7 +21,7 @@ START_BYTES = len(FILE_HEADER) + SALT_BYTES
 
 
 class Cipher:
-    """Encrypts and decrypts the files of one archive, whose ID is ``archive``.
+    """Encrypts and decrypts the files of one archive. The argument ``archive`` is the archive's ID.
 
     The encryption key of each file is derived from the file's name and the archive ID. Decryption therefore fails if a
     file has been replaced with another encrypted file.

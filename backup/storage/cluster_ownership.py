@@ -84,7 +84,7 @@ def _parse_metadata(data: bytes, where: str) -> ArchiveMetadata:
 def require_metadata(storage: Storage) -> ArchiveMetadata:
     """Return the archive's metadata.
 
-    Raises ArchiveMismatch if there is no archive, and the errors of ``read_metadata``.
+    Raises ArchiveMismatch if there is no archive. Also raises the same errors as ``read_metadata``.
     """
     record = read_metadata(storage)
     if record is None:

@@ -16,7 +16,7 @@ from .storage import Storage, StorageWrapper
 class Spool(StorageWrapper):
     """A queue of archive files that wait in the ``local`` directory until they are uploaded.
 
-    ``limit`` is the maximum size of the queue in bytes, and applies separately to change files and to snapshots.
+    The queued change files may take up ``limit`` bytes, and the queued snapshots another ``limit`` bytes.
     ``safe_until`` is the latest time that can be restored from the files that have already been uploaded.
     """
 
@@ -80,7 +80,8 @@ class Spool(StorageWrapper):
     def _check_capacity(self, waiting: dict[str, int]) -> None:
         with self._lock:
             if waiting and sum(waiting.values()) >= self._limit:
-                raise OSError(ENOSPC, f"the upload queue is full (--spool-bytes={self._limit})", str(self.local.path))
+                problem = f"the upload queue is full (--spool-bytes={self._limit}), so the backup waits for uploads"
+                raise OSError(ENOSPC, problem, str(self.local.path))
 
     def reached(self, timestamp: int) -> None:
         """Record that the time ``timestamp`` will be restorable once the currently queued files have been uploaded."""

@@ -19,7 +19,10 @@ RECORD = "spool.json"
 
 
 def default_spool(archive: str) -> Path:
-    """Return a directory that is specific to this archive and survives a reboot."""
+    """Return the default directory for the files that wait to be uploaded to ``archive`` or encrypted.
+
+    Each archive has its own directory, which survives a reboot.
+    """
     state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
     return Path(state, "pyetcd", "backup", hashlib.sha256(os.fsencode(archive)).hexdigest()[:16])
 
@@ -54,7 +57,10 @@ class SpoolDirectory(DirectoryStorage):
         return {name: size for name, size in self.sizes().items() if parse_name(name)}
 
     def assign_to(self, record: ArchiveMetadata) -> None:
-        """Record which archive this spool belongs to. Raises ArchiveMismatch if it has files for another archive."""
+        """Record which archive the files in this directory are for.
+
+        Raises ArchiveMismatch if the directory still holds files that are queued for another archive.
+        """
         archive = f"{record.cluster:x}/{record.id}"
         if archive != self._archive and self.waiting():
             raise ArchiveMismatch(

@@ -1,4 +1,4 @@
-"""Temporary local copies of snapshots that cannot be read in place."""
+"""Temporary local copies of snapshots that must be downloaded, decrypted or decompressed before they can be read."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """The JSON API of the web UI. Keys are base64-encoded in both directions, because they can be binary.
 
-A step is a revision together with its timeline. Requests and responses identify each step by a single number.
+Revision numbers can repeat in an archive, so the API identifies a revision by a ``step`` number. That number combines
+the revision with the number of its timeline (see ``view.Step``).
 """
 
 from __future__ import annotations
@@ -36,8 +37,8 @@ class ArchiveAPI:
 
     Each handler raises BackupError if it cannot serve a request, and ValueError for invalid parameters.
 
-    ``name`` is the archive's location, and ``options`` holds the other command-line options that are needed to open the
-    archive. The web UI uses both values in the commands that it shows to the user.
+    The web UI shows commands that the user can run on the archive. The constructor's arguments ``name`` and ``options``
+    are the archive's location and the command-line options that those commands need to open the archive.
     """
 
     def __init__(self, name: str, options: str, view: ArchiveView, finder: ChangeFinder) -> None:
@@ -48,7 +49,7 @@ class ArchiveAPI:
         self._lock = Lock()
 
     def handle(self, handler: Callable[[Params], T], params: Params) -> T:
-        """Call ``handler`` with the request parameters, after refreshing an old listing of the archive.
+        """Call ``handler`` with the request parameters. If the list of archive files is stale, refresh it first.
 
         Only one handler runs at a time.
         """
@@ -85,10 +86,10 @@ class ArchiveAPI:
         return self._view.restorable(Step.from_number(int(number)))
 
     def _select_position(self, params: Params) -> tuple[Step, dict[str, Any]]:
-        """Return the revision that the request selects, and its JSON description.
+        """Return the revision that the request selects, and a JSON description of that revision.
 
-        The request has one of three parameters: a ``step`` number, a timestamp ``at``, or a ``time`` as the user typed
-        it. The ``zone`` parameter is the time zone for ``time``.
+        The request has one of three parameters: a revision as ``step`` (see ``Step.number``), a timestamp ``at``, or a
+        ``time`` as the user typed it. The ``zone`` parameter is the time zone for ``time``.
         """
         if params.get("step"):
             step = self._step(params["step"])
@@ -117,7 +118,7 @@ class ArchiveAPI:
     def keys(self, params: Params) -> dict[str, Any]:
         """Return a page of the keys at a point in time, or of the keys that changed since an earlier point.
 
-        ``since`` is the step number of the earlier point.
+        The ``since`` parameter is the revision of the earlier point, encoded as in ``Step.number``.
         """
         step, position = self._select_position(params)
         if params.get("since"):
@@ -135,9 +136,10 @@ class ArchiveAPI:
         }
 
     def nearest(self, params: Params) -> dict[str, Any]:
-        """Return the step of the next change to the ``key`` parameter, or to any key with the ``prefix`` parameter.
+        """Return the revision of the first change to the selected keys after the revision in the ``step`` parameter.
 
-        If the ``earlier`` parameter is set, return the step of the previous change instead.
+        The ``key`` parameter selects one key, and ``prefix`` selects all keys with a prefix. If ``earlier`` is set,
+        return the revision of the previous change instead. Both revisions are encoded as in ``Step.number``.
         """
         prefix, key = _bytes(params.get("prefix", "")), _bytes(params.get("key", ""))
         keys, step = KeySelector(key or prefix, not key), self._step(params["step"])
@@ -145,10 +147,11 @@ class ArchiveAPI:
         return {"step": found.number if found else 0}
 
     def deleted(self, params: Params) -> dict[str, Any]:
-        """Return a page of the deletions up to the step in the request's ``step`` parameter, newest first.
+        """Return a page of the key deletions up to the revision in the ``step`` parameter, newest first.
 
         ``skip`` is the number of deletions to omit from the start. ``prefix`` and ``text`` filter the keys. The
-        ``before`` field of each result is the step just before the deletion.
+        ``before`` field of each result identifies the revision just before the deletion. Both ``step`` and ``before``
+        are encoded as in ``Step.number``.
         """
         step, skip = self._step(params["step"]), max(0, int(params.get("skip") or 0))
         text, prefix = params.get("text", "").encode(), _bytes(params.get("prefix", ""))
@@ -165,7 +168,7 @@ class ArchiveAPI:
     # -- history of one key ------------------------------------------------------------------------------------------
 
     def versions(self, params: Params) -> dict[str, Any]:
-        """Return the changes to a key up to a step, newest first."""
+        """Return a page of the changes to a key, newest first, up to the revision in the ``step`` parameter."""
         key = _bytes(params["key"])
         found, following = _page(self._finder.versions(key, self._step(params["step"])), VERSIONS_PAGE)
         if following and not found:
@@ -179,7 +182,7 @@ class ArchiveAPI:
     def value(self, params: Params) -> dict[str, Any]:
         """Return the value that one change wrote to a key, and a diff against the previous value.
 
-        For a deleted key, return its last value.
+        If the selected change is a deletion, return the value that the key had before the deletion.
         """
         key, show_secrets = _bytes(params["key"]), bool(params.get("secrets"))
         if is_secret(key) and not show_secrets:
@@ -193,10 +196,10 @@ class ArchiveAPI:
         """Return the exact bytes of a value, which the request selects with the same parameters as for ``value``."""
         key = _bytes(params["key"])
         if is_secret(key) and not params.get("secrets"):
-            raise BackupError("this value is a Kubernetes Secret. Reveal the Secret before you download it")
+            raise BackupError('this value is a Kubernetes Secret. Click "Reveal Secret" before you download it')
         for version in self._last_puts(key, params["step"], 1):
             return self._finder.read_value(version)
-        raise BackupError(f"the key {format_key(key)} had no value up to the selected time")
+        raise BackupError(f"the key {format_key(key)} has no archived value at or before the selected time")
 
     def _last_puts(self, key: bytes, step: str, count: int) -> list[Version]:
         found: list[Version] = []
@@ -210,9 +213,9 @@ class ArchiveAPI:
 
 
 def _page(versions: Iterator[Version], size: int) -> tuple[list[Version], Step | None]:
-    """Return up to ``size`` key versions, and the step at which the next page starts, or None after the last page.
+    """Return a page of up to ``size`` key versions, and the position in the archive at which the next page starts.
 
-    If the search times out, the page has fewer versions.
+    The position is None if this page is the last. If the search times out, the page has fewer versions.
     """
     found: list[Version] = []
     try:

@@ -19,8 +19,8 @@ READ_BYTES = 32 << 20
 def count_revisions(view: ArchiveView, since: int, until: int) -> list[int]:
     """Divide the period from ``since`` to ``until`` into BARS equal intervals, and count the revisions in each.
 
-    A change file is read only if it spans many intervals. The counts for the other files are estimated from the
-    revisions and times in their names.
+    A file of archived changes is read only if it spans three or more intervals. The counts for the other files are
+    estimated from the revisions and times in their names.
     """
     counts, budget = [0] * BARS, READ_BYTES
     edges = [since + (until - since) * part // BARS for part in range(BARS + 1)]

@@ -1,6 +1,7 @@
-"""Find changes and deletions in the key indexes, and read the value that a change wrote.
+"""Search an archive for the puts and deletions of keys, and read the value that a put wrote.
 
-Positions in the archive are given as steps. A step is a revision together with its timeline.
+The searches use key indexes, which list the changes in each archive file without the values. Positions in the archive
+are given as Step objects, which consist of a timeline number and a revision.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ KeyAt = Callable[[Path, int, bytes], KeyValue | None]
 
 
 class QueryTimeout(BackupError):
-    """A search has reached its time limit. ``resume_at`` is the first step that was not searched."""
+    """A search has reached its time limit. ``resume_at`` is the revision at which the search can be continued."""
 
     def __init__(self, resume_at: Step) -> None:
         super().__init__("the search of the archive has not finished yet. Try again to continue the search")
@@ -38,8 +39,9 @@ class QueryTimeout(BackupError):
 class Version(NamedTuple):
     """One version of a key, as found in the archive file ``file``.
 
-    ``revision`` is the revision that wrote the value. ``step`` is the first restorable position in the archive at which
-    the key has this value. ``step`` can be later than ``revision`` if ``revision`` itself cannot be restored.
+    ``revision`` is the revision that wrote the value. ``step`` is the first revision, with its timeline number, at
+    which the archive can show this value. The two revisions differ if ``revision`` had already been compacted in the
+    snapshot that holds the value.
     """
 
     key: bytes
@@ -73,7 +75,10 @@ class ChangeFinder:
         self._verified: dict[Path, int] = {}
 
     def versions(self, key: bytes, step: Step) -> Iterator[Version]:
-        """Yield the changes to a key up to a restorable step, newest first. Raises QueryTimeout."""
+        """Yield the changes to a key up to the revision ``step``, newest first.
+
+        The archive must be able to restore that revision. Raises QueryTimeout.
+        """
         current = self._view.state(step).entries.get(key)
         cache = self._versions[key] = self._versions.pop(key, {})
         if len(self._versions) > CACHED_KEYS:
@@ -87,9 +92,9 @@ class ChangeFinder:
             yield version
 
     def deletions(self, step: Step, after: Step | None = None) -> Iterator[Version]:
-        """Yield the deletions that happened after the step ``after`` and no later than ``step``, newest first.
+        """Yield the key deletions up to the revision ``step``, newest first. Raises QueryTimeout.
 
-        Raises QueryTimeout.
+        If ``after`` is set, the deletions at or before that revision are left out.
         """
         start = after or Step(0, 0)
         segments = [each for each in self._view.segments_until(step) if (each.file.history, each.last) > start]
@@ -98,7 +103,8 @@ class ChangeFinder:
     def vanished_keys(self, step: Step) -> Iterator[tuple[bytes, Step]]:
         """Yield the keys that existed before a gap in the archive but not after the gap.
 
-        Each key is paired with the first step after its gap. Only the gaps up to ``step`` are considered.
+        Each key is paired with the first restorable revision after its gap. Only the gaps up to the revision ``step``
+        are considered.
         """
         for before, after in pairwise(self._view.ranges):
             ends = Step(before.history, before.last), Step(after.history, after.first)
@@ -109,7 +115,10 @@ class ChangeFinder:
                 yield from ((key, ends[1]) for key in self._vanished[ends])
 
     def nearest(self, keys: KeySelector, step: Step, *, earlier: bool) -> Step | None:
-        """Return the step of the next or the previous change to the selected keys. Raises QueryTimeout."""
+        """Return the revision of the first change to ``keys`` after the revision ``step``, or None if there is none.
+
+        If ``earlier`` is true, return the last change before ``step`` instead. Raises QueryTimeout.
+        """
         segments = self._view.segments_until(step)
         later = self._view.segments[max(len(segments) - 1, 0) :]
         for file, first, last in _within_time_limit(reversed(segments) if earlier else later):
@@ -123,10 +132,11 @@ class ChangeFinder:
     def _search(
         self, segments: list[Segment], cache: dict[str, list[Version]], select: Callable[[KeyIndex], dict[int, bytes]]
     ) -> Iterator[Version]:
-        """Yield the changes in ``segments`` that the function ``select`` chooses, newest first.
+        """Yield the changes that the function ``select`` chooses, newest first.
 
-        ``select`` receives the key index of a file, and returns a map from the position of each chosen change to its
-        key. ``cache`` stores the chosen changes by file name.
+        ``segments`` lists the archive files to search, each with a range of revisions. ``select`` receives a file's
+        KeyIndex, which is a list of the file's changes. It returns a map from the list position of each chosen change
+        to the changed key. ``cache`` stores the chosen changes by file name.
         """
         for file, first, last in _within_time_limit(reversed(segments)):
             if file.name not in cache:
@@ -144,7 +154,7 @@ class ChangeFinder:
     # -- values ------------------------------------------------------------------------------------------------------
 
     def read_value(self, version: Version) -> bytes:
-        """Read the value of a version that is not a deletion, and verify the value's checksum."""
+        """Read the value of one version of a key, and verify its checksum. The version must not be a deletion."""
         file, archive = version.file, self._view.archive
         assert file is not None
         if isinstance(file, BaseSnapshot):
@@ -154,11 +164,14 @@ class ChangeFinder:
             events = dict(iter_changes(block, archive.path_of(file.name))).get(version.revision, [])
             found = next((each.kv for each in reversed(events) if each.kv.key == version.key), None)
         if found is None or zlib.crc32(found.value) != version.checksum:
-            raise CorruptArchive(f"{archive.path_of(file.name)} is corrupt: revision {version.revision} has changed")
+            raise CorruptArchive(
+                f"{archive.path_of(file.name)} is corrupt: the value at revision {version.revision} does not match "
+                "the file's key index"
+            )
         return found.value
 
     def _read_from_snapshot(self, base: BaseSnapshot, version: Version) -> KeyValue | None:
-        """Read the value of ``version`` from the snapshot ``base``.
+        """Read the key-value pair that the Version object ``version`` refers to from the snapshot ``base``.
 
         The snapshot's checksum is verified again only if the file has been modified since the last read.
         """

@@ -1,6 +1,6 @@
 """List the keys that existed at an archived revision, in pages and grouped into folders at each slash.
 
-A step is a revision together with its timeline.
+Revisions are passed as Step objects, because a revision number alone can be ambiguous (see ``view.Step``).
 """
 
 from __future__ import annotations
@@ -20,10 +20,12 @@ SLASH = b"/"
 class Entry(NamedTuple):
     """One row of a key listing, which is either a key or a folder.
 
-    For a folder, ``keys`` is the number of keys in the folder. For a key, ``step`` identifies the key's last change.
+    For a folder, ``keys`` is the number of keys in the folder. For a key, ``step`` is the revision of the key's last
+    change, encoded as in ``Step.number``.
 
-    ``what`` is the key's status: "new", "changed", "deleted", or "passing" for a key that was created and then deleted.
-    The status is "" for an existing key in a listing that does not compare two revisions.
+    ``what`` is the key's status. In a listing of the keys at one revision, the status is "" or "deleted". In a listing
+    of the changes between two revisions, the status is "new", "changed", "deleted" or "passing". A "passing" key was
+    both created and deleted between the two revisions.
     """
 
     name: bytes
@@ -40,10 +42,10 @@ class Listing(NamedTuple):
     describe: Callable[[bytes], Entry]
 
     def page(self, prefix: bytes, text: bytes = b"", begin: bytes = b"") -> tuple[list[Entry], bytes | None]:
-        """Return one page of the entries under ``prefix``, and the key at which the next page starts, or None.
+        """Return one page of the entries under ``prefix``, and the key at which the next page starts.
 
-        The page starts at the key ``begin``. If ``text`` is set, only the keys that contain ``text`` are listed, and
-        they are not grouped into folders.
+        The page starts at the key ``begin``. For the last page, the returned key is None. If ``text`` is set, only the
+        keys that contain ``text`` are listed, and they are not grouped into folders.
         """
         found = list(islice(self._entries(prefix, text, max(begin, prefix)), PAGE + 1))
         return found[:PAGE], found[PAGE].name if len(found) > PAGE else None
@@ -73,9 +75,9 @@ class Listing(NamedTuple):
 
 
 def keys_at(view: ArchiveView, finder: ChangeFinder, step: Step, *, with_deleted: bool = False) -> Listing:
-    """List the keys at a step.
+    """List the keys that existed at the revision ``step``.
 
-    If ``with_deleted`` is true, the listing also includes the keys that had been deleted by that step.
+    If ``with_deleted`` is true, the listing also includes the keys that were deleted at or before that revision.
     """
     state, deleted = view.state(step), dict[bytes, Step]()
     if with_deleted:
@@ -92,7 +94,7 @@ def keys_at(view: ArchiveView, finder: ChangeFinder, step: Step, *, with_deleted
 
 
 def keys_changed(view: ArchiveView, finder: ChangeFinder, since: Step, step: Step) -> Listing:
-    """List the keys that changed after the step ``since`` and up to ``step``, including deleted keys."""
+    """List the keys that were written or deleted after the revision ``since`` and up to the revision ``step``."""
     old, new = view.state(since).entries, view.state(step).entries
     deleted = {each.key: each.step for each in reversed(list(finder.deletions(step, since)))}
     changed = {key for key, entry in new.items() if old.get(key) != entry}

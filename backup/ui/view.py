@@ -1,9 +1,10 @@
 """A view of an archive for the web UI.
 
-Positions in the archive are called steps. A step is a revision together with the number of its timeline, which is a
-separate sequence of revisions.
+An archive can hold several timelines, and each timeline is a separate sequence of revisions. A revision is therefore
+passed as a Step, which consists of a timeline number and a revision number.
 
-Key indexes are read on demand, so a request reads only the indexes that its selected time needs.
+The view works with key indexes, which list the changes in each archive file without the values. The indexes are read on
+demand, so a request reads only the indexes for the point in time that the user has selected.
 """
 
 from __future__ import annotations
@@ -31,14 +32,18 @@ REVISION_BITS = 44
 
 
 class Step(NamedTuple):
-    """A position in the archive, which consists of a timeline number (``history``) and a revision."""
+    """A revision that is identified uniquely within the archive.
+
+    Revision numbers can repeat, for example after the source cluster is restored from an older backup. The archive then
+    starts a new sequence of revisions, called a timeline. ``history`` is the number of the revision's timeline.
+    """
 
     history: int
     revision: int
 
     @property
     def number(self) -> int:
-        """The number that identifies this step in requests. Later steps have larger numbers."""
+        """The timeline number and revision as one integer, for the JSON API. Later revisions have larger numbers."""
         return (self.history - 1 << REVISION_BITS) + self.revision
 
     @classmethod
@@ -48,7 +53,10 @@ class Step(NamedTuple):
 
 
 class State:
-    """The keys that exist at a step. ``entries`` maps each key to its revision, value size and value checksum."""
+    """The keys that exist at one revision of the archive.
+
+    ``entries`` maps each key to the revision of its last change, its value's size and its value's checksum.
+    """
 
     def __init__(self, entries: dict[bytes, tuple[int, int, int]]) -> None:
         self.entries = entries
@@ -61,8 +69,8 @@ class State:
 class ArchiveView:
     """Provides the keys that existed at each restorable revision of an archive.
 
-    ``rows`` is a function that reads the changes in a snapshot file. This class is not thread-safe. Its methods raise
-    BackupError or OSError.
+    ``rows`` is a function that reads the revision history in a snapshot file, as a sequence of puts and deletions. This
+    class is not thread-safe. Its methods raise BackupError or OSError.
     """
 
     def __init__(self, storage: Storage, rows: Rows) -> None:
@@ -107,9 +115,9 @@ class ArchiveView:
     # -- steps and times ---------------------------------------------------------------------------------------------
 
     def restorable(self, step: Step) -> Step:
-        """Return the last restorable step at or before ``step``.
+        """Return the last revision at or before ``step`` that the archive can restore.
 
-        If there is no such step, return the archive's first restorable step.
+        If there is no such revision, return the first revision that the archive can restore.
         """
         for each in reversed(self.ranges):
             if (each.history, each.first) <= step:
@@ -117,9 +125,9 @@ class ArchiveView:
         return Step(*self.ranges[0][:2])
 
     def segments_until(self, step: Step) -> list[Segment]:
-        """Return the segments (revision ranges of archive files) up to ``step``.
+        """Return the segments (revision ranges of archive files) up to the revision ``step``.
 
-        The last segment is cut off at ``step``.
+        The last segment is cut off at that revision.
         """
         found = self.segments[: bisect_right(self.segments, step, key=lambda each: Step(each.file.history, each.first))]
         if found and found[-1].file.history == step.history and found[-1].last > step.revision:
@@ -127,9 +135,9 @@ class ArchiveView:
         return found
 
     def step_at(self, timestamp: int) -> Step:
-        """Return the last restorable step that the backup had received by the time ``timestamp``.
+        """Return the last restorable revision that the backup had received by the time ``timestamp``.
 
-        If the backup had received no step by then, return the first step.
+        If the backup had received no such revision by then, return the first restorable revision.
         """
         covering = [each for each in self.ranges if each.since <= timestamp <= each.until]
         earlier = [each for each in self.ranges if each.until < timestamp]
@@ -150,10 +158,10 @@ class ArchiveView:
         return span.first
 
     def moment_of(self, step: Step) -> tuple[int, bool]:
-        """Return the time of a step, and whether that time is exact.
+        """Return the time at which the backup received the revision ``step``, and whether that time is exact.
 
-        The time is the arrival time of the change. If only a snapshot has the step, the time is the estimate from
-        ``undated_moment``.
+        If the revision is in a snapshot but in no change file, the exact time is unknown, and the result is the
+        estimate from ``undated_moment``.
         """
         file = self.segments_until(step)[-1].file
         if isinstance(file, BaseSnapshot):
@@ -162,16 +170,21 @@ class ArchiveView:
         return index.moments[min(bisect_left(index.revisions, step.revision), len(index.moments) - 1)], True
 
     def undated_moment(self, base: BaseSnapshot) -> int:
-        """Return the time to show for the changes in the snapshot ``base``, whose real times are unknown.
+        """Return the time to show for the revisions that are stored only in the snapshot ``base``.
 
-        The result is the time of the snapshot, or 0 for the first snapshot of the archive.
+        A snapshot does not record when its revisions were written, so the result is the time of the snapshot itself.
+        For the first snapshot of the archive, the result is 0, which the web UI shows as "before the archive began".
         """
         return 0 if base == self.segments[0].file else base.moment
 
     # -- states ------------------------------------------------------------------------------------------------------
 
     def state(self, step: Step) -> State:
-        """Return the keys at a restorable step. If a file is corrupt, another snapshot is tried."""
+        """Return the keys that existed at the revision ``step``, which the archive must be able to restore.
+
+        The keys are computed from a snapshot and the change files after it. If one of those files is corrupt, the
+        method starts again from another snapshot.
+        """
         if step not in self._states:
             timeline, damage = self.archive.timeline, list[CorruptArchive]()
             timeline.plan_restore(step.revision, step.history)
@@ -189,10 +202,10 @@ class ArchiveView:
         return self._states[step]
 
     def _replay(self, plan: RestorePlan) -> State:
-        """Compute the keys at the plan's revision by applying the key indexes of the plan's files in order.
+        """Compute the keys that existed at ``plan.revision``, by applying the changes in the plan's files in order.
 
-        If the keys at a revision between the snapshot and the target are cached, the computation starts from that
-        cached state.
+        The changes are read from the files' indexes, so no values are needed. If the keys at a revision between the
+        plan's snapshot and ``plan.revision`` are cached, the computation starts from that cached state.
         """
         base, entries = plan.base, dict[bytes, tuple[int, int, int]]()
         usable = [

@@ -108,7 +108,7 @@ def wait_for(is_true: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_backup_discards_catch_up_watch_events_if_the_source_may_have_compacted_their_revision(
+def test_lagging_watch_discards_events_that_a_compaction_at_the_source_may_have_left_incomplete(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))
@@ -124,7 +124,7 @@ def test_backup_accepts_catch_up_watch_events_if_the_source_has_not_compacted_th
     wait_for(lambda: watching.buffer.last == 4)
 
 
-def test_fragmented_watch_response_is_accepted_up_to_its_last_complete_revision(
+def test_revisions_that_are_split_across_watch_response_fragments_are_buffered_in_full(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     parts = [

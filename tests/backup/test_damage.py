@@ -146,7 +146,7 @@ def test_intact_archive_passes_the_check_and_restores_every_revision(samples: li
 
 @settings(max_examples=examples(30), deadline=None)
 @given(data=st.data())
-def test_changed_byte_or_truncation_fails_the_check_and_yields_no_wrong_data(
+def test_backup_check_detects_a_corrupt_or_truncated_file_and_readers_return_no_wrong_data(
     samples: list[Sample], data: st.DataObject
 ) -> None:
     sample = data.draw(st.sampled_from(samples))
@@ -158,12 +158,14 @@ def test_changed_byte_or_truncation_fails_the_check_and_yields_no_wrong_data(
 
 
 @pytest.mark.all
-def test_deletion_of_any_file_fails_the_check_and_yields_no_wrong_data(samples: list[Sample]) -> None:
+def test_backup_check_detects_any_missing_file_and_readers_return_no_wrong_data(samples: list[Sample]) -> None:
     for name in file_names(samples[0]):
         assert_damage_is_harmless(samples[0], name, None)
 
 
-def test_truncation_between_blocks_fails_the_check_and_yields_no_wrong_data(sample: Sample) -> None:
+def test_backup_check_detects_a_file_truncated_at_a_block_boundary_and_readers_return_no_wrong_data(
+    sample: Sample,
+) -> None:
     merged = sorted(sample.path.glob("changes_*"))[1]
     contents = merged.read_bytes()
     *ends, _ = (end for end, _ in iter_frames(contents, FILE_HEADER, ""))

@@ -49,7 +49,7 @@ def test_history_of_deleted_key_shows_its_versions_and_diffs(archive: Path, caps
     assert '    - "image": "one",' in reported and '    + "image": "two",' in reported
 
 
-def test_history_shows_no_timestamp_for_a_change_that_was_made_before_the_archive_began(
+def test_history_shows_no_timestamp_for_a_change_that_is_known_only_from_the_first_snapshot(
     archive: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     first, *_ = history(archive, capsys, "old").splitlines()
@@ -77,7 +77,7 @@ def test_secrets_are_hidden_without_show_secrets_flag(archive: Path, capsys: pyt
         (["app", "--until=2020-01-01"], "no changes to app found in the selected time range"),
     ],
 )
-def test_history_command_fails_with_the_reason_when_no_change_matches(
+def test_history_command_fails_and_says_what_was_not_found_if_no_change_matches(
     archive: Path, capsys: pytest.CaptureFixture[str], words: list[str], why: str
 ) -> None:
     assert main(["backup", "history", str(archive), *words]) == 1
@@ -107,7 +107,7 @@ def test_history_with_the_deleted_option_lists_each_deletion_and_the_revision_be
     assert main(["backup", "history", str(archive), "--deleted", "--since=2027-01-15T08:00:04Z"]) == 1
 
 
-def test_history_with_the_since_option_shows_the_first_change_as_a_diff(
+def test_history_diffs_the_first_change_after_the_since_time_against_the_value_before_that_time(
     archive: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert '- "image": "one",' in history(archive, capsys, "app", "--since=2027-01-15T08:00:02Z")

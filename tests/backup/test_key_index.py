@@ -67,7 +67,9 @@ def test_history_is_the_same_with_and_without_indexes(recording: Recording) -> N
     assert all(expected) and results(recording) == expected
 
 
-def test_corrupt_index_is_ignored_by_readers_and_fails_the_check(recording: Recording, tmp_path: Path) -> None:
+def test_corrupt_key_index_is_ignored_by_readers_but_makes_backup_check_fail(
+    recording: Recording, tmp_path: Path
+) -> None:
     expected = results(recording)
     indexing.add_indexes(recording.storage, key_rows)
     index = min((tmp_path / "archive").glob("keys_changes_*"))

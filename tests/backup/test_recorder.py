@@ -42,7 +42,7 @@ def test_backup_continues_without_gap_after_source_restart(source: EtcdProcess, 
     assert values_in(restore(tmp_path / "archive", f"--revision={last}")) == {b"k": b"after"}
 
 
-def test_leases_of_existing_keys_are_restored_with_their_ttl(source: EtcdProcess, tmp_path: Path) -> None:
+def test_lease_that_is_attached_to_a_key_is_restored_with_its_ttl(source: EtcdProcess, tmp_path: Path) -> None:
     with BackupProcess(source.url, tmp_path / "archive") as archiver:
         client = Client(source.endpoint)
         lease = client.grant(777)

@@ -69,7 +69,9 @@ def test_etcd_starts_at_the_revision_that_the_bump_revision_option_produced(arch
         assert client.put(b"k", b"new") == 1006
 
 
-def test_restoring_a_cluster_whose_revision_was_bumped_creates_no_empty_key(archive: Path, tmp_path: Path) -> None:
+def test_restore_from_a_snapshot_with_a_bumped_revision_keeps_that_revision_and_adds_no_keys(
+    archive: Path, tmp_path: Path
+) -> None:
     bumped = Recording(Source(), tmp_path / "bumped")
     bumped.storage.remove(BaseSnapshot(1, 1, 0, 2, NOON).name)
     name = BaseSnapshot(1, 1005, 1005, 2, NOON).name

@@ -49,7 +49,9 @@ def recording(tmp_path: Path) -> Recording:
     return recording
 
 
-def test_retention_cleanup_shrinks_archive_and_keeps_newer_revisions(recording: Recording) -> None:
+def test_retention_shrinks_the_archive_and_keeps_the_revisions_within_the_retention_period(
+    recording: Recording,
+) -> None:
     before = Archive(recording.storage)
     questions = [SourceHash(revision=revision, compacted=20) for revision in range(22, recording.source.revision + 1)]
     hashes = [restored_hash(before, question) for question in questions]
@@ -180,7 +182,7 @@ def test_retention_cleanup_deletes_nothing_if_an_archive_file_that_it_reads_is_c
     assert recording.storage.sizes() == before
 
 
-def test_retention_keeps_recent_data_that_was_recorded_before_the_clock_was_set_far_back(recording: Recording) -> None:
+def test_setting_the_clock_back_by_a_year_does_not_make_retention_delete_unexpired_data(recording: Recording) -> None:
     recording.source.now -= YEAR * SECOND
     recording.new_timeline(recording.source, is_restored=False)
     for _ in range(3):

@@ -85,7 +85,7 @@ def test_restarted_backup_fetches_changes_from_the_source_again_if_the_newest_ch
     assert values_in(restore(archiver.archive, "--at=latest")) == {b"k": b"first"}
 
 
-def test_archive_reports_a_source_restore_as_the_cause_of_a_gap_after_the_source_is_restored_with_a_bumped_revision(
+def test_restoring_the_source_with_a_bumped_revision_creates_a_gap_of_kind_source_restored(
     source: EtcdProcess, archiver: BackupProcess, tmp_path: Path
 ) -> None:
     etcdctl(source, "snapshot", "save", str(tmp_path / "older.db"))
@@ -102,7 +102,7 @@ def test_archive_reports_a_source_restore_as_the_cause_of_a_gap_after_the_source
     assert backup("check", *archiver.words).returncode == 0
 
 
-def test_restored_file_has_the_older_storage_version_if_the_source_was_downgraded_before_the_restore_point(
+def test_restored_snapshot_has_storage_version_3_6_after_the_source_is_downgraded_to_3_6(
     source: EtcdProcess, archiver: BackupProcess
 ) -> None:
     etcdctl(source, "downgrade", "enable", "3.6")

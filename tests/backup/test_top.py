@@ -28,7 +28,9 @@ from tests.upstream_tools import require_tool
         (b"\xff/a/b", "\\xff/a"),
     ],
 )
-def test_key_is_grouped_under_expected_prefix(key: bytes, place: str) -> None:
+def test_key_is_grouped_by_its_first_two_path_components_or_by_its_kubernetes_resource_type(
+    key: bytes, place: str
+) -> None:
     assert prefix_for_key(key) == place
 
 
@@ -65,7 +67,7 @@ def test_top_fails_when_cluster_is_unreachable(capsys: pytest.CaptureFixture[str
 
 
 @pytest.mark.all
-def test_top_metrics_resume_after_cluster_restart() -> None:
+def test_metrics_of_the_top_command_resume_after_the_cluster_restarts() -> None:
     port = free_port()
     with EtcdProcess(str(require_tool("etcd"))) as etcd:
         argv = [*PYETCD, "top", etcd.url, "--every=1", f"--metrics=:{port}"]

@@ -128,7 +128,7 @@ def test_web_ui_reports_when_the_selected_time_is_in_a_gap_of_the_archive(browse
     browser.save_screenshots("gap", tmp_path)
 
 
-def test_keys_and_values_are_escaped_and_secrets_are_shown_on_request(browser: Browser) -> None:
+def test_ui_escapes_keys_and_values_and_hides_a_secret_until_the_user_reveals_it(browser: Browser) -> None:
     browser.click("#path button")
     press(browser, 'odd <b>&amp;"\\n\\x1b[31m')
     browser.wait("document.getElementById('value').innerText.includes('<script>')")
@@ -203,7 +203,7 @@ def test_downloading_a_secret_requires_the_explicit_secrets_parameter(url: str) 
     assert ask(url, "/download", **secret, secrets="1") == (200, "hush")
 
 
-def test_archive_data_requires_the_access_token(url: str) -> None:
+def test_requests_for_archive_data_are_rejected_without_the_access_token(url: str) -> None:
     status, text = ask(url, "/", known=False)
     assert status == 200 and "configmaps" not in text
     for path in ("/timeline", "/keys", "/nearest", "/versions", "/value", "/deleted", "/download"):

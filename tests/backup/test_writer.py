@@ -98,7 +98,7 @@ def test_large_change_files_are_merged_only_once(recording: Recording) -> None:
 
 
 @pytest.mark.parametrize("last", [3, 4, 5, 6])
-def test_restore_is_unaffected_when_a_replaced_backup_process_writes_a_change_file_late(
+def test_overlapping_change_file_from_a_previous_backup_process_does_not_affect_a_restore(
     recording: Recording, last: int
 ) -> None:
     source, replaced = recording.source, drafts.ChangeBuffer(1, 2, recording.buffer.opening)

@@ -16,8 +16,8 @@ from .objects import Objects
 class Bucket:
     """Archive storage in an object storage bucket.
 
-    A process must hold the bucket's lock to write or delete a file. Before writing, the caller must also lock
-    ``local``, which is the backup's local spool directory.
+    To write or delete a file, the caller needs two locks. First lock ``local``, the directory in which files wait for
+    upload. Then lock the bucket with ``locked``.
     """
 
     def __init__(self, url: str, local: SpoolDirectory, notify: Callable[[str], object]) -> None:

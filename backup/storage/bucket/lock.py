@@ -50,8 +50,9 @@ class Holder(NamedTuple):
 class BucketLock:
     """The lock that makes one backup process the only writer of an archive in a bucket.
 
-    ``writer`` identifies the backup process across restarts, but each new process must acquire the lock again.
-    ``notify`` is called with a message when ``acquire`` has to wait.
+    ``writer`` is an ID that stays the same when the backup process restarts. A restarted process must acquire the lock
+    again, but does not have to wait until its old lock expires. ``notify`` is called with a message when ``acquire``
+    has to wait.
     """
 
     def __init__(self, objects: Objects, writer: str, notify: Callable[[str], object]) -> None:
@@ -73,14 +74,16 @@ class BucketLock:
         raise ArchiveInUse(f"cannot lock the archive {self._objects.url}: another backup process is acquiring the lock")
 
     def hold(self) -> None:
-        """Renew the lock if a renewal is due. Call this method before each write.
+        """Renew the lock if a renewal is due. Call this method before each write to the bucket.
 
-        Raises ArchiveInUse if the lock is lost, or OSError if its state is unknown.
+        Raises ArchiveInUse if this process no longer holds the lock. Raises OSError if the renewal fails and it is
+        unknown whether this process still holds the lock.
         """
         with self._renewing:
             if not self._own.seconds:
                 raise ArchiveInUse(
-                    f"cannot write to the archive {self._objects.url}: this process has released the lock"
+                    f"cannot write to the archive {self._objects.url}: this process has released the lock, "
+                    "which is required for every write"
                 )
             if time.monotonic() >= self._due:
                 self._renew()

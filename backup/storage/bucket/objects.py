@@ -101,7 +101,10 @@ class Objects:
         return False
 
     def _put(self, name: str, content: bytes | Path, **options: Any) -> None:
-        """Write an object, and retry with new settings if the store limits the write rate or requires checksums."""
+        """Write an object to the bucket.
+
+        If the storage service limits the write rate, retry more slowly. If it requires checksums, retry with checksums.
+        """
         for attempts_left in reversed(range(WRITE_ATTEMPTS)):
             if self._is_throttled and name in self._last_writes:
                 time.sleep(max(0.0, self._last_writes[name] + WRITE_INTERVAL_SECONDS - time.monotonic()))

@@ -63,7 +63,7 @@ def test_recovery_does_not_overwrite_a_value_that_another_client_writes_concurre
 
 
 @pytest.mark.parametrize(("leased_keys", "ttls"), [("skip", []), ("permanent", [0, 0]), ("new-lease", [900, 900])])
-def test_recovered_key_keeps_an_existing_lease_and_the_leased_keys_option_decides_what_replaces_an_expired_lease(
+def test_recovered_key_keeps_a_live_lease_or_follows_the_leased_keys_option_if_its_lease_expired(
     server, target, leased_keys, ttls
 ):
     client = Client(server.endpoint)

@@ -45,7 +45,9 @@ def test_credential_plugin_receives_its_environment_and_provides_the_token(tmp_p
         ({"exec": {"apiVersion": "v1", "command": "./missing"}}, "", "did not return credentials"),
     ],
 )
-def test_unusable_setting_is_rejected_with_advice(tmp_path, user, context, expected):
+def test_unknown_context_or_unusable_kubeconfig_credentials_raise_an_error_that_names_the_problem(
+    tmp_path, user, context, expected
+):
     with pytest.raises(BackupError, match=expected):
         read_kubeconfig(write_kubeconfig(tmp_path, user), context)
 

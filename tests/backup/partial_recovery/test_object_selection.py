@@ -52,7 +52,7 @@ def select(query, **options):
     return {each.id.name: each for each in in_creation_order(selector_for(query, **options).select(query))}
 
 
-def test_namespace_recovery_orders_prerequisites_first_and_dependents_before_their_owners():
+def test_namespace_recovery_creates_prerequisites_then_owned_objects_then_their_owners():
     assert list(select(ObjectQuery("shop"))) == [
         *("widgets.example.com", "shop", "disk", "data"),
         *("web-1-a", "web-1", "web", "w", "limit"),
@@ -91,7 +91,7 @@ def test_object_that_cannot_be_decoded_is_reported_with_the_reason(value, reason
     assert reason in selector.unreadable["/registry/secrets/shop/password"]
 
 
-def test_stored_custom_resource_definition_is_converted_to_the_served_api_version():
+def test_recovery_converts_a_custom_resource_definition_from_v1beta1_to_v1():
     manifest = to_manifest(select(ObjectQuery("shop"))["widgets.example.com"])
     assert manifest["apiVersion"] == "apiextensions.k8s.io/v1"
     assert manifest["spec"]["versions"] == [
@@ -112,6 +112,6 @@ def test_recovery_skips_workload_owned_pods_and_finished_jobs():
     assert [name for name, each in objects.items() if skip_reason(each, {})] == ["web-1-a", "j"]
 
 
-def test_observed_generation_is_up_to_date_after_recovery_only_if_it_was_up_to_date_in_the_archive():
+def test_observed_generation_field_is_current_after_recovery_only_if_it_was_current_in_the_archive():
     status = {"observedGeneration": 7, "conditions": [{"observedGeneration": 6}]}
     assert with_generation(status, 7, 1) == {"observedGeneration": 1, "conditions": [{"observedGeneration": 0}]}
