@@ -1,6 +1,6 @@
 """Load a client under test from its directory, which has ``client.toml`` and a test program.
 
-The program prints its observations in the line protocol of README.md.
+The program prints its observations in the format that compat/README.md#the-output-protocol describes.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ CLIENT_PATTERNS = ("clients/*/client.toml", "applications/*/client.toml", "*/cli
 
 
 def all_clients() -> list[Client]:
-    """Return all clients under test, in this order: ``clients/``, ``applications/``, and the other directories."""
+    """Return all clients under test, from ``compat/clients/``, ``compat/applications/`` and ``compat/`` in turn."""
     return [DirectoryClient(path.parent) for pattern in CLIENT_PATTERNS for path in sorted(ROOT.glob(pattern))]
 
 

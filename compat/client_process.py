@@ -1,4 +1,4 @@
-"""Run a client's test program against one server, and parse its output with the line protocol of README.md."""
+"""Run a client's test program against one server, and parse its output (compat/README.md#the-output-protocol)."""
 
 from __future__ import annotations
 
@@ -61,7 +61,9 @@ def run_program(
         _stop(process)
     noise = _unparsed_output(reader.noise, errors)
     if status == CANNOT_RUN:
-        raise NotRun(noise[-1] if noise else "the test program exited with status 77, so it cannot run on this machine")
+        raise NotRun(
+            noise[-1] if noise else "the test program reported that it cannot run on this machine (exit status 77)"
+        )
     failure = f"timed out after {seconds:.0f} s" if timed_out.is_set() else _failure(status, noise)
     return Transcript(tuple(reader.lines), failure, time.monotonic() - started_at, reader.measures)
 

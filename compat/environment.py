@@ -22,7 +22,10 @@ PROTOC = "grpcio-tools==1.85.1"
 
 
 def cache() -> Path:
-    """Return the directory of all environments: $PYETCD_COMPAT_CACHE, or a directory in the user's cache."""
+    """Return the directory under which the clients are installed, each in its own environment.
+
+    The directory is $PYETCD_COMPAT_CACHE if that variable is set, or else a directory in the user's cache.
+    """
     if named := os.environ.get("PYETCD_COMPAT_CACHE"):
         return Path(named)
     base = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
@@ -50,7 +53,7 @@ def prepare(name: str, folder: Path, settings: Settings) -> Path:
 
 
 def _key(folder: Path, patterns: Sequence[str], settings: Settings) -> str:
-    """Return a digest of everything that determines what is installed."""
+    """Return a digest of the settings and files that define a client's environment, for use as its cache key."""
     digest = hashlib.sha256(repr(sorted(settings.items())).encode())
     for pattern in patterns:
         for path in sorted(folder.glob(pattern)):
@@ -176,7 +179,7 @@ def _debian(folder: Path, environment: Path, settings: Settings) -> None:
     if not version.startswith(str(settings["version"])):
         raise NotRun(
             f"this system's package repository has {settings['package']} {version}, but the test requires "
-            f"{settings['version']}x"
+            f"a version that starts with {settings['version']!r}. Run this test on a system that has such a version"
         )
     _run(["dpkg", "--extract", str(package), str(environment)], environment)
 

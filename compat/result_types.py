@@ -120,7 +120,10 @@ class Cell:
 
 @dataclass(frozen=True)
 class Row:
-    """The results of one client for all features, and its measurements on both servers."""
+    """The results of one client for all features.
+
+    ``measures`` maps the name of each performance measurement to its values on upstream etcd and the server under test.
+    """
 
     client: str
     title: str
@@ -134,11 +137,11 @@ class Row:
 
 
 def compare_transcripts(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell, ...]:
-    """Compare a client's output from both servers, and return one result (cell) per feature.
+    """Compare a client's output on upstream etcd and on the server under test, and return one Cell per feature.
 
-    The features are those in ``client.features``, plus any other feature that appears in the output. A feature is not
-    compared if neither output has a line for the feature, or if the test program failed while testing the feature on
-    upstream etcd. If the program fails on only one server, an additional cell named ``exit`` reports the failure.
+    The features are those in ``client.features``, plus any other feature that appears in either output. A feature is
+    not compared if neither output has a line for the feature, or if the test program failed while testing the feature
+    on upstream etcd. If the program fails on only one server, an additional cell named ``exit`` reports the failure.
     """
     declared = list(client.features)
     seen = dict.fromkeys([*declared, *(line.feature for line in (*official.lines, *ours.lines))])

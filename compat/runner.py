@@ -53,8 +53,8 @@ def not_run(client: Client, reason: str) -> tuple[Cell, ...]:
 def _run_on_both(client: Client, pair: Commands) -> tuple[Transcript, Transcript]:
     """Run a client against both servers.
 
-    The two runs are concurrent, because they mostly wait for lease expiries and restarts. If the client takes
-    measurements, the runs are sequential.
+    If the client measures performance, the two runs are sequential. Otherwise, they are concurrent, because they mostly
+    wait for lease expiries and restarts.
     """
     jobs: list[Callable[[], Transcript]] = [
         lambda: _run_on_server(client, pair, "official", pair.official),

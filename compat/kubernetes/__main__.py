@@ -44,7 +44,7 @@ def main() -> int:
 
 
 def _absolute(command: str) -> str:
-    """Return the command with an absolute path, because the programs run in their own directories."""
+    """Return a server command with an absolute program path, because the tests run it from other directories."""
     program, *flags = words_of(command)
     found = Path(program).absolute() if "/" in program else shutil.which(program) or program
     return shlex.join([str(found), *flags])

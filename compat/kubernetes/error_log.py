@@ -28,7 +28,7 @@ VOLATILE = (
 
 
 def kinds(lines: Iterable[str]) -> set[str]:
-    """Return the distinct error messages, each as ``file.go message``."""
+    """Return the distinct errors in the API server's log, each as the name of a Go source file and a message."""
     found = set()
     for line in lines:
         matched = ERROR.match(line.rstrip("\n"))

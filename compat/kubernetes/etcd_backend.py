@@ -1,4 +1,7 @@
-"""Run the etcd server behind the API server, as a single node or as a cluster. The API server gets all endpoints."""
+"""Run the etcd server in which the Kubernetes API server stores its data, as a single node or as a cluster.
+
+The API server is configured with the endpoints of all members.
+"""
 
 from __future__ import annotations
 
@@ -94,10 +97,10 @@ class Member(Process):
 
 
 def _flags(place: MemberAddress, addresses: Sequence[MemberAddress]) -> list[str]:
-    """Return the command-line flags that set a member's name and URLs.
+    """Return the command-line flags that set the name and the advertised URLs of the member ``place``.
 
-    A single-node server always gets the same name and URLs, so that etcd and pyetcd compute the same member ID and
-    cluster ID.
+    A single node advertises fixed URLs instead of its real ones, so that etcd and pyetcd compute the same member ID and
+    cluster ID. The members of a cluster must advertise their real URLs to reach each other.
     """
     if len(addresses) == 1:
         return LOCALHOST.flags()

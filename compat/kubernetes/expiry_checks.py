@@ -39,9 +39,7 @@ def events(run: Run) -> None:
     seconds = wait_until(
         lambda: not run.api.get(path)["items"], "all events have expired", EVENT_SECONDS + TIMEOUT_SECONDS
     )
-    run.say(
-        "event-ttl", f"all events expired, and the wait took more than half their TTL: {seconds > EVENT_SECONDS / 2}"
-    )
+    run.say("event-ttl", f"all events expired, and some outlived half of their TTL: {seconds > EVENT_SECONDS / 2}")
     run.measure("events gone after s", seconds)
 
 
@@ -55,10 +53,10 @@ def garbage(run: Run) -> None:
 
 
 def _delete_owner(run: Run, policy: str, left: int) -> tuple[int, float]:
-    """Create a ConfigMap with dependent objects, and delete it with the propagation policy ``policy``.
+    """Create a ConfigMap that owns other objects, and delete that owner with the propagation policy ``policy``.
 
-    Return the HTTP status of the deletion, and the seconds until garbage collection finished. ``left`` is the number of
-    dependents that are expected to remain. Raises ScenarioFailed.
+    Return the HTTP status of the deletion, and the seconds from the deletion until garbage collection finished.
+    ``left`` is the number of dependents that are expected to remain. Raises ScenarioFailed.
     """
     path, name, prefix = config_maps("four"), f"owner-{policy.lower()}", f"dependent-{policy.lower()}-"
     owner = run.api.create(path, config_map(name))
@@ -79,8 +77,8 @@ def _dependent(name: str, owner: Json) -> Json:
 def _is_collected(api: Api, path: str, owner: str, prefix: str, left: int) -> bool:
     """Return whether Kubernetes has finished garbage collection for the deleted object ``owner``.
 
-    The owner must be gone, exactly ``left`` dependents must remain, and no remaining dependent may have an owner
-    reference.
+    The owner must be gone, and exactly ``left`` dependents must remain. Dependents remain only with the Orphan policy,
+    and must then have no owner reference.
     """
     items = api.get(path)["items"]
     mine = [item for item in items if item["metadata"]["name"].startswith(prefix)]
@@ -98,7 +96,11 @@ def namespace(run: Run) -> None:
 
 
 def compaction(run: Run, old: str) -> None:
-    """Wait until the API server has compacted the resourceVersion ``old``, and then list and watch at that version."""
+    """Wait until the resourceVersion ``old`` is compacted, and check how the API server handles requests for it.
+
+    A list at that version must fail with status 410. A watch may either fail in the same way or be served from the API
+    server's cache.
+    """
     query = {"resourceVersion": old, "resourceVersionMatch": "Exact"}
     wait_until(
         lambda: run.api.call("GET", config_maps("one"), **query)[0] == 410,

@@ -37,7 +37,10 @@ def paged(api: Api, path: str, **query: str) -> tuple[list[str], int, set[str]]:
 
 
 def lists(run: Run) -> None:
-    """List the same objects in each supported way, and measure the median latency of a complete response."""
+    """List ConfigMaps with consistent, cached and paginated requests, and check that the results are the same.
+
+    Also measure the median time to receive each entire list, including a list of custom objects.
+    """
     path = "/api/v1/configmaps"
     expected = names(run.api.get(path))
     ways: dict[str, Callable[[], list[str]]] = {
@@ -85,11 +88,11 @@ def _check_pagination_snapshot(run: Run, path: str) -> None:
         run.say("lists", f"objects remaining after the first page: {first['metadata'].get('remainingItemCount')}")
     run.say(
         "lists",
-        f"an object that was created during a paginated list is absent from all of its pages: {found == before}",
+        f"no page of a paginated list includes an object that was created after the first page: {found == before}",
     )
     run.say(
         "lists",
-        f"the object that was created during the paginated list appears in a later list: "
+        f"the object that was created during the paginated list appears in a new list request: "
         f"{'five/between-pages' in names(run.api.get(path))}",
     )
 

@@ -1,4 +1,7 @@
-"""Test failures: restart the API server, and kill the etcd server while eight clients write and /readyz is polled."""
+"""Test how Kubernetes recovers when the API server is restarted or the etcd server is killed.
+
+The etcd server is killed while eight clients are writing. This module also provides a poller for /readyz.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The context of the Kubernetes test scenario, which provides the servers and prints results and measurements."""
+"""The context that each Kubernetes test step receives. Steps use it to reach the servers and to print results."""
 
 from __future__ import annotations
 

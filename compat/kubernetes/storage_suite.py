@@ -60,7 +60,11 @@ def outcomes(text: str) -> Iterator[tuple[str, str]]:
 
 
 def main() -> int:
-    """Run all packages, one package, or selected tests of one package: ``storage_suite.py [FEATURE [PATTERN]]``."""
+    """Run the storage tests: ``storage_suite.py [FEATURE [PATTERN]]``.
+
+    FEATURE selects one Go package by its key in ``build.TEST_PACKAGES``, and PATTERN selects tests in that package. By
+    default, all tests run.
+    """
     wanted = sys.argv[1:2] or list(build.TEST_PACKAGES)
     pattern = sys.argv[2] if len(sys.argv) > 2 else ""
     try:

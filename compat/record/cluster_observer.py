@@ -37,9 +37,11 @@ CATCH_UP_SECONDS = 5.0  # the time for which the watch may make no progress at t
 
 
 class Observer:
-    """Saves a snapshot, starts the recording, and then watches and polls the cluster on background threads.
+    """Records the state of the cluster: first a snapshot, and then all changes.
 
-    The constructor raises SourceError, grpc.RpcError or OSError.
+    The constructor saves the snapshot, starts ``writer``, and leaves background threads that watch and poll the
+    cluster. If the cluster cannot be read or the snapshot cannot be saved, the constructor raises SourceError,
+    grpc.RpcError or OSError.
     """
 
     def __init__(self, source: ClusterClient, writer: RecordingWriter, warnings: Warnings) -> None:

@@ -49,7 +49,10 @@ class Proxy:
         self._ports: list[Any] = []
 
     def listen(self, listening: socket.socket, route: Route) -> None:
-        """Accept connections on a duplicate of a listening socket."""
+        """Accept connections on the socket ``listening``, and forward them to the member that ``route`` names.
+
+        The proxy uses a duplicate of the socket, so the caller can close the original.
+        """
         factory = Factory.forProtocol(lambda: _Accepted(self, route))
         factory.noisy = False
         self._ports.append(self.reactor.adoptStreamPort(listening.fileno(), listening.family, factory))

@@ -97,7 +97,7 @@ def _forward(reactor: Any, proxy: Proxy, recorder: _Recorder) -> None:
         reactor.callLater(0.01, reactor.crash)
 
     _on_signals(lambda: reactor.callFromThread(stop))
-    say(f"recording to {recorder.directory}. Stopping the proxy closes the connections of its clients")
+    say(f"recording to {recorder.directory}. If you stop the proxy, its clients lose their connections")
     recorder.supervise()
     reactor.run(installSignalHandlers=False)
 
@@ -169,7 +169,7 @@ class _Recorder:
         text += f": {report.get('error') or report['reason']}"
         if "size" in report:
             text += f" (size: {human_bytes(report['size'])}, undecoded requests or connections: {report['undecoded']})"
-        say(f"{text}. The proxy continues to forward" if self.is_forwarding else text)
+        say(f"{text}. The proxy continues to forward traffic" if self.is_forwarding else text)
 
 
 def _on_signals(action: Callable[[], object]) -> None:

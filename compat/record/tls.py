@@ -39,8 +39,9 @@ class Identity(NamedTuple):
 class Certificates:
     """The TLS settings of the proxy. As in etcd, a replaced certificate file takes effect with the next connection.
 
-    ``listener`` holds the TLS settings for connections from clients. ``pairs`` holds the CERT,KEY values of
-    ``--client-identity``. Raises RecordingError or OSError.
+    ``listener`` holds the TLS settings for connections from clients. ``pairs`` holds the values of
+    ``--client-identity``, each of which names a certificate file and a key file as CERT,KEY. The constructor raises
+    RecordingError or OSError if the settings are invalid or a file cannot be loaded.
     """
 
     def __init__(self, listener: TLSInfo, pairs: Sequence[str], access: Access, warnings: Warnings) -> None:
@@ -62,7 +63,9 @@ class Certificates:
         except BadCertificate as problem:
             raise RecordingError(str(problem)) from None
         except TLSError as problem:
-            raise RecordingError(f"cannot use --cert-file, --trusted-ca-file or --client-crl-file: {problem}") from None
+            raise RecordingError(
+                f"cannot load the file in --cert-file, --trusted-ca-file or --client-crl-file: {problem}"
+            ) from None
         self._crl_file = listener.crl_file
         self.anonymous, *self._identities = (
             Identity(cert, ClientContexts(TLSInfo(cert_file=cert, key_file=key, trusted_ca_file=access.ca)))

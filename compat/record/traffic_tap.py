@@ -46,7 +46,7 @@ class Tap:
         self._added += EVENT.size + len(data) + EVENT_OVERHEAD
         if self._added - self._removed > self._max_backlog:
             reason = "the decoder was too slow for the traffic"
-            say(f"the recording ends early, because {reason}. The proxy continues to forward")
+            say(f"the recording ends early, because {reason}. The proxy continues to forward traffic")
             self.stop(reason, complete=False)
 
     def stop(self, reason: str, *, complete: bool = True) -> None:
@@ -58,7 +58,7 @@ class Tap:
             self._closed.set()
 
     def discard(self) -> None:
-        """Free the queue after the recorder has exited."""
+        """Drop the queued events and stop the background thread. Call this after the recorder process has exited."""
         self._is_open = False
         self._closed.set()
         self._thread.join()

@@ -73,7 +73,7 @@ def _started(process: CandidateProcess, snapshot: Snapshot) -> Iterator[tuple[Ca
             if not candidate.is_on_own_directory():
                 raise NotRun(
                     f"{process.name} does not serve the data directory that the replay created, so nothing was written "
-                    "to it. Use a --server command that starts a server on an etcd data directory"
+                    "to that server. Use a --server command that starts a server on an etcd data directory"
                 )
             status = candidate.ask("Maintenance.Status", rpc.StatusRequest())
         except ReplayStopped as error:
@@ -86,8 +86,8 @@ def _add_remarks(results: Results, failure: str, recorded_version: str, version:
     if version != recorded_version:
         results.notes.append(
             f"The candidate reports version {version} in Maintenance.Status, and the recorded server reported "
-            f"{recorded_version}. Clients that choose features by version may send the candidate requests that "
-            "are not in the recording."
+            f"{recorded_version}. Clients that choose features by version may use requests that are not in the "
+            "recording when they connect to the candidate."
         )
     if failure:
         results.problems.append(f"The recording is incomplete: {shown_text(failure)}.")

@@ -46,7 +46,8 @@ def status_differences(recorded: Status, actual: Status) -> list[Difference]:
 def normalize(name: str, recorded: Any, actual: Any, revision: int) -> None:
     """Modify both responses in place to remove expected differences, such as member IDs and remaining lease TTLs.
 
-    ``name`` is the RPC, and ``revision`` is the revision that the candidate's response should report.
+    ``name`` is the RPC, and ``revision`` is the revision that the server under test should report in its response
+    ``actual``.
     """
     for response in (recorded, actual):
         if hasattr(response, "header"):
@@ -75,7 +76,10 @@ def _normalize_lease(name: str, recorded: Any, actual: Any) -> None:
 
 
 def message_differences(recorded: Any, actual: Any, show_values: bool, prefix: str = "") -> list[Difference]:
-    """Return the first difference in each field. If two lists have different lengths, their items are not compared."""
+    """Compare a recorded message with the replayed message, and return the first difference in each field.
+
+    If two lists have different lengths, their items are not compared.
+    """
     if recorded == actual:
         return []
     found: dict[str, Difference] = {}

@@ -16,14 +16,14 @@ from .server_under_test.connection import Candidate
 
 
 class Leases:
-    """Tracks the leases that exist on the candidate. ``ttls`` maps each lease ID to its TTL in the recording."""
+    """Tracks the leases on the server under test. ``ttls`` maps each lease ID to its TTL in the recording."""
 
     def __init__(self, candidate: Candidate, timeline: Timeline, initial: Iterable[Sequence[int]]) -> None:
         self.ttls = {lease: ttl for lease, ttl in initial}
         self._candidate, self._timeline = candidate, timeline
 
     def ensure(self, leases: Iterable[int]) -> None:
-        """Grant each of ``leases`` that does not exist on the candidate yet."""
+        """Grant each of ``leases`` that does not exist on the server under test yet."""
         for lease in leases:
             if lease not in self.ttls:
                 ttl = self._timeline.lease_ttl(lease)
@@ -36,12 +36,12 @@ class Leases:
         return all(ended)
 
     def keys(self, lease: int) -> list[bytes] | None:
-        """Return the keys of a lease in ascending order, or None if the candidate does not report them."""
+        """Return the keys of a lease in ascending order, or None if the server under test does not report them."""
         response = self._candidate.ask("Lease.LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=lease, keys=True))
         return None if response is None else sorted(response.keys)
 
     def revoke(self, lease: int) -> bool:
-        """Revoke a lease, and return whether the candidate accepted the request."""
+        """Revoke a lease, and return whether the server under test accepted the request."""
         if self._candidate.ask("Lease.LeaseRevoke", rpc.LeaseRevokeRequest(ID=lease)) is None:
             return False
         self.ttls.pop(lease, None)

@@ -31,7 +31,7 @@ DRAIN_INTERVAL = 16
 
 
 class Player:
-    """Runs the steps of a replay on the candidate, and counts the result of each request in ``results``."""
+    """Runs the steps of a replay on the server under test, and counts the result of each request in ``results``."""
 
     def __init__(
         self, plan: Plan, candidate: Candidate, snapshot: Snapshot, results: Results, show_values: bool
@@ -60,7 +60,9 @@ class Player:
             self._results.stop(problem)
         elif self._state.has_lost_values and not self._results.differences:
             self._results.stop(
-                "The candidate rejected a write that bypassed the recorder. Check the candidate's request size limit."
+                "The candidate (the server under test) rejected a write that the replay rebuilt from watch events, "
+                "because the recording has no usable request for it. The write succeeded with empty values, so the "
+                "values may be too large. Check the candidate's request size limit."
             )
 
     def _play(self, step: Step) -> None:
@@ -101,10 +103,11 @@ class Player:
         return self._leases.keys(exchange.request.ID) == self._timeline.deleted_keys(revision)
 
     def _send_or_postpone(self, exchange: DecodedCall) -> None:
-        """Send a request that creates no revision, if the candidate's current state allows the recorded outcome.
+        """Send a request that creates no revision, or postpone it until a later revision.
 
-        Otherwise, postpone the request if the recorded server may have executed it at a later revision. A request that
-        can be neither sent nor postponed is counted as undecided.
+        The request is sent if the leases and locks on the server under test allow the same response as in the
+        recording. If they do not, the request is postponed, provided that the recorded server may have executed it at a
+        later revision. Otherwise, the responses cannot be compared, and the request is counted as undecided.
         """
         if self._requests.prepare(exchange):
             if exchange.rpc == "KV.Compact" and exchange.request.revision > self._state.compacted:
@@ -117,20 +120,21 @@ class Player:
             self._results.settle(exchange.call.origin, exchange.rpc, reason)
 
     def _send(self, exchange: DecodedCall, expected: int) -> None:
-        """Send a request, and count its result. The candidate should be at revision ``expected`` afterward."""
+        """Send a request, and count its result. The server under test should then be at revision ``expected``."""
         verdict = self._requests.play(exchange, expected)
         key = exchange.key if verdict else b""
         self._results.settle(exchange.call.origin, exchange.rpc, verdict, expected, key)
         revision = expected if verdict == [] else self._candidate.revision()
         if revision > expected:
             raise ReplayStopped(
-                f"a {exchange.rpc} request made a write on the candidate that the recorded server did not make"
+                f"a {exchange.rpc} request made a write on the candidate (the server under test) that the recorded "
+                "server did not make"
             )
         if revision > self._state.revision:
             self._reach(revision)
 
     def _advance_to(self, revision: int) -> None:
-        """Bring the candidate up to ``revision`` by recreating each missing revision from its recorded events."""
+        """Bring the server under test up to ``revision``, by recreating each missing revision from recorded events."""
         while self._state.revision < revision:
             rebuild(self._timeline.events(self._state.revision + 1), self._candidate, self._leases, self._state)
             self._results.rebuilt += 1
@@ -151,14 +155,17 @@ class Player:
                 self._state.compacted = revision
 
     def _check_hash(self, recorded: FinalHash) -> None:
-        """Compare the candidate's HashKV result with the hash from the end of the recording.
+        """Compare the HashKV result of the server under test with the hash from the end of the recording.
 
         The hash covers the entire history, so it also detects differences in values that no request has read.
         """
         self._compact(recorded.compacted)
         actual = self._candidate.ask("Maintenance.HashKV", rpc.HashKVRequest(revision=recorded.revision))
         if actual is None or max(0, actual.compact_revision) != recorded.compacted or self._state.has_lost_values:
-            self._results.notes.append("The hashes of the final data could not be compared.")
+            self._results.notes.append(
+                "The hashes of the final data could not be compared, because the candidate returned no hash, has a "
+                "different compact revision, or rejected a write."
+            )
         elif actual.hash != recorded.hash:
             found = [Difference("hash", str(recorded.hash), str(actual.hash))]
             self._results.add_differences(

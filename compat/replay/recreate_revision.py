@@ -1,7 +1,7 @@
 """Recreate a revision on the server under test (the candidate) from the recorded events of that revision.
 
-The replay does this when no replayed request creates the revision. The cause can be a lease expiry, a write that
-bypassed the recorder, a write with an unknown outcome, or a write that the candidate rejected.
+The replay does this when no replayed request creates the revision. Such a revision can come from a lease expiry, a
+write that bypassed the recorder, a write with an unknown outcome, or a write that the candidate rejected.
 """
 
 from __future__ import annotations
@@ -22,9 +22,10 @@ CountKeys = Callable[[bytes, bytes], int]
 
 
 def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state: ReplayState) -> None:
-    """Create the candidate's next revision from ``events``.
+    """Create the next revision on the server under test from the recorded ``events``.
 
-    If the candidate rejects the write, it is retried with empty values. Raises ReplayStopped if the retry also fails.
+    If the server rejects the write, the values may be too large. The write is then retried with empty values, so that
+    later revisions keep their numbers. Raises ReplayStopped if the retry also fails.
     """
     if _expire(events, candidate, leases):
         return
@@ -59,9 +60,9 @@ def _write(operations: list[rpc.RequestOp], candidate: Candidate) -> Outcome:
 def _expire(events: Sequence[Event], candidate: Candidate, leases: Leases) -> bool:
     """Simulate a lease expiry if ``events`` delete all keys of one lease and no other keys.
 
-    The function revokes that lease on the candidate, and returns whether a lease was revoked. The revocation is
-    harmless even if a client deleted the keys and the lease did not expire. In that case, the replay grants the lease
-    again as soon as the recording shows that the lease still exists.
+    The function revokes that lease on the server under test, and returns whether a lease was revoked. A client may
+    instead have deleted the keys while the lease lived on. Revoking the lease is harmless in that case, because the
+    replay grants the lease again as soon as the recording shows that the lease still exists.
     """
     if not leases.ttls or any(event.type != Event.DELETE for event in events):
         return False
@@ -93,7 +94,10 @@ def operations_for(events: Sequence[Event], count: CountKeys) -> list[rpc.Reques
 
 
 def _deletions(keys: list[bytes], count: CountKeys) -> Iterator[rpc.DeleteRangeRequest]:
-    """Yield the fewest requests that delete exactly ``keys`` in the given order."""
+    """Yield the fewest requests that delete exactly ``keys``, so that the delete events have the order of ``keys``.
+
+    ``count`` returns the number of existing keys in a range, which shows whether the range holds any other keys.
+    """
 
     def is_range(part: list[bytes]) -> bool:
         return all(a < b for a, b in pairwise(part)) and count(part[0], part[-1] + b"\0") == len(part)

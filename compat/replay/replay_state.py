@@ -9,7 +9,9 @@ from pyetcd.conformance.case_format.compare import Difference
 from .plan.steps import Undecided
 
 VALUES_LOST = Undecided("the candidate rejected an earlier write, so its data differs from the recording")
-AUTH_UNKNOWN = Undecided("users or roles changed during the request, or changed without being recorded")
+AUTH_UNKNOWN = Undecided(
+    "the permissions are unknown, because users or roles changed during the request or without being recorded"
+)
 
 
 class ReplayStopped(Exception):
@@ -18,14 +20,15 @@ class ReplayStopped(Exception):
 
 @dataclass(slots=True)
 class ReplayState:
-    """The candidate's current state and the settings that all components of a replay share.
+    """The current state of the server under test, and the settings that all components of a replay share.
 
     Attributes:
-        revision: The candidate's revision.
-        compacted: The candidate's compact revision.
+        revision: The revision of the server under test.
+        compacted: The compact revision of the server under test.
         last_compaction: The highest compact revision in the entire recording.
         show_values: Whether differences may contain values.
-        has_lost_values: Whether a revision was rebuilt with empty values, because the candidate rejected the values.
+        has_lost_values: Whether the server rejected a write, so that the replay wrote the keys with empty values
+            instead.
     """
 
     revision: int
@@ -35,7 +38,7 @@ class ReplayState:
     has_lost_values: bool = False
 
     def excuse(self, differences: list[Difference]) -> list[Difference] | Undecided:
-        """Filter out the differences that occur only because the candidate rejected an earlier write.
+        """Filter out the differences that occur only because the server under test rejected an earlier write.
 
         The replay reports the rejected write separately. Return the remaining differences, or an Undecided verdict if
         the filter removed all differences.

@@ -16,8 +16,8 @@ from .replay_state import AUTH_UNKNOWN, ReplayState
 from .server_under_test.connection import Candidate, Outcome, user_of
 from .verdict_counts import Verdict
 
-RACED_WITH_LEASE = Undecided("a lease of the request was granted, revoked or expired at about the same time")
-UNHEALTHY = Undecided("the recorded member reported an alarm or had no leader")
+RACED_WITH_LEASE = Undecided("the request ran concurrently with the grant, revocation or expiry of a lease")
+UNHEALTHY = Undecided("during the recording, the member reported an alarm or had no leader")
 NO_SUCH_USER = Undecided("the user of the request does not exist on the candidate")
 WITH_PASSWORD = ("Auth.Authenticate", "Auth.UserAdd", "Auth.UserChangePassword")
 
@@ -30,14 +30,14 @@ class Requests:
         self._has_auth_diverged = False
 
     def is_auth_certain(self, call: UnaryCall) -> bool:
-        """Return whether the candidate certainly has the users and roles that existed when ``call`` was recorded."""
+        """Return whether the server under test certainly has the users and roles from the time of ``call``."""
         return not self._has_auth_diverged and self._timeline.is_auth_certain(call)
 
     def prepare(self, exchange: DecodedCall) -> bool:
-        """Grant or revoke leases on the candidate, so that the request can have its recorded outcome.
+        """Grant or revoke leases on the server under test, so that the request can get the response that was recorded.
 
-        Return False if that outcome is not possible at the current revision, because the keys of a lease or the holder
-        of a lock differ from the recording.
+        Return False if that response is not possible at the current revision. This happens if a lease has different
+        keys than in the recording, or if a lock has a different holder.
         """
         leases, is_success = outcomes.leases_of(exchange), exchange.response is not None
         if outcomes.reports_missing_lease(exchange) or (exchange.rpc == "Lease.LeaseGrant" and is_success):
@@ -52,17 +52,17 @@ class Requests:
         return not (exchange.rpc in outcomes.WAITING_RPCS and is_success) or self._holds_lock(exchange)
 
     def can_wait(self, exchange: DecodedCall) -> bool:
-        """Return whether the replay may postpone this request until the candidate has reached a later revision.
+        """Return whether the replay may postpone this request until a later revision.
 
-        Postponing is allowed if the recorded server may have executed the request at a revision that is higher than the
-        candidate's current revision.
+        Postponing is allowed if the recorded server may have executed the request at a revision that the server under
+        test has not reached yet.
         """
         return self._state.revision < min(self._timeline.last, self._timeline.latest_possible(exchange.call.time))
 
     def _holds_lock(self, exchange: DecodedCall) -> bool:
         """Return whether the sender of a Lock or Campaign request is already the lock holder or the leader.
 
-        In that case, the candidate responds to the request without waiting.
+        In that case, the server under test responds to the request without waiting.
         """
         request, response = exchange.request, exchange.response
         first = rpc.RangeRequest(key=request.name + b"/", range_end=request.name + b"0", limit=1)
@@ -74,7 +74,7 @@ class Requests:
     def play(self, exchange: DecodedCall, revision: int) -> Verdict:
         """Send a request, and return the result of comparing its response with the recording. Call ``prepare`` first.
 
-        ``revision`` is the revision that the candidate should have afterward.
+        ``revision`` is the revision that the server under test should have afterward.
         """
         if undecided := self._reason_not_to_send(exchange):
             return undecided
@@ -93,7 +93,7 @@ class Requests:
         return verdict
 
     def _reason_not_to_send(self, exchange: DecodedCall) -> Undecided | None:
-        """Return the reason why the candidate cannot produce the recorded outcome, or None if no reason is known."""
+        """Return why the server under test cannot produce the recorded outcome, or None if no reason is known."""
         call, compacted = exchange.call, self._state.compacted
         if not self._candidate.can_act_as(user_of(call.origin)):
             return NO_SUCH_USER
@@ -109,8 +109,9 @@ class Requests:
     def _adapted(self, exchange: DecodedCall) -> bytes:
         """Return the serialized request, adapted for the replay.
 
-        Lease IDs that the recorded server chose are filled in, and TTLs are extended so that no lease expires. Redacted
-        passwords are replaced with the password that all users have on the candidate.
+        Lease IDs that the recorded server chose are filled in, and TTLs are extended so that no lease expires. The
+        recording contains no passwords, so the replay gives all users the same password and puts that password into the
+        request.
         """
         name, response = exchange.rpc, exchange.response
         if name == "Lease.LeaseGrant" and response is not None:
@@ -138,7 +139,10 @@ class Requests:
             self._candidate.note_auth_change(name)
 
     def _race(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> Undecided | None:
-        """Return an Undecided verdict if a concurrent change can explain why the response fields ``fields`` differ."""
+        """Return an Undecided verdict if a concurrent change can explain a difference, or None otherwise.
+
+        ``fields`` names the fields in which the recorded and the replayed responses differ.
+        """
         name, call, actual, error = exchange.rpc, exchange.call, outcome.response, outcome.status.text or ""
         is_about_auth = name.startswith("Auth.") or outcomes.is_auth_error(call.error + error)
         if is_about_auth and not self.is_auth_certain(call):
@@ -163,7 +167,7 @@ class Requests:
         return None
 
     def _hashed_other_history(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> bool:
-        """Return whether a compaction explains why the outcomes of a HashKV request differ.
+        """Return whether a compaction explains why the recorded and the replayed results of a HashKV request differ.
 
         A server may or may not remember the hash of a compacted revision, as described in
         docs/protocol/maintenance.md#remembered-hashes.

@@ -39,13 +39,17 @@ class Group:
 class Results:
     """The results of a replay.
 
+    Each request gets one verdict: same, different, undecided (the correct response is unknown) or skipped (not
+    replayed).
+
     Attributes:
         verdicts: The number of requests with each verdict, by client and RPC.
         differences: The count and an example of the differences, by client, RPC and response field.
         reasons: The number of undecided and skipped requests, by verdict, RPC and reason.
-        pending: The number of planned requests that have no verdict yet.
+        pending: The number of requests that are still waiting to be replayed and compared.
         events: The number of watch events that were compared.
-        rebuilt: The number of revisions that were rebuilt from their events.
+        rebuilt: The number of revisions that no replayed request created, and that were written from recorded watch
+            events instead.
         problems: The reasons why the replay is incomplete.
         notes: Observations that are not differences.
     """
@@ -76,7 +80,7 @@ class Results:
         self.reasons[kind, name, verdict.reason] += 1
 
     def settle(self, origin: Origin, name: str, verdict: Verdict, revision: int = 0, key: bytes = b"") -> None:
-        """Count the verdict of a planned request, and decrease the number of pending requests."""
+        """Count the result of a request that was waiting to be replayed, and decrease ``pending`` by one."""
         self.pending -= 1
         self.count(origin, name, verdict, revision, key)
 

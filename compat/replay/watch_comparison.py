@@ -18,7 +18,7 @@ from .replay_state import ReplayState
 from .verdict_counts import Verdict
 
 OVERTAKEN = Undecided("a compaction ran while the watcher was catching up")
-PREV_KV_COMPACTED = Undecided("a compaction removed prev_kv before one of the servers sent the event")
+PREV_KV_COMPACTED = Undecided("a compaction removed a key's previous value (prev_kv) before one server sent the event")
 ENDED_EARLY = Undecided("the watcher ended during the recording, before it had received all of its events")
 
 
@@ -27,13 +27,14 @@ class WatchComparison:
 
     ``request`` is the request that creates the watcher, and ``created_at`` is the revision in its recorded response.
 
-    A request without a start revision watches only future changes. The candidate may already contain the first change
-    that the recorded watcher received, because etcd creates a watcher before it reads the revision for the response.
-    In that case, the constructor sets ``request.start_revision``, so that the replayed watcher receives that change.
+    A request without a start revision watches only future changes. etcd first creates the watcher, and then reads the
+    revision for the response. If a write happens in between, the watcher receives an event at or below ``created_at``.
+    The replay has already applied that write when it creates the watcher. In such a case, the constructor sets
+    ``request.start_revision``, so that the replayed watcher also receives the event.
 
     Attributes:
         compared: The number of events that both servers sent.
-        compact_revision: The compact revision with which the candidate canceled the watcher, or 0.
+        compact_revision: The compact revision with which the server under test canceled the watcher, or 0.
         undecided: The reason why the comparison is inconclusive, or None.
     """
 
@@ -60,9 +61,9 @@ class WatchComparison:
 
     @property
     def is_behind(self) -> bool:
-        """Whether the candidate still has to send an expected event or cancellation to this watcher.
+        """Whether the server under test still has to send an expected event or cancellation to this watcher.
 
-        Only recorded events at or below the candidate's current revision are expected.
+        Only the recorded events up to that server's current revision are expected.
         """
         return not self.compact_revision and (self._awaits_cancel or 0 < self.next_revision <= self._state.revision)
 
@@ -85,9 +86,9 @@ class WatchComparison:
             self._next = next(self._recorded, None)
 
     def give_up(self) -> None:
-        """Stop waiting for the candidate, and count the expected events that have not arrived as missing.
+        """Stop waiting for the server under test, and count the expected events that have not arrived as missing.
 
-        Only recorded events at or below the candidate's current revision are expected.
+        Only the recorded events up to that server's current revision are expected.
         """
         if self.is_behind:
             self._awaits_cancel = False
@@ -109,7 +110,7 @@ class WatchComparison:
         return self.creation_verdict()
 
     def creation_verdict(self) -> Verdict:
-        """Return the comparison result for a watcher that the recorded server or the candidate failed to create."""
+        """Return the result for a watcher that the recorded server or the server under test did not create."""
         return self.differences or self.undecided or []
 
     def _compare(self, recorded: Event, actual: Event) -> None:

@@ -1,4 +1,4 @@
-"""Replay watch streams on the server under test, or candidate (docs/concepts/how-replay-works.md#watches)."""
+"""Replay watch streams on the server under test (the candidate). See docs/concepts/how-replay-works.md#watches."""
 
 from __future__ import annotations
 
@@ -72,13 +72,13 @@ class _Stream:
         self.call.send(request.SerializeToString())
 
     def silence(self) -> list[Difference]:
-        """Return the difference to report when the candidate has not sent an expected response on this stream."""
+        """Return the mismatch to report when the server under test has not sent an expected response on this stream."""
         status = self.call.status
         return status_differences(OK, status if status and status != OK else Status("no response"))
 
 
 class Watches:
-    """Replays the watch streams of a recording. One stream to the candidate is opened for each recorded stream."""
+    """Replays the watch streams of a recording. Each recorded stream gets its own stream to the server under test."""
 
     def __init__(
         self,
@@ -123,7 +123,11 @@ class Watches:
             stream.may_lag = False
 
     def close(self) -> None:
-        """Close all streams. If the replay has stopped early, the differences of open watchers are still reported."""
+        """Close all streams.
+
+        If the replay has stopped early, some watchers are still open. Any differences that were already found in their
+        events are reported.
+        """
         for number, stream in list(self._streams.items()):
             for watcher in stream.watchers.values():
                 if differences := watcher.comparison.differences:
@@ -189,7 +193,7 @@ class Watches:
         self._results.settle(stream.origin, WATCH, verdict, watcher.revision, watcher.comparison.request.key)
 
     def _cancel(self, stream: _Stream, watcher: _Watcher) -> bool:
-        """Cancel a watcher if it is running, and return whether the candidate confirmed the cancellation."""
+        """Cancel a watcher if it is running, and return whether the server under test confirmed the cancellation."""
         if watcher.created is not None and not watcher.created.canceled:
             stream.send(rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=watcher.created.watch_id)))
             self._wait(stream, lambda: watcher.is_canceled)
@@ -209,14 +213,17 @@ class Watches:
         return [Difference("progress", f"revision {self._state.revision}", f"revision {stream.progress or 'unknown'}")]
 
     def _can_report_progress(self, stream: _Stream) -> bool:
-        """Return whether etcd would respond to a progress request (docs/protocol/watch.md#progress)."""
+        """Return whether etcd would respond to a progress request on ``stream`` (docs/protocol/watch.md#progress).
+
+        etcd does not respond if a watcher was stopped by a compaction or starts at a future revision.
+        """
         comparisons = (watcher.comparison for watcher in stream.by_id.values())
         return not any(
             each.compact_revision or each.request.start_revision > self._state.revision for each in comparisons
         )
 
     def _request_progress(self, stream: _Stream) -> bool:
-        """Send progress requests until the candidate responds, and return whether it reported the current revision.
+        """Send progress requests until the server under test responds. Return whether it reported the current revision.
 
         The request is repeated because a server ignores progress requests while a watcher is behind.
         """

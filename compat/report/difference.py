@@ -1,4 +1,4 @@
-"""Align a client's output from both servers for a side-by-side comparison."""
+"""Align the output of a client on etcd with its output on pyetcd, for a side-by-side comparison."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ NO_LINE = "<td class=absent>(no line)</td>"
 
 
 def write_html(report: Report) -> str:
-    """Return the whole page."""
+    """Return the compatibility report as the text of an HTML page."""
     worst = {0: Verdict.SAME, 1: Verdict.DIFFERENT, 2: Verdict.NOT_RUN}[report.exit_code()]
     return "\n".join(
         [

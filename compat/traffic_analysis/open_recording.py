@@ -53,5 +53,8 @@ def _check_outputs(arguments: argparse.Namespace, directory: Path) -> None:
     inputs = [*directory.glob("*.bin"), *directory.glob("*.db"), directory / "recording.json", arguments.key_file]
     for name in names:
         if Path(name).exists() and any(path and Path(name).samefile(path) for path in inputs):
-            raise NotRun(f"cannot write a report to {name}, because the recording needs that file. Choose another name")
+            raise NotRun(
+                f"cannot write a report to {name}, because that file is part of the recording or is its encryption "
+                "key. Choose another name"
+            )
     check_reports_writable(arguments)

@@ -35,10 +35,11 @@ Assembled = UnaryCall | WatchRecord | Undecoded | End
 
 
 def assemble(records: Iterable[CallRecord]) -> Iterator[Assembled]:
-    """Yield the records, with the messages of each stream paired into requests and responses.
+    """Yield the records, but combine each request on a stream with its response into a single record.
 
-    Each lease renewal and each server-streaming RPC becomes one UnaryCall. The messages of watch streams are yielded
-    one by one. A stream that is still open at the end of the recording is treated as closed at that time.
+    Each lease renewal and each server-streaming RPC becomes one UnaryCall, so that callers can treat it like a unary
+    request. The messages of watch streams are yielded one by one. A stream that is still open at the end of the
+    recording is treated as closed at that time.
     """
     streams: dict[int, _Stream] = {}
     for record in records:
@@ -78,9 +79,10 @@ class _Stream:
             yield UnaryCall(message.time, request.time, self._origin, request.body, message.body, 0, "")
 
     def close(self, closed: StreamClosed) -> Iterator[Assembled]:
-        """End the stream, and yield the requests that were still waiting.
+        """End the stream, and yield the requests that were still waiting for a complete response.
 
-        The oldest of those requests gets the stream's final status. The other requests get no status.
+        A stream ends with only one status, which is assigned to the oldest of those requests. The other requests get no
+        status.
         """
         if self._origin.path == WATCH:
             yield WatchRecord(self._origin, closed)

@@ -66,7 +66,10 @@ class Tally:
             self._flush()
 
     def top(self, count: int) -> list[tuple[bytes, int, int]]:
-        """Return the ``count`` labels whose two counters have the highest sum, each with its counters."""
+        """Return the ``count`` rows with the highest totals, each as (label, first counter, second counter).
+
+        The total of a row is the sum of its two counters.
+        """
         self._flush()
         return self._database.execute(f"SELECT * FROM {self._name} ORDER BY a + b DESC, label LIMIT {count}").fetchall()
 
@@ -87,8 +90,8 @@ class Usage:
     """The request statistics of one recording.
 
     Attributes:
-        rpcs: The numbers of successful and failed requests for each label. A label consists of the client's host, user
-            and user agent, the RPC, the options and the key prefix, separated by newlines.
+        rpcs: The numbers of successful and failed requests for each label. A label has six fields, separated by
+            newlines: host, user, user agent, RPC, options and key prefix.
         keys: The reads and the writes of each key. A watch counts as one read.
     """
 
@@ -150,7 +153,10 @@ class Usage:
             self.rpcs.add("\n".join((*client, name, " ".join(options), prefix)).encode(), not has_failed, has_failed)
 
     def _count_keys(self, request: Any, response: Any) -> None:
-        """Count each key once per request. A key that a transaction compares and then writes counts as a write."""
+        """Count each key of a request once: as a write if the request writes the key, and as a read otherwise.
+
+        A key that a transaction compares and then writes therefore counts only as a write.
+        """
         written = set(_written_keys(request, response))
         for key in set(keys_of(request)):
             self.keys.add(key[: MAX_KEY_BYTES + 1], key not in written, key in written)

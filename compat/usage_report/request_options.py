@@ -1,4 +1,4 @@
-"""List the options that a request uses, which are optional fields such as ``prev_kv`` or ``limit``."""
+"""List the options that a request uses. An option is an optional field such as ``prev_kv`` or ``limit``."""
 
 from __future__ import annotations
 

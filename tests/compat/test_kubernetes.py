@@ -35,7 +35,7 @@ def test_error_lines_that_differ_only_in_variable_parts_are_grouped(first: str, 
     assert len(kinds([first, second])) == 1
 
 
-def test_error_lines_are_grouped_by_file_and_message_and_warnings_are_ignored() -> None:
+def test_error_log_yields_one_entry_per_source_file_and_message_but_none_for_warnings() -> None:
     lines = [
         f"{HEADER} a.go:1] x",
         f"{HEADER} b.go:1] x",
@@ -61,7 +61,7 @@ def test_go_test_and_subtest_results_are_parsed() -> None:
     assert list(storage_suite.outcomes(text)) == [("TestA", "pass"), ("TestB/part_1", "fail")]
 
 
-def test_report_shows_result_differences_and_performance_ratios_between_etcd_and_pyetcd() -> None:
+def test_report_compares_the_results_and_the_performance_of_etcd_and_pyetcd() -> None:
     cells = (
         Cell("kubernetes", "lists", ("a", "b"), ("a", "c")),
         Cell("kubernetes", "apply", ("x",), ("x",)),

@@ -92,7 +92,7 @@ def verdicts(official: Transcript, ours: Transcript) -> dict[str, Verdict]:
     return {cell.feature: cell.verdict for cell in compare_transcripts(Program(""), official, ours)}
 
 
-def test_runner_compares_both_servers_and_marks_each_client_feature_as_same_or_different_or_not_run() -> None:
+def test_verdict_of_each_feature_depends_on_its_output_from_both_servers() -> None:
     same, different, not_run = Verdict.SAME, Verdict.DIFFERENT, Verdict.NOT_RUN
     assert verdicts(lines("kv: 1", "watch: 2"), lines("kv: 1", "watch: 2")) == {"kv": same, "watch": same}
     assert verdicts(lines("kv: 1", "watch: 2"), lines("kv: 1")) == {"kv": same, "watch": different}
@@ -103,7 +103,7 @@ def test_runner_compares_both_servers_and_marks_each_client_feature_as_same_or_d
     assert verdicts(lines("kv: 1"), Transcript((), "the server did not start"))["kv"] is different
 
 
-def test_report_sets_exit_code_and_escapes_html() -> None:
+def test_report_exit_code_reflects_the_results_and_its_html_escapes_client_output() -> None:
     def report(official: Transcript, ours: Transcript) -> Report:
         return Report(
             "3.7.1", "3.7.1", (Row("program", "A <program>", compare_transcripts(Program(""), official, ours)),)

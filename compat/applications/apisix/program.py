@@ -77,7 +77,7 @@ def watch(revision: int) -> None:
 
 
 def heartbeat() -> None:
-    """Write a status key with a lease and renew the lease, as a data plane does."""
+    """Write a status key with a lease and renew the lease, as each APISIX proxy process does."""
     lease = call("lease/grant", {"TTL": 100})["ID"]
     call("kv/put", {"key": b64("/apisix/data_plane/server_info/1"), "value": b64("{}"), "lease": lease})
     alive = call("lease/keepalive", {"ID": lease})

@@ -1,4 +1,4 @@
-"""Run Patroni's storage layer for two nodes of a PostgreSQL cluster that elect a leader."""
+"""Run Patroni's storage layer for two PostgreSQL nodes, and let the nodes elect a leader through etcd."""
 
 from __future__ import annotations
 

@@ -21,10 +21,10 @@ CUTOVER_LIMITS = ("--max-pause=10", "--max-lag-seconds=10")  # the defaults are 
 
 
 class Cluster:
-    """An upstream etcd cluster that provides the expected results for the comparison with pyetcd.
+    """An upstream etcd cluster that is never migrated. Its test results are the reference for MigratingCluster.
 
-    This cluster is never migrated, so its migration methods do nothing. ``urls`` are the endpoints that Vault and
-    Patroni should use.
+    The same scenario runs on both classes, so this class has migration methods that do nothing. ``urls`` are the
+    endpoints that Vault and Patroni should use.
     """
 
     def __init__(self, etcd: str, folder: Path) -> None:

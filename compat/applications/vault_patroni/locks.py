@@ -1,4 +1,4 @@
-"""Inspect the lock of an application in etcd."""
+"""Inspect the etcd key with which Vault or Patroni holds its leader lock."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ def read_lock(urls: Sequence[str], prefix: str) -> LockKey | None:
 def is_kept(urls: Sequence[str], prefix: str, before: LockKey) -> bool:
     """Return whether an application has held the lock under ``prefix`` ever since the lock key ``before`` was read.
 
-    The lock key must be unchanged, and the application must renew the key's lease. The function waits for a renewal,
-    because the key also remains after the application has failed, until the lease expires.
+    The lock key must be unchanged, and the application must renew the key's lease. The key alone proves nothing,
+    because the key of a failed application remains until its lease expires. The function therefore waits for a renewal.
     """
     remaining: dict[str, int] = {}
 

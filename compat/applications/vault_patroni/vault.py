@@ -68,7 +68,10 @@ class Vault:
         second.unseal(self._key)
 
     def move(self, urls: Sequence[str]) -> None:
-        """Restart the nodes with new endpoints. The active node restarts last and hands its lock to the standby."""
+        """Restart the Vault nodes so that they use the etcd endpoints ``urls``.
+
+        The active node restarts last and hands its lock to the standby.
+        """
         for node in sorted(self._nodes, key=VaultNode.is_active):
             node.stop()
             node.launch(urls)
@@ -76,7 +79,10 @@ class Vault:
         self._active_node()
 
     def leader(self) -> object:
-        """Return a value that changes whenever a node becomes active."""
+        """Return the URL of the active node (Vault's leader), and the time at which that node became active.
+
+        The result therefore changes with every change of leadership.
+        """
         api = self._active_node().api
         return api, wait_for(lambda: request("GET", f"{api}/sys/leader"), "Vault reports its leader")["active_time"]
 

@@ -116,7 +116,7 @@ class Etcdctl:
 
 
 def expect(tool: Etcdctl, feature: str, process: subprocess.Popen[str], lines: int) -> None:
-    """Read the next ``lines`` lines of output from ``process``, and print them as results for ``feature``.
+    """Read the next ``lines`` lines of output from ``process``, and print each line as ``feature: text``.
 
     The output is read byte by byte, because ``select.poll`` cannot see data that is already in Python's read buffer.
     """

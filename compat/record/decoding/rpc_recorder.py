@@ -141,7 +141,7 @@ class RpcRecorder:
                 sink.revision = max(sink.revision, rpc.CompactionResponse.FromString(self._response).header.revision)
 
     def abandon(self, reason: str) -> None:
-        """Stop recording this RPC. The rest of its connection is still recorded."""
+        """Stop recording this RPC. Other RPCs on the same connection are still recorded."""
         if not self.has_ended:
             self.has_ended = True
             if self._stream:

@@ -1,4 +1,4 @@
-"""Choose the position (Place) of each recorded request in the replay.
+"""Choose the position of each recorded request in the replay. A position is represented as a ``Place``.
 
 docs/concepts/how-replay-works.md#ordering-rules describes the rules.
 """
@@ -25,7 +25,7 @@ NOT_REPLAYED = {
 }  # fmt: skip
 
 NO_OUTCOME = Skipped("the request had no response, or failed with a transient error")
-UNKNOWN_USER = Skipped("the request was denied, and the recorder did not know the user of its token")
+UNKNOWN_USER = Skipped("the request was denied, and the recording does not show which user sent it")
 BEFORE_SNAPSHOT = Skipped("the request was executed before the snapshot was taken")
 AFTER_LAST_REVISION = Skipped("the request was executed after the last recorded revision")
 MALFORMED = Skipped("the request is malformed")
@@ -52,7 +52,10 @@ class History(Protocol):
         """Return the highest revision that may have existed at ``time``."""
 
     def deleted_keys(self, revision: int) -> list[bytes]:
-        """Return the keys that ``revision`` deleted, or an empty list if that revision also contains a put."""
+        """Return the keys that ``revision`` deleted, or an empty list if that revision also contains a put.
+
+        Callers look for revisions that an Unlock, Resign or LeaseRevoke request created, and those contain no puts.
+        """
 
     def compaction_place(self, revision: int) -> Place | None:
         """Return the position of the first compaction at or above ``revision``, or None if none exists."""
@@ -112,11 +115,13 @@ def _place_response(exchange: DecodedCall, history: History) -> Place:
 
 
 def _may_own(exchange: DecodedCall, history: History) -> bool:
-    """Return whether an Unlock, Resign or LeaseRevoke request may have created the revision in its response header.
+    """Return whether an Unlock, Resign or LeaseRevoke request may have created the revision that it returned.
 
-    Two conditions must hold. First, the revision must contain only deletions. For Unlock and Resign, the only deleted
-    key must be the key in the request. Second, no response or event may have reported the revision before the request
-    began.
+    All of these conditions must hold:
+
+    - The revision contains only deletions.
+    - For Unlock and Resign, the only deleted key is the key in the request.
+    - No response or event had reported the revision before the request began.
     """
     deleted = history.deleted_keys(exchange.revision)
     if not deleted or history.seen(exchange.call.began) >= exchange.revision:
@@ -125,10 +130,11 @@ def _may_own(exchange: DecodedCall, history: History) -> bool:
 
 
 def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
-    """Return the position in the replay of a request that failed, or whose response reported a missing lease.
+    """Return the position at which to replay a failed request.
 
-    Such a request has no usable revision in a response header, so the position is derived from the request's timing and
-    error. Return an Undecided verdict if the request raced with a compaction or a write.
+    A response that reports a missing lease also counts as a failure. A failed request has no usable revision in a
+    response header, so the position is derived from the request's timing and error. Return an Undecided verdict if the
+    request raced with a compaction or a write.
     """
     error, began, ended = exchange.call.error, exchange.call.began, exchange.call.time
     revisions = outcomes.requested_revisions(exchange)
@@ -150,10 +156,10 @@ def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
 
 
 def needed_compaction(exchange: DecodedCall) -> int:
-    """Return the revision up to which the store must be compacted for the request to fail with a "compacted" error.
+    """Return the lowest compact revision at which the request would fail with a "compacted" error.
 
-    A read fails if its revision is below the compact revision. A Compact request also fails if the two revisions are
-    equal. If the request names several revisions, the highest revision is used.
+    A read fails if it asks for a revision below the compact revision. A Compact request also fails if it asks for the
+    compact revision itself. If the request names several revisions, the highest revision is used.
     """
     return max(outcomes.requested_revisions(exchange), default=0) + (exchange.rpc != "KV.Compact")
 

@@ -44,8 +44,9 @@ class Records(Protocol):
 class Plan:
     """The list of steps that a replay runs, in order.
 
-    A request that cannot be replayed gets no step, and is counted in ``results`` as skipped or undecided. ``first`` is
-    the revision of the recording's snapshot, and ``compacted`` is the snapshot's compact revision.
+    A request that cannot be replayed gets no step, and is counted in ``results`` as skipped, or as undecided if the
+    recording does not show which response is correct. ``first`` is the revision of the recording's snapshot, and
+    ``compacted`` is the snapshot's compact revision.
     """
 
     def __init__(
@@ -64,7 +65,7 @@ class Plan:
             elif isinstance(record, WatchRecord):
                 self._add_watch(record)
             elif isinstance(record, Undecoded):
-                skipped = Skipped("the recorder could not decode the request or its connection")
+                skipped = Skipped("the recorder could not decode the request or the traffic on its connection")
                 results.count(Origin("", record.client), "(unknown)", skipped)
         database.executescript(INDEXES)
 

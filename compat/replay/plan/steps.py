@@ -1,6 +1,7 @@
 """The steps of a replay.
 
-Steps are sorted by their position (Place), which consists of a revision, a phase and a time.
+Each step has a position, which is represented as a ``Place``. Steps are sorted by revision, then by phase (the write
+that created the revision comes before the reads), and then by time.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ MOMENT = 1e-6
 
 
 class Phase(IntEnum):
-    """The sort order of steps at the same revision. The write that created the revision runs before the reads."""
+    """The order of replay steps at the same revision. The write that created the revision runs before the reads."""
 
     WRITE = 0  # The request created the revision.
     CLAIM = 1  # The request may have created the revision, but its response does not say so.
@@ -32,18 +33,21 @@ class Place(NamedTuple):
 
 
 def after(revision: int, time: float) -> Place:
-    """Return the position of a step that must run after ``revision`` has been created."""
+    """Return the sort position for a replay step that must run after ``revision`` has been created."""
     return Place(revision, Phase.READ, time)
 
 
 class Compaction(NamedTuple):
-    """A step that repeats a compaction which the recorder detected by polling, without seeing a request for it."""
+    """A step that replays a compaction that the recorder detected by polling, without seeing a request for it."""
 
     revision: int
 
 
 class LeasesEnded(NamedTuple):
-    """A step that revokes the leases which had disappeared when the recorder polled the cluster."""
+    """A replay step that revokes leases on the server under test, because they had ended on the recorded cluster.
+
+    The recorder noticed that the leases were gone when it polled the cluster.
+    """
 
     leases: list[int]
 
@@ -65,7 +69,8 @@ class EndWatcher(NamedTuple):
     Attributes:
         is_canceled: True if the client canceled the watcher, and False if the stream ended.
         confirmed: The revision up to which the server confirmed that it had sent all events.
-        compact_revision: The compact revision with which the server canceled the watcher, or 0.
+        compact_revision: If the server had already stopped the watcher because of a compaction, the compact revision
+            that the server reported. Otherwise, 0.
     """
 
     stream: int
@@ -76,7 +81,7 @@ class EndWatcher(NamedTuple):
 
 
 class Progress(NamedTuple):
-    """A step that repeats a watch progress request to which the recorded server responded."""
+    """A step that replays a watch progress request. Only requests that got a response in the recording are replayed."""
 
     stream: int
     origin: Origin

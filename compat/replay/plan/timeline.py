@@ -34,10 +34,11 @@ CREATE INDEX auth_changes_by_end ON auth_changes (ended);
 
 
 class Timeline:
-    """An index of what happened when in a recording. It implements the interface ``ordering.History``.
+    """An index of a recording by time and by revision. It implements the interface ``ordering.History``.
 
     ``first`` is the revision of the recording's snapshot, and ``compacted`` is the snapshot's compact revision. Call
-    ``read`` first. Then call ``steps_for_poll`` for each recorded Poll, and finally call ``order_compactions``.
+    ``read`` first. Then call ``steps_for_poll`` for each Poll record (the result of polling the cluster's state), and
+    finally call ``order_compactions``.
 
     Attributes:
         last_compaction: The highest known compact revision.
@@ -101,7 +102,7 @@ class Timeline:
             execute("INSERT INTO auth_changes VALUES (?, ?, ?)", (call.began, call.time, call.origin.member))
 
     def _report(self, time: float, revision: int) -> None:
-        """Note that a response or an event had reported ``revision`` by ``time``."""
+        """Record that a response or a watch event at ``time`` showed that the cluster had reached ``revision``."""
         if revision > self._last_report[1] or time < self._last_report[0]:
             self._last_report = time, revision
             self._database.execute("INSERT INTO reported VALUES (?, ?)", self._last_report)
@@ -117,8 +118,8 @@ class Timeline:
     def steps_for_poll(self, poll: Poll) -> list[Step]:
         """Return the replay steps for the changes that the recorder detected when it polled the cluster's state.
 
-        One step revokes the leases that have ended, and another step repeats a newly detected compaction. The position
-        of the Compaction step is provisional, because ``order_compactions`` may move the step later on.
+        One step revokes the leases that have ended, and another step replays a newly detected compaction. The position
+        of the Compaction step is provisional, because ``order_compactions`` can still change it.
         """
         previous, self._previous_poll = self._previous_poll, poll
         if previous and 0 < previous.auth_revision < poll.auth_revision:

@@ -30,7 +30,8 @@ class _Watcher:
 class WatchOrdering:
     """Converts the messages of one recorded watch stream into replay steps.
 
-    The steps follow the order of the recorded responses, so that the server under test assigns the same watch IDs.
+    A server numbers the watchers of a stream in the order in which it creates them. The steps therefore follow the
+    order of the recorded responses, so that the server under test assigns the same watch IDs as the recorded server.
     """
 
     def __init__(self, stream: int, origin: Origin, history: History) -> None:

@@ -1,7 +1,8 @@
 """A process that cleans up after a replay, even if the replay is killed with SIGKILL.
 
-The cleanup process leads the process group of the candidate server. When its standard input closes, the process deletes
-the replay's directory, which can contain secrets, and kills its process group.
+The cleanup process creates a process group, in which the server under test also runs. Its standard input is a pipe from
+the replay, which closes when the replay ends for any reason. The cleanup process then deletes the replay's directory,
+which can contain secrets, and kills the process group.
 """
 
 from __future__ import annotations

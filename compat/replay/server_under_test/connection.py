@@ -24,7 +24,7 @@ Metadata = list[tuple[str, str | bytes]]
 
 
 class Outcome(NamedTuple):
-    """The result of a request to the candidate. ``response`` is None if the request failed."""
+    """The result of a request to the server under test. ``response`` is None if the request failed."""
 
     status: Status
     response: Any
@@ -40,7 +40,7 @@ def user_of(origin: Origin) -> str:
 
 
 class Candidate:
-    """A connection to the candidate. Methods raise ReplayStopped if the candidate exits or stops responding."""
+    """A connection to the server under test. Methods raise ReplayStopped if the server exits or stops responding."""
 
     def __init__(self, process: CandidateProcess, has_auth: bool) -> None:
         self.has_auth = has_auth
@@ -53,7 +53,7 @@ class Candidate:
         close_channel(self._channel)
 
     def is_on_own_directory(self) -> bool:
-        """Return whether the responding server uses the data directory that this replay created.
+        """Return whether the server on this connection uses the data directory that this replay created.
 
         This check keeps the replay from writing to any other server.
         """
@@ -90,7 +90,7 @@ class Candidate:
         self._tokens.clear()
 
     def check_running(self, seconds: float = 0) -> None:
-        """Raise ReplayStopped if the candidate has exited, or exits within ``seconds``."""
+        """Raise ReplayStopped if the server under test has exited, or exits within ``seconds``."""
         assert self._process.process is not None
         with suppress(subprocess.TimeoutExpired):
             raise ReplayStopped(f"the candidate exited with status {self._process.process.wait(seconds)}")

@@ -40,7 +40,11 @@ class Snapshot(NamedTuple):
 
 
 def parse_command(command: str | None) -> Sequence[str]:
-    """Split the ``--server`` command into arguments. Raises NotRun if the command could affect an existing server."""
+    """Split the ``--server`` command into arguments.
+
+    Raises NotRun if the command is invalid, is the address of a running server, or has a flag that could select the
+    files, ports or peers of an existing member.
+    """
     if command is None:
         return PYETCD
     try:
@@ -71,7 +75,8 @@ class CandidateProcess(ServerProcess):
     """The subprocess that runs the server under test during a replay.
 
     Attributes:
-        cluster_id: A random cluster ID. Only a server that runs on this data directory can report it.
+        cluster_id: A random cluster ID that ``restore`` writes to the new data directory. The replay checks this ID to
+            make sure that it is connected to its own server.
         password: A random password that replaces the password of every user in the restored data.
     """
 
@@ -86,7 +91,7 @@ class CandidateProcess(ServerProcess):
         self.start_seconds = START_SECONDS
 
     def restore(self, snapshot: Path) -> Snapshot:
-        """Create the data directory from the file ``snapshot``, and return a summary of its state.
+        """Create the data directory from the file ``snapshot``, and return a summary of the restored data.
 
         Raises NotRun or OSError.
         """

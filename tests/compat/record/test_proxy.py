@@ -175,7 +175,9 @@ def test_decoder_process_failure_ends_the_recording_early_without_failing_client
     assert not list(Recording(proxy.directory).calls())[-1].complete
 
 
-def test_killed_proxy_leaves_a_readable_recording_and_no_process(etcd: EtcdProcess, tmp_path: Path) -> None:
+def test_killing_the_proxy_ends_its_decoder_process_and_leaves_a_readable_recording(
+    etcd: EtcdProcess, tmp_path: Path
+) -> None:
     with RecordingProxy(tmp_path, [etcd.url]) as proxy:
         decoder = proxy.decoder
         Client(proxy.endpoint).put(b"k", b"v")

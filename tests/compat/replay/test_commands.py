@@ -104,7 +104,7 @@ def test_report_says_that_a_recording_is_empty_or_incomplete(tmp_path: Path, cap
     assert "The recording is empty." in output and "The recording is incomplete: the disk is full." in output
 
 
-def test_report_counts_every_request_even_if_the_recording_has_more_keys_and_clients_than_the_in_memory_limits(
+def test_report_counts_every_request_even_if_there_are_too_many_keys_and_clients_to_hold_in_memory(
     tmp_path: Path, capsys, monkeypatch
 ) -> None:
     monkeypatch.setattr(request_counts, "MAX_PENDING_ROWS", 3)
@@ -124,7 +124,7 @@ def test_report_counts_every_request_even_if_the_recording_has_more_keys_and_cli
         ("encrypted", "is encrypted. Pass its key with --encryption-key-file"),
         ("encrypted --encryption-key-file other.key", "is encrypted with another key"),
         ("encrypted --encryption-key-file traffic/calls.bin", "invalid encryption key file"),
-        ("traffic --json traffic/calls.bin", "because the recording needs that file"),
+        ("traffic --json traffic/calls.bin", "because that file is part of the recording"),
         ("traffic --json --html", "only one report can be written to standard output"),
         ("traffic --html missing/report.html", "missing/report.html: No such file or directory"),
     ],
@@ -153,7 +153,7 @@ def test_unusable_input_or_output_prints_a_one_line_error_and_exits_with_status_
         ("etcd 'open", "No closing quotation"),
     ],
 )
-def test_replay_rejects_a_server_command_that_could_reach_an_existing_member(
+def test_replay_rejects_a_server_option_that_is_invalid_or_could_point_at_a_running_member(
     server, message, recording, capsys
 ) -> None:
     assert main(["replay", str(recording), f"--server={server}"]) == 2

@@ -78,7 +78,7 @@ def test_lost_repeated_or_changed_watch_event_is_reported_as_a_difference(record
     assert fields(watcher(recorded, actual).verdict(END)) == expected
 
 
-def test_last_watch_event_is_reported_as_missing_only_after_the_replay_has_reached_its_revision() -> None:
+def test_undelivered_watch_event_counts_as_missing_only_once_the_replay_reaches_the_event_revision() -> None:
     state = ReplayState(10)
     comparison = watcher([A, B], [A], state)
     state.revision = 11
@@ -88,7 +88,7 @@ def test_last_watch_event_is_reported_as_missing_only_after_the_replay_has_reach
     assert fields(comparison.verdict(END)) == ["events (missing)"]
 
 
-def test_extra_final_watch_event_is_a_difference_only_if_the_recorded_watcher_had_reached_the_event_revision() -> None:
+def test_extra_watch_event_is_a_difference_only_if_the_recording_shows_progress_up_to_its_revision() -> None:
     assert watcher([A], [A, B]).verdict(END._replace(confirmed=11)) == ENDED_EARLY
     assert fields(watcher([A], [A, B]).verdict(END._replace(confirmed=12))) == ["events (unexpected)"]
 
@@ -97,7 +97,7 @@ def test_extra_final_watch_event_is_a_difference_only_if_the_recorded_watcher_ha
     ("start", "recorded", "actual", "expected"),
     [(5, 8, 8, []), (9, 12, 0, OVERTAKEN), (5, 0, 8, OVERTAKEN), (5, 8, 0, None), (9, 0, 8, None), (5, 8, 9, None)],
 )
-def test_watch_that_only_one_server_canceled_is_undecided_only_if_a_compaction_explains_the_cancellation(
+def test_watch_cancellation_on_just_one_server_is_a_difference_unless_a_compaction_explains_it(
     start, recorded, actual, expected
 ) -> None:
     comparison = watcher([], [], ReplayState(10, compacted=8), start_revision=start)
@@ -106,7 +106,7 @@ def test_watch_that_only_one_server_canceled_is_undecided_only_if_a_compaction_e
     assert fields(verdict) == ["compact_revision"] if expected is None else verdict == expected
 
 
-def test_missing_prev_kv_is_undecided_only_if_a_compaction_may_have_removed_the_previous_value() -> None:
+def test_missing_prev_kv_is_a_difference_unless_a_compaction_may_have_removed_the_previous_value() -> None:
     def verdict(last_compaction: int):
         state = ReplayState(10, last_compaction=last_compaction)
         return watcher([put(b"a", 11)], [put(b"a", 11, prev_kv={"key": b"a"})], state, prev_kv=True).verdict(END)
@@ -114,12 +114,12 @@ def test_missing_prev_kv_is_undecided_only_if_a_compaction_may_have_removed_the_
     assert (verdict(11), fields(verdict(10))) == (PREV_KV_COMPACTED, ["events.prev_kv"])
 
 
-def test_replayed_watch_starts_at_its_first_recorded_event_if_that_event_precedes_the_creation_of_the_watch() -> None:
+def test_replayed_watch_gets_a_start_revision_if_the_replay_has_already_applied_its_first_event() -> None:
     assert watcher([put(b"a", 10)], []).request.start_revision == 10
     assert watcher([A], []).request.start_revision == 0
 
 
-def test_missing_value_in_a_replayed_watch_event_is_undecided_if_the_server_rejected_an_earlier_write() -> None:
+def test_empty_value_in_a_watch_event_is_not_a_difference_if_the_server_rejected_an_earlier_write() -> None:
     state = ReplayState(10, has_lost_values=True)
     assert watcher([put(b"a", 11, b"large")], [A], state).verdict(END) == VALUES_LOST
 
@@ -133,12 +133,12 @@ def rebuilt(events, existing: list[bytes]) -> list[tuple[bytes, ...]]:
     ]
 
 
-def test_adjacent_deletions_are_merged_without_deleting_other_keys() -> None:
+def test_deletions_of_consecutive_keys_are_merged_into_range_deletes_that_include_no_other_key() -> None:
     existing = [b"%04d" % number for number in range(1000)]
     events = [delete(key, 11) for key in existing if key != b"0300"]
     assert rebuilt(events, existing) == [(b"0000", b"0299\0"), (b"0301", b"0999\0")]
 
 
-def test_replay_keeps_deletions_separate_if_a_put_is_between_them_or_their_keys_are_in_descending_order() -> None:
+def test_deletions_are_not_merged_if_a_range_delete_would_cover_a_put_or_reorder_the_events() -> None:
     events = [delete(b"a", 11), delete(b"c", 11), put(b"b", 11), delete(b"e", 11), delete(b"d", 11)]
     assert rebuilt(events, [b"a", b"c", b"d", b"e"]) == [(b"a", b""), (b"c", b""), (b"b",), (b"e", b""), (b"d", b"")]

@@ -53,7 +53,7 @@ def test_requests_are_ordered_by_revision_and_each_write_precedes_the_reads_of_i
 
 
 @pytest.mark.parametrize("name", ["Lease.LeaseGrant", "Auth.RoleAdd"])
-def test_lease_grant_or_auth_change_that_creates_no_revision_is_ordered_by_its_end_time(name: str) -> None:
+def test_lease_grant_or_auth_change_is_ordered_by_the_time_of_its_response(name: str) -> None:
     change, before, after = call(name, 1, 3, 10), call("KV.Range", 2, 5, 10), call("KV.Range", 4, 4.5, 10)
     assert Planned([change, before, after], []).actions == [before, change, after]
 
@@ -94,7 +94,7 @@ def test_administrative_malformed_and_undecoded_requests_are_skipped_and_counted
     assert not planned.actions and {verdict for verdict, _ in planned.reasons} == {"skipped"}
 
 
-def test_denied_request_with_a_token_of_an_unknown_user_is_skipped() -> None:
+def test_denied_request_is_skipped_if_the_owner_of_its_token_is_unknown() -> None:
     denied = failure("KV.Put", 1, 2, DENIED)
     planned = Planned([denied._replace(origin=denied.origin._replace(credential="token"))], [])
     assert planned.reasons == {("skipped", ordering.UNKNOWN_USER.reason): 1}
@@ -124,9 +124,7 @@ def test_request_that_failed_on_a_compacted_revision_is_replayed_after_the_compa
     assert Planned([compaction, error], puts(1, 8)).actions == [compaction, error]
 
 
-def test_request_that_failed_on_a_compacted_revision_is_undecided_unless_a_known_compaction_explains_the_error() -> (
-    None
-):
+def test_request_that_failed_as_compacted_is_replayed_only_if_a_known_compaction_explains_the_error() -> None:
     error = failure("KV.Range", 3, 4, COMPACTED, {"revision": 5})
     assert Planned([error], [], compacted=6).actions == [error]
     assert Planned([error], [], compacted=5).reasons == {("undecided", ordering.RACED_WITH_COMPACTION.reason): 1}
@@ -136,7 +134,7 @@ def test_read_that_failed_with_a_future_revision_error_is_replayed_before_the_re
     assert Planned([failure("KV.Range", 5, 6, FUTURE, {"revision": 12})], puts(1, 2, 3)).revisions == [11]
 
 
-def test_failed_conditional_write_is_undecided_if_another_write_may_have_overlapped() -> None:
+def test_failed_conditional_write_is_not_compared_if_another_write_may_have_overlapped() -> None:
     error = failure("KV.Txn", 2, 3, NO_LEASE, SWAP)
     assert Planned([error], puts(1, 3.5)).reasons == {("undecided", ordering.RACED_WITH_WRITE.reason): 1}
     later_write = call("KV.Put", 3.2, 3.4, 12)
@@ -153,7 +151,7 @@ def test_compactions_are_replayed_in_revision_order_even_if_their_responses_arri
     assert Planned([slow, fast], [*puts(1, 1, 8), poll(10, compacted=12)]).actions == [slow, fast]
 
 
-def test_campaign_request_is_replayed_like_a_read_at_the_revision_that_was_current_when_the_request_returned() -> None:
+def test_campaign_is_replayed_at_the_revision_that_was_current_when_it_returned() -> None:
     (step,) = Planned([call("Election.Campaign", 0, 6, 11)], puts(1, 5, 7)).steps
     assert step.place[:2] == (12, Phase.READ)
 
@@ -175,9 +173,7 @@ def test_deletion_is_attributed_to_an_unlock_resign_or_revoke_request_only_if_th
     assert step.place[:2] == (11, phase)
 
 
-def test_permissions_are_treated_as_uncertain_during_a_recorded_auth_change_and_after_an_unrecorded_auth_change() -> (
-    None
-):
+def test_permissions_are_unknown_during_a_recorded_auth_change_and_after_an_unrecorded_one() -> None:
     change, during = call("Auth.RoleAdd", 1, 3, 10), call("KV.Range", 2, 4, 10)
     between, after = call("KV.Range", 4, 4.5, 10), call("KV.Range", 7, 8, 10)
     polls = [poll(0, auth_revision=1), poll(5, auth_revision=2), poll(6, auth_revision=3)]
@@ -202,7 +198,7 @@ def test_requests_of_a_watch_stream_keep_their_order_when_the_revision_in_respon
 
 
 @pytest.mark.parametrize(("progress", "confirmed"), [(10, 0), (11, 11)])
-def test_progress_response_confirms_a_revision_for_a_watcher_only_if_the_watcher_was_created_before_that_revision(
+def test_progress_response_counts_for_a_watcher_only_if_the_watcher_was_created_at_an_earlier_revision(
     progress: int, confirmed: int
 ) -> None:
     request = rpc.WatchRequest(progress_request={})

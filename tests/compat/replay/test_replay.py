@@ -94,7 +94,9 @@ def test_replay_on_a_correct_server_compares_every_request_and_finds_no_differen
 
 @pytest.mark.all
 @pytest.mark.parametrize("name", ["etcd-3.4", "etcd-3.5", "etcd-3.6"])
-def test_replay_on_an_older_etcd_release_reports_only_the_missing_range_stream_rpc(shop: Path, name: str) -> None:
+def test_replay_on_an_older_etcd_release_differs_only_because_that_release_lacks_range_stream(
+    shop: Path, name: str
+) -> None:
     status, report = replay(shop, f"--server={source_program(name)}")
     assert (status, report["complete"], differing_fields(report)) == (1, True, {"KV.RangeStream status"})
     assert "the recorded server reported 3.7.1" in report["notes"][0]
@@ -118,7 +120,7 @@ def test_replay_on_a_server_with_an_injected_bug_reports_only_that_bug(shop: Pat
 
 
 @pytest.mark.all
-def test_every_report_format_shows_a_request_rejected_as_too_large_without_revealing_values_or_injecting_html(
+def test_all_report_formats_show_a_too_large_error_with_values_hidden_and_html_escaped(
     shop: Path, tmp_path: Path
 ) -> None:
     files = {name: tmp_path / name for name in ("json", "junit", "html")}
