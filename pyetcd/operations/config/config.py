@@ -188,7 +188,7 @@ def build_config(settings: Settings) -> Config:
 
 
 def _keepalive(settings: Settings) -> dict[str, float]:
-    """Return the gRPC keepalive settings in seconds: the minimum time, the interval and the timeout.
+    """Return --grpc-keepalive-min-time, --grpc-keepalive-interval and --grpc-keepalive-timeout in seconds.
 
     A minimum time of zero or less is replaced with gRPC's default. If the interval or the timeout is zero or less, both
     the interval and the timeout are replaced with gRPC's defaults.

@@ -189,7 +189,7 @@ def _security_flag(prefix: str, key: str) -> str:
 
 
 def _read_discovery(settings: Settings, value: Any) -> None:
-    """Read the discovery token and endpoints. The other discovery settings keep their defaults."""
+    """Read the token and the endpoints from the ``discovery-config`` section. Its other keys are ignored."""
     if isinstance(value, dict):
         for key, found in value.items():
             if str(key).lower() in ("discovery-token", "token") and found:

@@ -62,7 +62,7 @@ def enabled(gates: dict[str, bool], name: str) -> bool:
 def stages(gates: dict[str, bool]) -> dict[str, tuple[bool, str]]:
     """Return ``{name: (is_enabled, stage)}`` for all feature gates. The stage is "ALPHA" or "BETA".
 
-    The metrics report this mapping. The mapping includes AllAlpha and AllBeta, which switch all gates of a stage.
+    The result is exported as a metric. It includes AllAlpha and AllBeta, which turn all gates of a stage on or off.
     """
     found = {"AllAlpha": (gates.get("AllAlpha", False), "ALPHA"), "AllBeta": (gates.get("AllBeta", False), "BETA")}
     for name in sorted(DEFAULTS):

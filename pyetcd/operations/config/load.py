@@ -36,9 +36,9 @@ def load_config(
 ) -> tuple[Config, Logger]:
     """Return the configuration and the logger for a parsed command line (command_line.py).
 
-    ``command`` is the full command line, which is logged. If the logger ``instead`` is given, that logger is used, and
-    the log outputs in the configuration are not opened. If the command must exit, this function logs the reason and
-    raises FatalExit.
+    ``command`` is the full command line, which is logged. The optional argument ``instead`` is a logger that replaces
+    the configured logger, whose outputs are then not opened. If the command must exit, this function logs the reason
+    and raises FatalExit.
     """
     log, config_error = instead or Logger(), None
     try:
@@ -69,9 +69,9 @@ def load_config(
 def _from_file(path: str, instead: Logger | None) -> tuple[Settings, Logger]:
     """Read and validate the configuration file at ``path``, and return its settings and the logger.
 
-    If the caller passes a logger as ``instead``, that logger is used. Otherwise, a logger is built from the file's
-    settings. Warnings are logged during validation, but all other messages are logged only after the file has passed
-    validation.
+    The optional argument ``instead`` is a logger that replaces the logger that the file configures. Validation logs its
+    own warnings. The "loaded server configuration" message and the deprecation warnings are logged only if the file is
+    valid.
     """
     settings = read_config_file(path)
     log = instead or build_logger(settings)

@@ -19,7 +19,8 @@ class UnsetAdvertiseClientUrls(ConfigError):
 class FatalExit(Exception):
     """An error that makes the command exit immediately.
 
-    ``text`` is written unchanged to standard error. ``reason`` is a human-readable explanation for a terminal.
+    ``text`` is written unchanged to standard error. ``reason`` is a human-readable explanation, which is printed after
+    ``text`` if standard error is a terminal.
     """
 
     def __init__(self, text: str, code: int = 1, *, reason: str = "") -> None:

@@ -18,7 +18,7 @@ class RaftSource(Protocol):
 
 
 def variables_handler(raft: RaftSource) -> Handler:
-    """Return a handler that shows one variable per line, sorted by name.
+    """Return the handler for ``/debug/vars``, which shows one expvar variable per line, sorted by name.
 
     Go's ``memstats`` is omitted, because it has no equivalent in pyetcd.
     """

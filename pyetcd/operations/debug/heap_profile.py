@@ -18,7 +18,7 @@ from pyetcd.operations.metrics.go_runtime import process_status
 
 _MAX_LINES = 100
 _MAX_SECONDS = 3600.0
-_BUSY = "Could not enable heap profiling: already in use\n"
+_BUSY = "Could not enable heap profiling: the heap profiler is already in use\n"
 
 
 class HeapProfiler:
@@ -48,7 +48,7 @@ class HeapProfiler:
 
 
 def objects() -> str:
-    """Describe the memory usage of the process and the number of objects of each type."""
+    """Return a text report with the memory usage of the process and the number of objects of each type."""
     status = process_status()
     head = [f"{name}: {status.get(name, 0)} KiB" for name in ("VmRSS", "RssAnon", "VmData")]
     head.append(f"allocated memory blocks: {sys.getallocatedblocks()}")

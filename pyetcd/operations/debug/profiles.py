@@ -1,7 +1,7 @@
 """Serves the profiles under ``/debug/pprof/`` if --enable-pprof is set.
 
-The paths are those of Go's net/http/pprof, but the profiles are Python profiles in text form. A client can use them to
-slow the server down, so they are disabled by default, as in etcd.
+The paths are those of Go's net/http/pprof, but the profiles are Python profiles in text form. They are disabled by
+default, as in etcd, because a client could abuse them to slow the server down.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Log messages that test harnesses and scripts wait for.
+"""The texts of the log messages that test harnesses and scripts wait for.
 
 docs/protocol/logs-and-metrics.md#lines-others-wait-for lists which tools wait for each message.
 """

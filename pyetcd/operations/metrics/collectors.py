@@ -190,11 +190,14 @@ class LogSource(Protocol):
 
 
 class DiskCollector(Collector):
-    """Reports the disk metrics. The histograms are in seconds, with the buckets in metric_definitions.py.
+    """Reports the disk metrics.
 
-    - ``sync`` times WAL writes. One system call both writes and syncs, so the write and fsync metrics are the same.
-    - ``commit`` times database commits.
-    - ``encoding`` times the encoding of .snap files, and ``saving`` times writing and syncing them.
+    The constructor takes four histograms of durations in seconds, with the buckets in metric_definitions.py:
+
+    - ``sync``: WAL writes. One system call both writes and syncs, so the write and fsync metrics are the same.
+    - ``commit``: database commits.
+    - ``encoding``: encoding a .snap file.
+    - ``saving``: writing and syncing a .snap file.
     """
 
     def __init__(self, log: LogSource, sync: Buckets, commit: Buckets, encoding: Buckets, saving: Buckets):

@@ -14,7 +14,7 @@ from pyetcd.operations.metrics.samples import histograms, numbers
 class PeerCollector(Collector):
     """Reports the peer metrics. As in etcd, each metric family appears only when it has samples.
 
-    ``refused`` returns the number of rejected snapshots by sender.
+    ``refused`` returns how many snapshots this member has rejected from each sender.
     """
 
     def __init__(

@@ -21,7 +21,7 @@ _SUMMARY, _HISTOGRAM = 4, 7
 
 
 def render_protobuf(metrics: Iterable[Metric]) -> bytes:
-    """Render the families sorted by name. Empty families are omitted."""
+    """Encode ``metrics`` in the protobuf format, sorted by name. Metrics without samples are omitted."""
     families = [_family(each) for each in sorted(metrics, key=lambda metric: metric.name) if each.samples]
     return b"".join(varint(len(body)) + body for body in families)
 
@@ -44,7 +44,8 @@ def _metrics(metric: Metric) -> Iterator[bytes]:
 def _part(name: str, sample: Sample, own_label: str) -> bytes:
     """Encode one sample as part of its Histogram or Summary message.
 
-    The +Inf bucket is omitted, because it equals the total count.
+    ``own_label`` is the label that holds the sample's bound: "le" for a histogram, or "quantile" for a summary. The
+    +Inf bucket is omitted, because it equals the total count.
     """
     if sample.name == f"{name}_count":
         return b"\x08" + varint(int(sample.value))

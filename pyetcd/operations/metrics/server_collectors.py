@@ -174,9 +174,11 @@ class HealthCollector(Collector):
 class ConstantCollector(Collector):
     """Reports the value 0 for metrics that etcd always exports but that do not apply to pyetcd.
 
-    The number of pending watch events is 0, because pyetcd does not queue events for a slow watcher. Such a watcher
-    reads the events from the store later. pyetcd does not count snapshot installations. The metrics for spilling and
-    rebalancing pages are specific to bbolt, etcd's storage engine.
+    These metrics include:
+
+    - Pending watch events. pyetcd does not queue events for a slow watcher, which reads them from the store later.
+    - Snapshot installations, which pyetcd does not count.
+    - The time for spilling and rebalancing pages. Those operations are specific to bbolt, etcd's storage engine.
     """
 
     NAMES = (

@@ -1,6 +1,7 @@
 """Emulates the metrics of etcd's v2 store.
 
-etcd copies the membership to its v2 store whenever it takes a snapshot, which happens every 100 entries.
+etcd copies the membership to its v2 store whenever it takes a snapshot. Regardless of --snapshot-count, etcd takes a
+snapshot in memory every 100 entries.
 
 pyetcd has no v2 store. At each scrape, pyetcd computes how many v2 store reads and writes etcd would have made, from
 the number of entries applied since the last scrape. The emulation therefore does not slow down client writes.
@@ -44,10 +45,10 @@ class AppliedSource(Protocol):
 
 
 class MembershipCopies(Collector):
-    """A collector that reports the emulated counters of etcd's v2 store.
+    """Reports how many v2 store reads and writes etcd would have made to copy the membership for its snapshots.
 
-    The counts assume that, as in etcd, a snapshot is saved every ``snapshot_count`` entries and a restart begins from
-    that snapshot.
+    After a restart, etcd applies the entries since its last snapshot on disk again, which can cause one more copy. To
+    emulate that copy, the collector assumes that a snapshot is saved to disk every ``snapshot_count`` entries.
     """
 
     def __init__(self, server: AppliedSource, membership: MembershipSource, snapshot_count: int) -> None:

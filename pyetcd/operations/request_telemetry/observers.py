@@ -26,7 +26,8 @@ _QUICK_READ: Final = 0.001
 def times_every_call(config: Config) -> bool:
     """Return whether every request must be timed.
 
-    This is the case if a threshold for slow requests is so low that any request can exceed it.
+    This is the case if --warning-apply-duration or --warning-unary-request-duration is so low that even a single-key
+    read can exceed it.
     """
     return min(config.warning_apply_duration, config.warning_unary_request_duration) < _QUICK_READ
 

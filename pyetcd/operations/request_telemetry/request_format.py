@@ -66,7 +66,10 @@ def put_text(r: Any) -> str:
 
 
 def txn_text(r: Any) -> str:
-    """Format a TxnRequest, or an object with the same fields, without its values."""
+    """Format a TxnRequest, or an object with the same fields.
+
+    The values in puts and comparisons are replaced with their sizes.
+    """
     compare = " ".join(_compare(c) for c in r.compare)
     success = " ".join(_operation(op) for op in r.success)
     failure = " ".join(_operation(op) for op in r.failure)
@@ -95,7 +98,10 @@ def _compare(c: Any) -> str:
 
 
 def _enum(field: Any, value: int) -> str:
-    """Return the name of an enum value, or its number if it is unknown. Zero is omitted, like all zero values."""
+    """Return the name of an enum value, or its number if the value is unknown.
+
+    For the value 0, return "", because the log format omits all fields with zero values.
+    """
     known = field.enum_type.values_by_number.get(value)
     return "" if not value else str(value) if known is None else str(known.name)
 

@@ -30,7 +30,10 @@ Attributes = Mapping[str, str | int | bool]
 
 
 def open_provider(address: str, service: str, instance: str, rate: int) -> TracerProvider:
-    """Return a provider that exports to the collector. ``rate`` is the number of new traces sampled per million."""
+    """Return an OpenTelemetry tracer provider that exports spans to the OTLP collector at ``address``.
+
+    ``rate`` is the number of new traces sampled per million.
+    """
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # otherwise gRPC's C core also writes to standard error
     from opentelemetry.exporter.otlp.proto.grpc.trace_exporter import OTLPSpanExporter
     from opentelemetry.sdk.resources import Resource

@@ -91,7 +91,7 @@ def test_every_config_field_has_its_annotated_type(name: str, hint: type) -> Non
 @pytest.mark.parametrize(
     ("heartbeat", "election", "timeout", "ttl"), [(100, 1000, 7.0, 2), (100, 4000, 13.0, 6), (300, 2100, 9.2, 3)]
 )
-def test_request_timeout_and_minimum_ttl_follow_from_the_raft_timing(
+def test_request_timeout_and_minimum_ttl_depend_on_the_heartbeat_interval_and_election_timeout(
     heartbeat: int, election: int, timeout: float, ttl: int
 ) -> None:
     config = build_config(given_settings(heartbeat_interval=str(heartbeat), election_timeout=str(election)))
@@ -119,7 +119,7 @@ def test_non_positive_keepalive_values_fall_back_to_the_grpc_defaults(given: str
         assert config.grpc_keepalive_min_time == 300
 
 
-def test_detected_host_address_replaces_advertised_urls_only_if_they_are_not_set() -> None:
+def test_detected_host_address_is_advertised_only_if_no_advertise_url_is_configured() -> None:
     every = given_settings(listen_peer_urls="http://0.0.0.0:1", listen_client_urls="http://0.0.0.0:2", name="m")
     config, used = with_default_host(build_config(every), "10.1.2.3")
     assert used

@@ -32,7 +32,7 @@ def test_single_node_member_and_cluster_ids_match_etcd(url: str, member: int, cl
     assert format_id(member) == f"{member:x}"
 
 
-def test_three_node_member_and_cluster_ids_match_etcd() -> None:
+def test_member_ids_and_cluster_id_of_a_three_node_cluster_match_etcd() -> None:
     cluster = parse_initial_cluster(",".join(f"n{n}=http://127.0.0.1:{n}2380" for n in (1, 2, 3)))
     ids, together = bootstrap_ids(cluster, "etcd-cluster-1")
     assert ids == {"n1": 0x8211F1D0F64F3269, "n2": 0x91BC3C398FB3C146, "n3": 0xFD422379FDA50E48}

@@ -206,7 +206,7 @@ def test_numbers_are_formatted_as_in_go(value: float, text: str) -> None:
     assert number_text(value) == text
 
 
-def test_metric_labels_are_escaped_and_a_wrong_number_of_buckets_raises_an_exception() -> None:
+def test_label_values_are_escaped_and_a_histogram_with_a_wrong_bucket_count_is_rejected() -> None:
     metric = numbers("etcd_server_id", [({"server_id": 'a"\\\n'}, 1)])
     assert b'etcd_server_id{server_id="a\\"\\\\\\n"} 1\n' in render([metric])
     with pytest.raises(ValueError, match="zip"):
@@ -214,7 +214,7 @@ def test_metric_labels_are_escaped_and_a_wrong_number_of_buckets_raises_an_excep
     assert render([number("etcd_server_has_leader", 1)]).endswith(b"etcd_server_has_leader 1\n")
 
 
-def test_metrics_handler_compresses_the_response_if_the_client_accepts_gzip_and_counts_every_request() -> None:
+def test_metrics_handler_counts_requests_and_uses_gzip_only_if_the_client_accepts_it() -> None:
     metrics, answers = everything(), list[Response]()
     metrics(Request("GET", "/metrics"), answers.append)
     metrics(Request("POST", "/metrics", headers={"accept-encoding": "zstd, gzip;q=0.5"}), answers.append)
