@@ -142,16 +142,17 @@ class ChangeLog(_Log):
         granted: Mapping[int, int],
         ended: Iterable[int],
     ) -> None:
-        """Append a record with the cluster's lease changes, compaction revision and auth revision.
+        """Append a record with the cluster's lease changes, compaction revision and auth revision to this log.
 
-        The recorder polls these values, because a watch does not report them. ``records.Poll`` describes the arguments.
+        A watch does not report these values, so the caller gets them by polling. ``records.Poll`` describes the
+        arguments.
         """
         state = {"revision": revision, "compacted": compacted, "auth_revision": auth_revision}
         leases = {"granted": list(granted.items()), "ended": list(ended)}
         self._append(block_format.POLL, time, _json({"began": began, **state, **leases}))
 
     def final_hash(self, time: float, *, revision: int, compacted: int, hash: int) -> None:
-        """Append the result of HashKV at the last revision."""
+        """Append a record with the cluster's HashKV result at the last revision of the recording."""
         self._append(block_format.HASH, time, _json({"revision": revision, "compacted": compacted, "hash": hash}))
 
 

@@ -68,7 +68,8 @@ class Recording:
     def snapshot(self, parent: Path | None = None) -> Iterator[Path]:
         """Yield the path of the snapshot, which must not be modified.
 
-        An encrypted snapshot is decrypted into a temporary directory, which is created in ``parent`` if it is set.
+        An encrypted snapshot is decrypted into a temporary directory. If ``parent`` is given, the temporary directory
+        is created there.
         """
         if not self._key:
             path = self.directory / block_format.SNAPSHOT_FILE
@@ -106,7 +107,8 @@ class Recording:
     def changes(self) -> Iterator[ChangeRecord]:
         """Yield the records of cluster changes, which start after the revision ``manifest.revision``.
 
-        The records are revisions, polled cluster state and the final hash. The last record is always an ``End``.
+        The records hold revisions, polled cluster state and the final hash. They are always followed by one ``End``
+        record.
         """
         last = self.manifest.revision
         with self._checked(block_format.CHANGES_FILE):
@@ -134,7 +136,7 @@ class Recording:
     def _records(self, name: str) -> Iterator[_RawRecord]:
         """Yield the fields of each record in the file ``name``.
 
-        If the file lacks its end record, yield an empty end record.
+        If the file lacks its END record, yield an END record without a body, which marks the recording as interrupted.
         """
         clock, latest = self.manifest.clock, 0.0
         for data in self._blocks(name):

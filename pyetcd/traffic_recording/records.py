@@ -87,7 +87,7 @@ class StreamClosed(NamedTuple):
 
 
 class Undecoded(NamedTuple):
-    """A request, or the remainder of a connection, that was forwarded but could not be recorded."""
+    """Traffic that was forwarded but could not be recorded: either one request, or all further data on a connection."""
 
     time: float
     client: str

@@ -32,9 +32,9 @@ SIZE_LIMIT: Final = "the recording reached its size limit"
 class RecordingWriter:
     """Writes one recording. Call ``save_snapshot``, then ``start``, and finally ``close``.
 
-    Records can be appended to the logs ``calls`` and ``changes`` at any time before ``close``, by one thread for each
-    log. The records are queued until ``start`` is called. The caller must check the attribute ``ending`` regularly, and
-    call ``close`` once that attribute is set.
+    Records can be appended to the logs ``calls`` and ``changes`` at any time before ``close``. Each log must be used by
+    only one thread. The records are queued until ``start`` is called. The caller must check the attribute ``ending``
+    regularly, and call ``close`` once that attribute is set.
 
     Args:
         directory: A directory that is empty or does not exist.
@@ -44,7 +44,7 @@ class RecordingWriter:
 
     Attributes:
         ending: The reason why the writer has stopped recording requests, or "" while it is still recording.
-        has_failed: Whether a failure has shortened the recording.
+        has_failed: Whether a failure has ended the recording early.
         size: The number of bytes that have been written.
 
     Raises:
@@ -108,8 +108,10 @@ class RecordingWriter:
         """Write the remaining records and sync the files. This method blocks on disk I/O, but raises no exception.
 
         ``reason`` is recorded as the reason why the recording ended, unless the attribute ``ending`` already holds a
-        reason. Pass ``complete=False`` after a failure. If ``start`` has not succeeded, the files are deleted instead,
-        so that the directory can be used again.
+        reason. Pass ``complete=False`` after a failure.
+
+        If ``start`` has not succeeded, this method writes nothing and deletes the files, so that the directory can be
+        used again.
         """
         if self._is_closing:
             return
@@ -194,7 +196,7 @@ class RecordingWriter:
     def _stop(self, file: _File, reason: str, *, is_failure: bool = False) -> None:
         """Stop accepting blocks for ``file``, and store ``reason`` in the attribute ``ending``.
 
-        If ``ending`` already has a reason, that reason is replaced only by the reason for the first failure.
+        The first reason is kept, with one exception: the first failure replaces a reason that was not a failure.
         """
         with self._changed:
             file.is_stopped = True
@@ -203,9 +205,10 @@ class RecordingWriter:
 
 
 class _File:
-    """A file of the recording that is being written.
+    """One open file of a recording.
 
-    Once a block has been dropped, all later blocks are dropped too.
+    Blocks are dropped if the size limit is reached, the disk is too slow or a write fails. Once a block has been
+    dropped, all later blocks are dropped too.
     """
 
     def __init__(self, path: Path, encoder: BlockEncoder) -> None:
