@@ -44,7 +44,10 @@ TESTS = (
 
 
 def oldest_versions() -> list[str]:
-    """Return a pip constraint for the lower bound of each package that users install, and for pytest."""
+    """Return pip constraints that pin each dependency to its lower bound.
+
+    The constraints cover the runtime dependencies, the optional dependencies in EXTRAS, and pytest.
+    """
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
     requirements = [*project["dependencies"], *(line for extra in EXTRAS for line in extras[extra])]

@@ -1,7 +1,8 @@
 """MkDocs hooks for ``make docs``.
 
-The Markdown files stay readable in a clone. These hooks add what only the site needs: the command and flag references,
-which are generated from the help texts, and the pages that are stored outside ``docs/``.
+The Markdown files can be read in a Git checkout without building the site. These hooks add what only the site needs:
+the command and flag references, which are generated from the help texts, and the pages that are stored outside
+``docs/``.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ def on_files(files: Any, config: Any) -> None:
 
 
 def on_page_markdown(markdown: str, page: Any, **_: Any) -> str:
-    """Adapt the links of a page to the site, and fill in its generated section."""
+    """Adapt a page's links to the site, and replace each ``<!-- generated: NAME -->`` comment with generated text."""
     generators = {"commands": command_reference, "server-flags": flag_reference}
     markdown = with_site_links(NOTE_FOR_CLONES.sub("", markdown), page.file.src_uri)
     return PLACEHOLDER.sub(lambda found: generators[found[1]](), markdown)

@@ -23,7 +23,10 @@ SUMS = "SHA256SUMS"
 
 
 def notes(tag: str, root: Path = ROOT) -> str:
-    """Return the changelog section for the version in ``tag``. Raises SystemExit if the versions do not match."""
+    """Return the changelog section for the version in ``tag``.
+
+    Raises SystemExit if pyproject.toml has a different version, or if the changelog has no entries for the version.
+    """
     version = tomllib.loads((root / "pyproject.toml").read_text())["project"]["version"]
     if tag != f"v{version}":
         raise SystemExit(
@@ -32,7 +35,10 @@ def notes(tag: str, root: Path = ROOT) -> str:
         )
     section = _section((root / "CHANGELOG.md").read_text(), version)
     if not section:
-        raise SystemExit(f'CHANGELOG.md has no entries under "## {version}, DATE". Rename the "## Unreleased" heading')
+        raise SystemExit(
+            f'CHANGELOG.md has no entries under a heading for {version}. Rename the "## Unreleased" heading to '
+            f'"## {version}, YYYY-MM-DD", using the release date'
+        )
     return _with_absolute_links(section, tag)
 
 

@@ -45,7 +45,7 @@ MEMBERS = (
 
 
 def command(member: Member, members: Sequence[Member], flags: Sequence[str]) -> list[str]:
-    """Return the command line for one of ``members``. ``flags`` can override any of the other flags."""
+    """Return the command line that starts ``member``. ``flags`` are appended, so they override the default flags."""
     return [
         build_mypyc.server(),
         f"--name={member.name}",
@@ -115,9 +115,10 @@ class Terminal:
             )
 
     def _kill_lingering_member(self) -> None:
-        """Kill the last member if it lingers, as a leader without a successor does.
+        """During shutdown, kill the only remaining member if it does not exit within LAST_SECONDS.
 
-        All acknowledged writes are on disk.
+        A leader is slow to exit if no other member is left to take over the leadership. Killing the member is safe,
+        because all acknowledged writes are already on disk.
         """
         if len(self._running) == 1:
             (last,) = self._running.values()

@@ -40,7 +40,10 @@ def main() -> None:
 
 
 def _wait_for_ready(ready: socket.socket, server: int) -> bool:
-    """Wait in the child process for the server's readiness notification. Return False if the server exits first."""
+    """Wait for the server's readiness notification. Return False if the server exits first.
+
+    This function runs in a forked child process, whose parent has become the server. ``server`` is the parent's PID.
+    """
     ready.settimeout(POLL_SECONDS)
     with suppress(KeyboardInterrupt):
         while os.getppid() == server:
@@ -52,7 +55,7 @@ def _wait_for_ready(ready: socket.socket, server: int) -> bool:
 def greeting(command: list[str]) -> str:
     config, _ = load_config(command, parse_command_line(command[1:]), os.environ)
     listens = ", ".join(map(str, config.listen_client_urls))
-    faster = "" if build_mypyc.is_current() else "'make compiled' to use about a third less CPU, or "
+    faster = "" if build_mypyc.is_current() else "'make compiled' to cut the server's CPU usage by about a third, or "
     return (
         f"pyetcd is ready at {listens}\n"
         f"Data directory: {Path(config.data_dir or f'{config.name}.etcd').absolute()}\n"

@@ -2,7 +2,8 @@
 
 usage: PYTHON -P tools/smoke_test.py [client|judge|migration|fixture ...]
 
-PYTHON is the installation's interpreter. All parts run by default, and each part uses the server.
+PYTHON is the installation's interpreter. The part ``judge`` runs the conformance suite. All parts run by default, and
+each part uses the server.
 """
 
 from __future__ import annotations
@@ -70,7 +71,10 @@ PARTS: dict[str, Callable[[], None]] = {
 def main(names: list[str]) -> None:
     location = Path(pyetcd.__file__).resolve()
     if location.is_relative_to(SOURCE / "pyetcd"):
-        sys.exit(f"pyetcd was imported from the source tree ({location}). Use the Python of an installed copy")
+        sys.exit(
+            f"pyetcd was imported from the source tree ({location}). Run this script with the interpreter of an "
+            "environment in which the pyetcd package is installed"
+        )
     for name in names or PARTS:
         PARTS[name]()
         print(f"{name}: works", flush=True)

@@ -1,12 +1,13 @@
-"""Build the distribution as a user would get it: first the source archive, and then the wheel from that archive.
+"""Build the distribution as a user would get it: first the source archive, and then the wheels.
 
 The build uses a copy of the source, because setuptools keeps a ``build/`` directory and would put modules that have
 since been deleted into the next wheel.
 
 usage: python -m tools.wheel DIR
 
-The command fails if the Raft extension cannot be built. It prints the paths of two wheels: one for all Python versions,
-and a compiled one for the current Python version. pip prefers the compiled wheel if both match.
+The command prints the paths of two wheels. The first wheel is built from the source archive and works with all Python
+versions. The second wheel is compiled for the current Python version. pip prefers the compiled wheel if both match. The
+command fails if the Raft extension cannot be built.
 """
 
 from __future__ import annotations
