@@ -59,8 +59,8 @@ class GatewayChannel(http.HTTPChannel):
     def lineReceived(self, line: bytes) -> None:
         """Parse one line of the request, unless the request has already been rejected.
 
-        A header may span only a limited number of lines, because Twisted copies the entire header for each continuation
-        line.
+        A header may span only a limited number of lines. Twisted copies the entire header for each continuation line,
+        so the CPU time would otherwise grow quadratically with the number of lines.
         """
         self._folded = self._folded + 1 if line[:1] in (b" ", b"\t") else 0
         if self._folded > _MAX_FOLDED_LINES:
@@ -151,10 +151,11 @@ class GatewayChannel(http.HTTPChannel):
         request.dispatch_to_router(self._command, self._path, self._version)
 
     def loseConnection(self) -> None:
-        """Close the connection.
+        """Close the connection, either immediately or in two steps.
 
-        If the client may still be sending, close only the write side now and close the connection after a delay. The
-        delay gives the client time to read the response.
+        If the client may still be sending, only the write side is closed now, and the socket is closed after a delay.
+        The delay gives the client time to read the response. Closing a socket with unread data resets the connection,
+        and the client could then lose the response.
         """
         transport: Any = self.transport
         if not self._lingers or not hasattr(transport, "loseWriteConnection"):

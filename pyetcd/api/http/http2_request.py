@@ -109,7 +109,7 @@ class StreamResponseWriter:
         self._extra.update(headers)
 
     def close_after(self) -> None:
-        """Do nothing, because other streams share the connection."""
+        """Ignore the request to close the connection after the response, because other streams share the connection."""
 
     def answer(self, answer: Response) -> None:
         if self._finished:

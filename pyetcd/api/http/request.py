@@ -1,4 +1,4 @@
-"""An HTTP/1.1 request on twisted.web, whose responses match those of Go's HTTP server byte for byte."""
+"""An HTTP/1.1 request class for twisted.web. Responses match those of Go's HTTP server byte for byte."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ class GatewayRequest(http.Request):
         self.channel.answer_early()
 
     def answer_without_body(self) -> bool:
-        """Respond immediately instead of sending 100 Continue if no handler needs the body.
+        """If no handler needs the request body, send the final response now instead of 100 Continue.
 
         Return whether a response was sent.
         """

@@ -60,8 +60,8 @@ class Response:
     """A complete HTTP response.
 
     ``headers`` contains the headers that the handler sets. These headers are sent in sorted order. ``found_type`` is
-    the content type that Go's HTTP server would detect by inspecting the body. The detected content type is sent after
-    the handler's headers.
+    the content type that Go's HTTP server would detect by inspecting the body. If ``found_type`` is not empty, it is
+    sent as a Content-Type header after the handler's headers.
     """
 
     code: int
@@ -192,7 +192,7 @@ class PrefixHandler(Protocol):
     """Handles every request under a path prefix."""
 
     def body_limit(self, method: str, path: str) -> int:
-        """Return the maximum number of body bytes to keep for a request."""
+        """Return the maximum number of bytes of a request body to buffer for the handler. The rest is discarded."""
 
     def __call__(self, request: Request, writer: ResponseWriter) -> None: ...
 

@@ -61,8 +61,8 @@ def version_handler(status: StatusSource, server_version: str) -> Handler:
 def redirect(request: Request, location: str) -> Response:
     """Return a 307 redirect to ``location``, as Go's http.Redirect does.
 
-    The response has a body only for a GET request. The response has a Content-Type header only for a GET or HEAD
-    request.
+    A GET request gets a body and a Content-Type header. A HEAD request gets only the header. All other requests get
+    neither.
     """
     headers = {"Location": location}
     if request.method in ("GET", "HEAD"):

@@ -83,7 +83,7 @@ class AuthService:
         """Send the result of an AuthStatus request if the caller has the ``root`` role, and otherwise fail the request.
 
         The role is checked only after the request's log entry has been applied. The other Auth RPCs that require the
-        ``root`` role use the same order.
+        ``root`` role also check the role after their entry is applied.
         """
         if self.guard.admits_root(call):
             self._answer(call, result)
@@ -182,7 +182,7 @@ class Login:
         service.member.propose("authenticate", request.SerializeToString(), request, self._applied, None, self.call)
 
     def _applied(self, result: Result) -> None:
-        """Respond with the token, or start over if users or roles have changed since the password was compared."""
+        """Respond with the token, or check the password again if users or roles have changed since the last check."""
         if isinstance(result, ApplyResult) and self._revision != self._service.auth.revision:
             self.check_password()
         else:

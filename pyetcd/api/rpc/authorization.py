@@ -53,7 +53,10 @@ class Guard:
     # -- identity ---------------------------------------------------------------------------------------------------
 
     def caller(self, call: Call) -> Caller | None:
-        """Return the caller, or None if authentication is off or there are no credentials. Raises InvalidAuthToken."""
+        """Return the identity of the user who sent the request. Raises InvalidAuthToken.
+
+        Return None if authentication is off or the request has no credentials.
+        """
         auth = self.auth
         if not auth.enabled:
             return None
@@ -65,10 +68,11 @@ class Guard:
         return self._from_certificate(call)
 
     def token_is_early(self, call: Call) -> bool:
-        """Return whether this member may not have applied the log entry that created the request's auth token yet.
+        """Return True if the request's auth token may be too new for this member to recognize.
 
-        A token of etcd's ``simple`` type ends with the Raft log index of the entry just before the entry that created
-        the token. The result is True if this member has not applied any entry after that index.
+        A member recognizes a token only after it has applied the Raft log entry that creates the token. A token of
+        etcd's ``simple`` type ends with a log index N, and entry N + 1 creates the token. The result is True if this
+        member has not applied entry N + 1 yet.
         """
         metadata = call.metadata
         token = metadata.get(TOKEN_HEADERS[0]) or metadata.get(TOKEN_HEADERS[1]) or b""

@@ -104,8 +104,8 @@ class ClusterService:
         """Propose adding the member ``new`` to the cluster.
 
         The request is rejected immediately if it would put the quorum at risk, or if it adds a second voter and the
-        Raft extension is missing. As in etcd, other invalid additions are proposed and then rejected when they are
-        applied.
+        Raft extension (the native module that multi-node clusters need) is missing. As in etcd, other invalid additions
+        are proposed and then rejected when they are applied.
         """
         change = membership_changes.addition(new)
         try:
@@ -151,7 +151,8 @@ class ClusterService:
         """Propose new peer URLs for a member.
 
         If the request updates another member, the URLs are validated first, because invalid URLs would crash the etcd
-        members of the cluster. If the request updates this member, the URLs are not validated.
+        members of the cluster. If the request updates this member, the URLs are stored without validation, because etcd
+        also accepts any URLs for the member that serves the request.
         """
         r = decode(call, rpc.MemberUpdateRequest, body)
         if r is None or not self.guard.admits_root(call):

@@ -22,7 +22,7 @@ BAD_STRING: Final = "string field contains invalid UTF-8"
 
 
 def decode(call: Call, kind: type[M], body: bytes, prefix: str = UNARY) -> M | None:
-    """Decode ``body`` as a message of class ``kind``. If it is invalid, fail the call and return None."""
+    """Decode ``body`` as a message of class ``kind``. If decoding fails, fail the call and return None."""
     try:
         message = kind.FromString(body)
     except (DecodeError, UnicodeDecodeError) as error:  # pure-Python protobuf can raise either

@@ -88,8 +88,9 @@ class DowngradeService:
             fail(call, result)
 
     def _cancel(self, call: Call, error: EtcdError | None) -> None:
-        """Cancel the downgrade, and always respond with success. etcd ignores all errors, even if no downgrade is in
-        progress.
+        """Cancel the downgrade, and always respond with success.
+
+        etcd ignores all errors of this request, including the error that no downgrade is in progress.
         """
         if error is None and self.membership.downgrade.enabled:
             self._set(call, membership.DowngradeInfoSetRequest(), partial(self._answer, call))

@@ -87,10 +87,14 @@ TABLE: Final[dict[type[e.EtcdError], tuple[Code, str]]] = {
     e.Fenced: (Code.FAILED_PRECONDITION, "fenced: this member mirrors another cluster, which takes the writes"),
     e.Migrating: (
         Code.FAILED_PRECONDITION,
-        "this member is part of a migration: end it with pyetcd migrate stop --complete, then add members",
+        "cannot add a member while this member is part of a migration. "
+        "End the migration with 'pyetcd migrate stop --complete', and then add the member",
     ),
     # Only in pyetcd. etcd accepts the second voter, and stops committing until that voter is started.
-    e.SingleVoterOnly: (Code.UNAVAILABLE, "this server cannot replicate to a second voting member; add a learner"),
+    e.SingleVoterOnly: (
+        Code.UNAVAILABLE,
+        "a second voting member requires the Raft extension, which this server has not loaded. See the server log",
+    ),
 }
 
 
@@ -102,8 +106,9 @@ PLAIN: Final[dict[type[e.EtcdError], tuple[Code, str]]] = {
 
 
 def status(error: BaseException) -> tuple[Code, str]:
-    """Return the gRPC status for an EtcdError. As in etcd, an error without a table entry gets the code Unknown and its
-    own message.
+    """Return the gRPC status code and message for an EtcdError.
+
+    As in etcd, an error that is not listed in PLAIN or TABLE gets the code Unknown and the message ``str(error)``.
     """
     plain = PLAIN.get(type(error))  # type: ignore[arg-type]
     if plain is not None:

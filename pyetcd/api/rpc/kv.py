@@ -144,7 +144,7 @@ class KVService:
             self._one_key(call, body[2:])
 
     def range_in_full(self, call: Call, body: bytes) -> None:
-        """Handle any Range request, with full decoding, validation and timing."""
+        """Handle a Range request without the fast path: decode and validate the request, and measure its duration."""
         r = decode(call, rpc.RangeRequest, body)
         if r is None or not check_or_fail(call, check_range, r):
             return
@@ -238,8 +238,8 @@ class KVService:
     def txn(self, call: Call, body: bytes) -> None:
         """Propose a Txn request to the Raft log.
 
-        Kubernetes writes with a simple compare-and-put transaction. A fast path recognizes that form of transaction and
-        skips the general validation, because a transaction of that form is known to be valid.
+        Kubernetes sends its writes as simple compare-and-put transactions. A fast path recognizes that form of
+        transaction and skips the general validation, because a transaction of that form is known to be valid.
         """
         put = compare_and_put.parse(body)
         if put is None or not self.max_txn_ops or self.quota.near:

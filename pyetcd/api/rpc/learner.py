@@ -18,7 +18,9 @@ RANGE: Final = b"/etcdserverpb.KV/Range"
 
 
 def learner_interceptor(member: Member, method: Method, start: Start) -> Start:
-    """Return an interceptor that rejects requests while this member is a learner.
+    """Wrap the handler ``start`` so that requests to ``method`` are rejected while this member is a learner.
+
+    A learner serves only Status, Snapshot and serializable Range requests.
 
     A member that starts as a voter does not need this interceptor, because a voter never becomes a learner.
     """

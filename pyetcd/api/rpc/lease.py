@@ -118,8 +118,8 @@ class LeaseService:
     def _read_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest, error: EtcdError | None) -> None:
         """Respond to a LeaseTimeToLive request with the TTL that this member tracks for the lease.
 
-        Before this method runs, the member may have waited until all committed log entries were applied. ``error`` is
-        set if that wait failed.
+        The leader of a multi-node cluster first waits until it has applied all committed log entries, and so does a
+        single node that has unapplied entries. ``error`` is the error of that wait, or None.
         """
         member = self.member
         try:

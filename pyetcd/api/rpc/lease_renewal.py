@@ -35,8 +35,8 @@ class Renewal:
     result afterward. A NotPrimaryLessor error means that this member is not the leader, so another member has to renew
     the lease.
 
-    The callback ``permit`` raises an EtcdError if the caller may not renew the lease. It is called again after every
-    wait.
+    The callback ``permit`` raises an EtcdError if the caller may not renew the lease. ``permit`` is called after every
+    wait, because permissions may have changed.
     """
 
     def __init__(
@@ -126,7 +126,10 @@ class Renewal:
         self._resume(error)
 
     def _settled(self) -> None:
-        """Continue the renewal after the expired lease has been revoked, or after this member has lost leadership."""
+        """Retry the renewal of an expired lease, which has waited for the revocation or for a loss of leadership.
+
+        The retry normally reports that the lease does not exist, or that this member is no longer the leader.
+        """
         self._resume(None)
 
     def _resume(self, error: EtcdError | None) -> None:

@@ -32,7 +32,7 @@ _UNLIMITED: Final = (1 << 63) - 1
 
 
 def range_stream(guard: Guard, call: Call, body: bytes) -> None:
-    """Start a stream. Custom sort orders and revision filters are rejected before anything is read."""
+    """Handle a RangeStream request. Custom sort orders and revision filters are rejected before anything is read."""
     r = decode(call, rpc.RangeRequest, body, STREAM)
     if r is None or not check_or_fail(call, check_range, r):
         return

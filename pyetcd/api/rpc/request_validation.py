@@ -98,9 +98,9 @@ def changed_keys(ops: Sequence[rpc.RequestOp]) -> tuple[set[bytes], list[Interva
 
     Raises DuplicateKey if a key is put twice, or is both put and deleted.
 
-    The check reproduces two quirks of etcd. Nested transactions are visited in order, so a delete in a nested
-    transaction conflicts only with the puts of later sibling transactions. A delete of all keys from a given key onward
-    counts as the literal interval [key, "\\0"), which overlaps nothing.
+    The check reproduces two quirks of etcd. The puts of a nested transaction are checked only against the deletes that
+    have been collected so far, so those puts do not conflict with a delete in a later sibling transaction. A delete of
+    all keys from a given key onward counts as the literal interval [key, "\\0"), which overlaps nothing.
     """
     puts: set[bytes] = set()
     deletes = [interval(op.request_delete_range) for op in ops if op.WhichOneof("request") == "request_delete_range"]
@@ -116,7 +116,7 @@ def changed_keys(ops: Sequence[rpc.RequestOp]) -> tuple[set[bytes], list[Interva
 def merge_nested(r: Txn, puts: set[bytes], deletes: list[Interval]) -> None:
     """Extend ``puts`` and ``deletes`` with the changes of the nested transaction ``r``.
 
-    Only one branch of a transaction runs, so both branches may write the same key.
+    A key that both branches of ``r`` write is not a duplicate, because only one branch runs.
     """
     then_puts, then_deletes = changed_keys(r.success)
     else_puts, else_deletes = changed_keys(r.failure)

@@ -43,12 +43,12 @@ class ServiceRouter:
         return start
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the copy of ``method`` that counts the calls from clients of one API version.
+        """Return a copy of ``method`` with separate call counters for the client's API version.
 
         The version comes from the ``client-api-version`` header in ``metadata``. Each version has its own copy with its
         own counters, so counting by version adds no cost per request. Clients can send any version string, so at most
         ``MAX_API_VERSIONS`` versions are tracked. Once that limit is reached, the function returns ``method`` itself
-        for every new version. The calls of ``method`` itself are reported under the version "unknown".
+        for every new version. Those calls, and calls without the header, are reported under the version "unknown".
         """
         version = metadata.get(b"client-api-version")
         if version is None or (version not in self._versions and len(self._versions) >= MAX_API_VERSIONS):
@@ -59,7 +59,7 @@ class ServiceRouter:
         return known[method.path]
 
     def by_version(self) -> Iterator[tuple[str, Iterable[Method]]]:
-        """Yield each API version that clients have sent, together with the Method objects that count its calls."""
+        """Yield each ``client-api-version`` header value seen so far, with the Methods that hold its call counters."""
         yield "unknown", self.methods.values()
         for version, methods in list(self._versions.items()):
             yield version.decode("utf-8", "replace"), list(methods.values())

@@ -75,7 +75,8 @@ class WaitingStream:
     def open(self, error: EtcdError | None = None) -> None:
         """Start the stream's handler, and pass the buffered messages to the handler.
 
-        If this member could not catch up with the leader, ``error`` is set, and the stream fails with that error.
+        The stream has waited for this member to apply the log entry that creates the stream's auth token. If that wait
+        failed, ``error`` is the reason, and the stream fails with that error.
         """
         if self._inbound is not None or not self.call.open:
             return

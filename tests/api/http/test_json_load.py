@@ -122,7 +122,7 @@ def test_parse_error_on_the_worker_thread_returns_400() -> None:
     assert code == 400 and b"invalid value for bytes field key: 7" in body and not world.heard
 
 
-def test_body_with_many_requests_is_processed_over_many_event_loop_iterations() -> None:
+def test_many_keepalives_in_one_http_body_are_processed_over_many_event_loop_iterations() -> None:
     world = World()
     client = world.post("/v3/lease/keepalive", b'{"ID":1}' * 20_000)
     most = before = len(world.heard)

@@ -28,7 +28,7 @@ class Writes(StringTransport):
 
 
 @pytest.mark.parametrize(("size", "method"), [(0, "GET"), (5, "GET"), (5, "HEAD"), (2048, "GET"), (60_000, "GET")])
-def test_headers_and_body_are_sent_in_one_write(size: int, method: str) -> None:
+def test_complete_response_is_sent_with_its_headers_and_body_in_one_write(size: int, method: str) -> None:
     def handler(request: Request, done: Done) -> None:
         done(Response(200, b"x" * size))
 

@@ -85,7 +85,7 @@ def test_replaying_the_log_makes_the_same_authorization_decisions(world: AuthWor
     assert fresh.auth.users == users and fresh.auth.revision == world.auth.revision and fresh.auth.enabled
 
 
-def test_auth_store_is_reloaded_from_the_backend(world: AuthWorld) -> None:
+def test_new_auth_store_loads_the_same_users_roles_and_permissions_from_the_backend(world: AuthWorld) -> None:
     back = AuthStore(world.world.backend, NoTokens())
     back.load()
     assert (back.enabled, back.revision) == (True, world.auth.revision)
@@ -244,7 +244,7 @@ def test_anonymous_write_fails_if_auth_is_enabled_before_the_write_is_applied(wo
     assert put.status == EMPTY
 
 
-def test_long_range_fails_if_the_auth_revision_changes_before_it_finishes(world: AuthWorld) -> None:
+def test_large_range_request_fails_if_the_auth_revision_changes_before_it_finishes(world: AuthWorld) -> None:
     fill = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"a%05d" % n, value=b"v" * 100)) for n in range(128)]
     for base in range(0, 128 * 40, 128):
         for n, op in enumerate(fill):
@@ -273,7 +273,7 @@ def test_range_stream_fails_if_the_auth_revision_changes_before_it_finishes(worl
 # -- lease expiry -----------------------------------------------------------------------------------------------
 
 
-def test_expired_leases_are_revoked_as_root(world: AuthWorld) -> None:
+def test_with_auth_enabled_the_server_revokes_an_expired_lease_as_the_root_user(world: AuthWorld) -> None:
     world.must("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=3, TTL=2))
     world.must("KV/Put", rpc.PutRequest(key=b"z", lease=3))
     world.expiry.start()

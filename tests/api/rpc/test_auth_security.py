@@ -194,7 +194,7 @@ def test_keep_alive_stream_fails_when_its_token_is_invalidated(leased: AuthWorld
     assert call.status == INVALID
 
 
-def test_lease_queries_do_not_reveal_keys_without_read_permission(leased: AuthWorld) -> None:
+def test_lease_queries_do_not_reveal_keys_that_the_user_may_not_read(leased: AuthWorld) -> None:
     asked = rpc.LeaseTimeToLiveRequest(ID=5, keys=True)
     assert leased.call("Lease/LeaseTimeToLive", asked, user="u") == DENIED
     assert leased.call("Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=5), user="u").grantedTTL == 1000

@@ -19,7 +19,8 @@ from tests.member.stepped import MEMBER_ID
 
 SECOND_VOTER = (
     Code.UNAVAILABLE,
-    "etcdserver: this server cannot replicate to a second voting member; add a learner",
+    "etcdserver: a second voting member requires the Raft extension, which this server has not loaded. "
+    "See the server log",
 )
 
 
@@ -94,7 +95,7 @@ def test_adding_a_member_writes_the_same_raft_entry_as_etcd() -> None:
     assert conf_state == b'{"voters":[%d],"learners":[3],"auto_leave":false}' % MEMBER_ID
 
 
-def test_members_survive_a_restart_that_replays_the_log() -> None:
+def test_member_list_is_rebuilt_from_the_wal_at_restart_if_the_database_is_lost() -> None:
     cluster = Cluster()
     cluster.add("abc")
     cluster.remove(3)
@@ -106,14 +107,14 @@ def test_members_survive_a_restart_that_replays_the_log() -> None:
     assert cluster.add("abc") == (Code.NOT_FOUND, "etcdserver: member not found")
 
 
-def test_adding_a_second_voter_is_rejected_without_writing_a_raft_entry() -> None:
+def test_without_the_raft_extension_a_second_voter_is_rejected_and_no_log_entry_is_written() -> None:
     cluster = Cluster()
     before = cluster.entries()
     assert cluster.add("abc", learner=False) == SECOND_VOTER
     assert cluster.entries() == before
 
 
-def test_adding_a_second_voter_is_rejected_at_apply_time_even_if_the_initial_check_passed() -> None:
+def test_without_the_raft_extension_a_second_voter_that_passed_the_first_check_is_rejected_on_apply() -> None:
     cluster = Cluster()
     cluster.update(MEMBER_ID, "abc")
     update, add = (RecordedCall(kind) for kind in (rpc.MemberUpdateResponse, rpc.MemberAddResponse))
@@ -140,7 +141,7 @@ def test_member_add_without_urls_is_rejected() -> None:
     assert Cluster().add() == (Code.INVALID_ARGUMENT, "etcdserver: given member URLs are invalid")
 
 
-def test_concurrent_membership_requests_each_return_the_member_list_that_follows_their_own_change() -> None:
+def test_concurrent_member_updates_each_return_the_member_list_as_of_their_own_update() -> None:
     """Two changes in one event loop iteration are applied together, but get separate responses."""
     cluster = Cluster()
     calls = [RecordedCall(rpc.MemberUpdateResponse) for _ in range(2)]

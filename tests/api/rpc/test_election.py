@@ -39,7 +39,7 @@ def test_repeated_campaign_updates_the_leader_value() -> None:
     assert seen(observer) == [(2, b"one"), (3, b"two")]
 
 
-def test_candidate_key_is_deleted_when_a_repeated_campaign_fails() -> None:
+def test_campaign_that_fails_to_update_an_existing_candidate_key_deletes_that_key() -> None:
     standing = ConcurrencyMember()
     standing.campaign(1, b"one")
     leader = election.LeaderKey(key=b"e/1", rev=2, lease=404)
@@ -59,7 +59,7 @@ def test_canceled_campaign_deletes_its_key() -> None:
     assert standing.hub.watcher_count == 0
 
 
-def test_waiting_candidate_is_elected_as_in_etcd_even_if_its_lease_was_revoked() -> None:
+def test_waiting_candidate_is_elected_even_if_its_lease_was_revoked() -> None:
     """etcd also does not check the lease again."""
     standing = ConcurrencyMember()
     first, second = standing.campaign(1), standing.campaign(2)
@@ -68,7 +68,7 @@ def test_waiting_candidate_is_elected_as_in_etcd_even_if_its_lease_was_revoked()
     assert second.status == OK
 
 
-def test_proclaim_and_resign_fail_without_a_leader_key_and_change_nothing_with_a_stale_leader_key() -> None:
+def test_proclaim_and_resign_change_nothing_if_the_leader_key_is_missing_or_stale() -> None:
     standing = ConcurrencyMember()
     missing = refused('"leader" field must be provided')
     assert standing.proclaim(None, b"x").status == missing
@@ -80,7 +80,7 @@ def test_proclaim_and_resign_fail_without_a_leader_key_and_change_nothing_with_a
     assert standing.keys() == [b"e/1"]
 
 
-def test_proclaim_request_without_a_lease_id_grants_a_new_lease() -> None:
+def test_proclaim_with_lease_id_0_attaches_the_leader_key_to_a_newly_granted_lease() -> None:
     standing = ConcurrencyMember()
     leader = standing.campaign(1, b"one").sent[0].leader
     leader.lease = 0

@@ -30,7 +30,7 @@ def ask_both(world: AuthWorld, id: int) -> None:
 
 
 @pytest.mark.parametrize("error", REFUSED_CALLERS)
-def test_unauthorized_promotion_is_counted_by_reason(
+def test_unauthorized_promotion_increments_the_failure_counter_for_its_auth_error(
     error: type[errors.EtcdError], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_: object) -> None:
@@ -43,7 +43,7 @@ def test_unauthorized_promotion_is_counted_by_reason(
     assert world.member.refused.promotions == {REFUSED_CALLERS[error]: 2}
 
 
-def test_promotion_of_an_unknown_member_is_counted_as_id_not_found() -> None:
+def test_promoting_an_unknown_member_increments_the_failure_counter_with_the_reason_id_not_found() -> None:
     world = AuthWorld()
     world.enable()
     ask_both(world, 7)

@@ -118,7 +118,7 @@ def test_stream_ends_with_status_ok_when_the_client_stops_sending() -> None:
     assert (call.status, len(call.take()), served.leases.sessions) == ((0, ""), 1, {})
 
 
-def test_renewal_of_an_expired_lease_is_answered_in_request_order_after_the_lease_is_revoked() -> None:
+def test_renewal_of_an_expired_lease_and_the_renewals_after_it_wait_until_the_lease_is_revoked() -> None:
     served = WatchMember()
     served.grant(5, 2)
     served.grant(6, 60)
@@ -177,7 +177,7 @@ def test_renewals_keep_a_lease_alive() -> None:
     assert 5 not in served.member.lessor
 
 
-def test_renewal_is_answered_only_after_the_checkpointed_ttl_of_its_lease_is_cleared_through_raft() -> None:
+def test_renewal_is_answered_only_after_a_raft_entry_resets_the_checkpointed_ttl_of_the_lease() -> None:
     served = WatchMember()
     served.member.lessor.checkpoint_interval = 300.0
     served.grant(5, 1000)
@@ -209,7 +209,7 @@ def test_server_can_close_either_all_keep_alive_streams_or_only_the_streams_whos
 
 
 @pytest.mark.parametrize("waiting", [1, 3])
-def test_keep_alive_stream_fails_exactly_once_when_a_disk_failure_prevents_clearing_a_lease_checkpoint(
+def test_keep_alive_stream_ends_with_one_error_if_a_disk_failure_blocks_the_ttl_checkpoint_reset(
     waiting: int,
 ) -> None:
     """The proposal is rejected immediately, and the renewals that are queued after it must also fail."""

@@ -70,7 +70,7 @@ def test_a_lease_is_not_reported_missing_before_its_grant_is_applied(member: int
     assert ttls(renewal) == [60] and ttls(query) == [59]
 
 
-def test_lease_requests_time_out_while_the_leader_has_unapplied_entries() -> None:
+def test_lease_requests_time_out_if_the_leader_does_not_apply_its_committed_entries_in_time() -> None:
     cluster, _ = granted_while_the_leader_is_behind()
     leader = cluster.first
     calls = (leader.renew(LEASE), leader.time_to_live(LEASE))

@@ -94,7 +94,7 @@ def test_lock_errors_have_code_unknown_and_the_etcd_message() -> None:
     assert small.lock(1).status == refused("etcdserver: too many operations in txn request")
 
 
-def test_failed_waiter_is_removed_from_the_queue() -> None:
+def test_waiter_is_removed_from_the_queue_if_its_lock_request_fails_with_no_leader() -> None:
     standing = ConcurrencyMember()
     standing.lock(1)
     second = standing.lock(2)
@@ -104,7 +104,7 @@ def test_failed_waiter_is_removed_from_the_queue() -> None:
     assert standing.keys() == []
 
 
-def test_server_stop_fails_waiters_but_keeps_their_keys() -> None:
+def test_waiting_lock_requests_fail_and_their_keys_remain_when_the_server_stops() -> None:
     standing = ConcurrencyMember()
     standing.lock(1)
     second = standing.lock(2)

@@ -43,7 +43,7 @@ def test_watch_with_a_past_start_revision_receives_old_events_in_the_next_event_
     assert served.world.loop.turns.__len__() == 0
 
 
-def test_lagging_watchers_catch_up_at_most_once_every_100_ms() -> None:
+def test_history_scans_for_lagging_watchers_start_at_least_100_ms_apart() -> None:
     served = WatchMember()
     served.put(b"k")
     session, call = served.watch()
@@ -80,7 +80,7 @@ def test_watch_stream_stays_open_after_client_half_close() -> None:
     assert call.open and len(call.take()) == 2
 
 
-def test_watch_request_without_a_known_field_is_ignored() -> None:
+def test_watch_request_that_is_empty_or_has_only_unknown_fields_is_ignored() -> None:
     served = WatchMember()
     session, call = served.watch()
     session.message(b"")

@@ -143,7 +143,7 @@ class GatewayCall(Call):
     def expires_with(self, deadline: float, cancel_timer: Callable[[], object]) -> None:
         """Set the call's deadline.
 
-        ``cancel_timer`` is a function that cancels the timer for the deadline. The function is called when the call
+        ``cancel_timer`` is a function that cancels the timer for the deadline. ``cancel_timer`` runs when the call
         ends.
         """
         self.deadline = deadline

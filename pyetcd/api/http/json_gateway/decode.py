@@ -1,6 +1,7 @@
 """Converts JSON to an encoded protobuf message. As in protojson, unknown fields and null values are ignored.
 
-The decoder uses an explicit stack instead of recursion, so it can handle the scanner's maximum nesting depth.
+The decoder uses an explicit stack instead of recursion, so it can handle the deepest nesting that the JSON syntax check
+(scanner.py) accepts.
 """
 
 from __future__ import annotations

@@ -73,8 +73,9 @@ class TokenReader:
     def fault(self, position: int, text: str, kind: str = "") -> JSONValueError:
         """Return a JSONValueError whose message has protojson's format.
 
-        The message consists of the prefix ``proto:``, the line and column of the byte offset ``position``, and
-        ``text``. A nonbreaking space follows the prefix. Some builds of etcd use a normal space instead.
+        The format is ``proto: (line L:C): text``, where L and C are the line and column of the byte offset
+        ``position``. The space after ``proto:`` is a nonbreaking space, as in the etcd 3.7.1 binaries. Some other
+        builds of etcd use a normal space.
         """
         before = self.value[:position]
         line = before.count(b"\n") + 1

@@ -195,7 +195,7 @@ class WebSocket:
     def add_headers(self, headers: dict[str, str]) -> None: ...
 
     def close_after(self) -> None:
-        """Do nothing, because the connection always closes after this response."""
+        """Do nothing, because a WebSocket connection carries only one response and always closes when it ends."""
 
     def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
         raise RuntimeError("the connection has already been upgraded to a WebSocket")

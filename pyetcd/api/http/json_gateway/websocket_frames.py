@@ -1,4 +1,7 @@
-"""Server-side WebSocket framing (RFC 6455), with the error messages of Go's gorilla/websocket."""
+"""Server-side WebSocket framing (RFC 6455).
+
+The error messages match those of gorilla/websocket, the Go library that etcd uses.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The Lock and Election services, which use the other services in the same way as a client."""
+"""The Lock and Election services, which read and write keys through the other services, as a client does."""

@@ -39,7 +39,7 @@ Then = Callable[[ApplyResult], object]
 
 
 def waiter_key(prefix: bytes, lease: int) -> bytes:
-    """Return the key that represents the holder of ``lease`` in the queue of a lock or an election."""
+    """Return the key that a client with the lease ID ``lease`` puts in the queue of a lock or an election."""
     return prefix + b"%x" % lease
 
 
@@ -59,7 +59,10 @@ def queue_range(prefix: bytes, order: rpc.RangeRequest.SortOrder, newest: int = 
 
 
 def holder_range(prefix: bytes) -> rpc.RangeRequest:
-    """Return the Range request for the oldest key in a queue. The owner of that key holds the lock or is the leader."""
+    """Return the Range request for the oldest key under ``prefix``, which is the queue of a lock or an election.
+
+    The client that owns the oldest key holds the lock or has won the election.
+    """
     return queue_range(prefix, rpc.RangeRequest.ASCEND)
 
 
@@ -72,7 +75,7 @@ class InternalClient:
     """An in-process client through which the Lock and Election services read and write keys.
 
     The methods pass their result to the callback ``then``, and pass an error to the callback ``failed``. If ``failed``
-    is omitted, an error fails the client's request.
+    is omitted, an error fails the Lock or Election request that is being served.
 
     The attribute ``waiting`` has an entry for each request that is waiting for a lock or an election. The value of an
     entry is a function that ends the wait when the server shuts down.
@@ -174,8 +177,8 @@ class QueueWait:
 
     As in etcd, only the key directly ahead of the caller's key is watched.
 
-    ``then`` is called when the caller is first in the queue. ``leave`` is called if the caller disconnects or an error
-    occurs, and must remove the caller's key from the queue.
+    The callback ``then`` runs when the caller is first in the queue. The callback ``leave`` runs if the caller
+    disconnects or an error occurs, and must remove the caller's key from the queue.
     """
 
     __slots__ = ("_client", "_leave", "_predecessor", "_then", "_watch", "call")

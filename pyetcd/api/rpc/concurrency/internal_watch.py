@@ -51,7 +51,7 @@ class InternalWatch:
             self._stream.close()
 
     def drained(self) -> None:
-        """Resume delivering events, because the client has read the pending data."""
+        """Resume delivering events. Call this when the remote client has read all pending responses of its RPC."""
         self._stream.drained()
 
     # -- the sink of a watch stream ------------------------------------------------------------------------------

@@ -62,8 +62,9 @@ class Locking:
         self._lease = lease
 
     def start(self) -> None:
-        """Put the caller's key in the lock's queue or find the caller's existing key, and read the current lock
-        holder.
+        """Join the lock's queue, and read the current lock holder in the same transaction.
+
+        If the caller's key is already in the queue, the key is read instead of written.
         """
         first = rpc.RequestOp(request_range=holder_range(self._prefix))
         put = rpc.PutRequest(key=self._key, lease=self._lease)
