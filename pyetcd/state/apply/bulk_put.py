@@ -1,8 +1,8 @@
 """A fast path for transactions with many plain puts, each with only a key, a value and an optional lease.
 
-Such transactions are typical of a bulk load. Their speed also determines how quickly a lagging member catches up after
-a bulk load. With 100 new keys per transaction, each put takes 9 µs on the fast path and 14 µs on the general path,
-measured on a loaded machine.
+Such transactions are typical of a bulk load. The time to apply them also determines how quickly a lagging member
+catches up after a bulk load. With 100 new keys per transaction, each put takes 9 µs on the fast path and 14 µs on the
+general path, measured on a busy machine.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ MIN_OPERATIONS: Final = 8
 def plain_puts(operations: Sequence[rpc.RequestOp]) -> list[rpc.PutRequest]:
     """Return the operations as PutRequests if they qualify for the bulk fast path, and otherwise an empty list.
 
-    The fast path requires at least MIN_OPERATIONS operations, and every operation must be a plain put.
+    The fast path requires at least MIN_OPERATIONS operations, and every operation must be a put that does not set
+    ``prev_kv``, ``ignore_value`` or ``ignore_lease``.
     """
     if len(operations) < MIN_OPERATIONS:
         return []

@@ -81,7 +81,7 @@ def _done(revision: bytes) -> bytes:
 def _got(revision: bytes, found: bytes | None) -> bytes:
     """Encode the TxnResponse for a failed compare, without the header.
 
-    The nested RangeResponse contains ``found``, which is the key's encoded KeyValue, or None for a missing key.
+    ``found`` is the encoded KeyValue to put in the nested RangeResponse. ``found`` is None if the key does not exist.
     """
     answer = b"\x0a" + bytes((len(revision) + 1,)) + b"\x18" + revision
     if found is not None:

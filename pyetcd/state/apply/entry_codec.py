@@ -1,8 +1,9 @@
 """Encodes and decodes the payload of a log entry, which is an InternalRaftRequest that wraps a request.
 
 The fields are listed in docs/protocol/files.md#entry-payload. A proposal embeds the client's request bytes unchanged,
-so nothing is encoded twice. The request header, which contains the proposal's ID, is encoded last, because its field
-number (100) is higher than the field numbers of the common requests. The decoder accepts the fields in any order.
+so nothing is encoded twice. The request header, which contains the proposal's ID, is encoded last. This matches
+protobuf's usual ascending field order, because the header's field number (100) is higher than the field numbers of the
+common requests. The decoder accepts the fields in any order.
 """
 
 from __future__ import annotations
@@ -90,8 +91,9 @@ def decode(data: bytes) -> tuple[str, Any, Caller]:
 def decode_to_apply(data: bytes) -> tuple[str, Any, Caller]:
     """Decode an entry's payload as ``decode`` does, but use the fast-path parsers for the two most frequent writes.
 
-    Those writes are a simple Put and the compare-and-put transaction that Kubernetes sends. With the fast-path parsers,
-    a member applies such a write from another member as quickly as a write that it proposed itself.
+    Those writes are a simple Put and the compare-and-put transaction that Kubernetes sends. A member does not have to
+    decode the entries that it proposed itself, because it still has their parsed requests. With the fast-path parsers,
+    the member applies such a write from another member just as quickly.
     """
     size = len(data)
     if size < _SHORTEST or (data[0] != _PUT and data[0] != _TXN):
@@ -115,6 +117,9 @@ def decode_to_apply(data: bytes) -> tuple[str, Any, Caller]:
 
 @lru_cache(maxsize=64)
 def _caller(fields: bytes) -> Caller:
-    """Return the caller that a request header identifies. ``fields`` has the encoded header fields after the ID."""
+    """Return the user that a RequestHeader identifies.
+
+    ``fields`` is the encoded RequestHeader without its leading request ID field.
+    """
     header = internal.RequestHeader.FromString(fields)
     return Caller(header.username, header.auth_revision)

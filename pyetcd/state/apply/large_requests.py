@@ -32,7 +32,7 @@ SHOWN: Final = 16
 
 
 def delete_range(writes: KVApplier, r: rpc.DeleteRangeRequest) -> SlicedWork | None:
-    """Return the work that applies a large DeleteRange request in short steps.
+    """Return a SlicedWork that applies a large DeleteRange request over several event loop iterations.
 
     Return None if the request deletes at most AT_ONCE keys, because such a request can be applied in one step.
     """
@@ -58,7 +58,7 @@ def _delete_range(writes: KVApplier, r: rpc.DeleteRangeRequest, work: SlicedWork
 
 
 def total_size(entries: list[bytes]) -> Generator[None, None, int]:
-    """Return the total size of the entries in bytes, yielding between time slices."""
+    """Add up the sizes of the entries, yielding periodically. The generator's return value is the total in bytes."""
     size = 0
     for at in range(0, len(entries), DETACHED):
         size += sum(map(len, entries[at : at + DETACHED]))
@@ -78,7 +78,7 @@ def encode_prev_kvs(prevs: list[bytes]) -> Iterator[bytes]:
 
 
 def revoke(writes: KVApplier, lease_id: int) -> SlicedWork | None:
-    """Return the work that revokes a lease with many keys in short steps.
+    """Return a SlicedWork that revokes a lease and deletes its keys over several event loop iterations.
 
     Return None if the lease has at most AT_ONCE keys, because such a lease can be revoked in one step.
     """
@@ -102,8 +102,8 @@ def _revoke(writes: KVApplier, lease_id: int, work: SlicedWork) -> Iterator[Appl
 def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
     """Run the iterator ``steps``, but no faster than the backend can write the resulting rows.
 
-    ``draft`` is the pending revision to which the steps add rows. After each step, this generator keeps yielding until
-    the backend has accepted those rows.
+    ``draft`` is the pending revision to which the steps add rows. After each step, this generator yields control to the
+    event loop, and does so again until the backend has accepted those rows.
     """
     for _ in steps:
         yield
@@ -126,8 +126,8 @@ def _accepted(
 ) -> ApplyResult:
     """Make the pending revision ``draft`` visible as the current revision, and return the result of the request.
 
-    The previous values of the deleted keys are freed afterward, unless ``with_prev`` is true because the response
-    includes those values.
+    The previous values of the deleted keys are freed afterward. If ``with_prev`` is true, the response includes those
+    values, so they are kept.
     """
     draft.store.revision += 1
     work.rest += (free_tree(draft.accept()), free_list(changes.keys))

@@ -59,7 +59,10 @@ class Body:
 
 
 def write(writes: KVApplier, r: Txn) -> SlicedWork:
-    """Return the time-sliced work for a transaction that is too large to execute in one step with txn.write."""
+    """Return a SlicedWork that executes the transaction ``r`` over several event loop iterations.
+
+    Use this function if ``txn.write`` has found the transaction too large to execute in one step.
+    """
     return SlicedWork(partial(_write, writes, r))
 
 
@@ -88,9 +91,9 @@ def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
 def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
     """Raise the error that a transaction would fail with, if any, before any of its operations is executed.
 
-    ``path`` yields one value for ``r`` and one for each nested transaction that runs. The value is True if that
-    transaction takes its success branch, and False otherwise. This function performs the same checks as txn.check, but
-    yields between time slices.
+    The iterator ``path`` has one value for ``r`` and one for each nested transaction that runs. The value is True if
+    that transaction takes its success branch, and False otherwise. This function performs the same checks as txn.check,
+    but is a generator that yields periodically so that other requests can run.
     """
     store = writes.store
     for at, op in enumerate(txn.next_branch(r, path), start=1):
@@ -109,14 +112,20 @@ def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
 
 
 class LongExecution(txn.Execution):
-    """Executes the chosen branches of a large transaction on a pending revision that readers cannot see yet."""
+    """Executes a large transaction in short steps.
+
+    The changes go to ``draft``, an unfinished revision that readers cannot see yet (mvcc/pending_revision.py).
+    """
 
     def __init__(self, writes: KVApplier, draft: RevisionDraft) -> None:
         super().__init__(writes, WriteTxn(draft.store))
         self.draft = draft
 
     def body_steps(self, r: Txn, path: Iterator[bool]) -> Generator[None, None, Body]:
-        """Execute the chosen branch in time slices, and return the encoded TxnResponse without its header field."""
+        """Execute the branch that ``path`` selects, yielding periodically.
+
+        The generator's return value is the encoded TxnResponse without its header field.
+        """
         taken = next(path)
         body = Body(b"\x10\x01") if taken else Body()
         for at, op in enumerate(r.success if taken else r.failure, start=1):
@@ -129,7 +138,7 @@ class LongExecution(txn.Execution):
         return body
 
     def _response(self, op: rpc.RequestOp, path: Iterator[bool]) -> Generator[None, None, Body]:
-        """Execute one operation in time slices, and return its encoded ResponseOp."""
+        """Execute one operation, yielding periodically. The generator's return value is the encoded ResponseOp."""
         kind, response = op.WhichOneof("request"), Body()
         if kind == "request_range":
             response.add_tagged(b"\x0a", (yield from self._range(op.request_range)))

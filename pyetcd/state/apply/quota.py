@@ -59,7 +59,7 @@ NO_QUOTA: Final = Quota(lambda: 0, -1, 0)
 
 
 def cost(field: str, r: Any) -> int:
-    """Return the bytes that a request adds to the database, as etcd estimates it."""
+    """Return etcd's estimate of the number of bytes that a request adds to the database."""
     if field == "put":
         return put_cost(r)
     if field == "txn":
@@ -95,7 +95,7 @@ def txn_cost(r: Txn) -> int:
 
 
 class _Transaction:
-    """A nested transaction on the work stack of ``txn_cost``, which adds up the bytes that count against the quota.
+    """One nested transaction on the stack that ``txn_cost`` uses to add up the bytes that count against the quota.
 
     ``branch`` identifies the branch of the parent transaction that contains this transaction: 0 for success, or 1 for
     failure.

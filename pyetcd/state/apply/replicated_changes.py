@@ -36,10 +36,13 @@ class MirrorApplier:
         self.auth = auth
 
     def apply(self, r: MirrorRequest, now: float) -> ApplyResult | SlicedWork:
-        """Apply a MirrorRequest, but skip its transaction if the store has already reached the request's revision.
+        """Apply a MirrorRequest, which copies leases and one transaction from the cluster that this member mirrors.
 
-        The result's body lists the keys whose state in this store differs from their state in the other cluster. The
-        keys are in hexadecimal, one per line.
+        ``r.revision`` is the transaction's revision in the mirrored cluster. The transaction is skipped if this store
+        has already reached that revision.
+
+        Each event of the transaction contains the key's state in the mirrored cluster. The result's body lists the keys
+        whose state in this store does not match their event. The keys are in hexadecimal, one per line.
         """
         for lease in r.leases:
             self.lessor.mirror(lease.ID, lease.TTL, now)
@@ -53,7 +56,7 @@ class MirrorApplier:
         return self._end(r, changes, different)
 
     def _steps(self, r: MirrorRequest, now: float, work: SlicedWork) -> Iterator[ApplyResult | None]:
-        """Apply a replicated transaction in several time slices, because it has too many events for one step."""
+        """Apply a large transaction from the mirrored cluster, yielding periodically so that other requests can run."""
         draft = RevisionDraft(self.store)
         changes: list[Change] = []
         different: list[bytes] = []

@@ -69,15 +69,16 @@ class SlicedWork:
             only before anything has changed. Until the generator ends, reads see the previous state, and no other entry
             may be applied.
         rest: Iterators that free the request's memory in slices, after the result has been handled.
-        fits: False if the request must return an error after it is applied, because it exceeded the quota.
+        fits: False if the request exceeded the database size quota. As in etcd, such a request is still applied, but
+            the client receives an error.
     """
 
     __slots__ = ("fits", "rest", "steps")
 
     def __init__(self, work: Callable[[SlicedWork], Iterator[ApplyResult | None]]) -> None:
-        """Call ``work`` to create the generator that applies the request.
+        """Create the generator ``steps`` by calling the generator function ``work`` with this object.
 
-        The generator may add cleanup work to the list ``rest``.
+        The generator may append iterators to this object's attribute ``rest``. Those iterators free memory afterward.
         """
         self.rest: list[Iterator[None]] = []
         self.fits = True

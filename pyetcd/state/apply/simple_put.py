@@ -34,7 +34,10 @@ class SimplePut:
 
 
 def parse(body: bytes) -> SimplePut | None:
-    """Parse ``body`` if it is a simple put in the standard encoding. Otherwise, return None."""
+    """Parse an encoded PutRequest that has only a key, a value and an optional lease, in that order.
+
+    Return None for any other request, and for a key or value that is missing or too long for this fast path.
+    """
     size = len(body)
     if size < 5 or body[0] != 0x0A:
         return None

@@ -107,8 +107,8 @@ class StateMachine:
     def _weighed(self, handler: Handler, field: str, request: Any, now: float) -> ApplyResult | SlicedWork:
         """Apply a request while the database is close to its quota.
 
-        As in etcd, a request that exceeds the quota is still applied. This method then sets the attribute ``fits`` of
-        the result to False, so that the client receives an error.
+        etcd applies a request that exceeds the quota, but still responds with an error. To reproduce that behavior,
+        this method applies such a request and sets the attribute ``fits`` of the result to False.
         """
         fits = self.quota.fits(cost(field, request))
         applied = handler(request, now)

@@ -65,14 +65,14 @@ Path = Iterator[bool]
 
 
 class NeedsSlices(Exception):
-    """The exception for a transaction that is too large to run in one step, and must run in time slices instead.
+    """The exception for a transaction that is too large for one step, and must run in several short steps.
 
     The exception is raised before anything is changed.
     """
 
 
 class TxnBudget:
-    """Counts how many more keys and operations a transaction may use before it has to run in time slices."""
+    """Counts how many more keys and operations a transaction may use before it has to run in short steps."""
 
     __slots__ = ("left",)
 
@@ -137,7 +137,7 @@ def compared_entries(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
 def all_hold(
     compares: Sequence[rpc.Compare], found: Sequence[Sequence[Sequence[bytes]]]
 ) -> Generator[None, None, bool]:
-    """Return whether every compare is true, and yield between time slices.
+    """Evaluate the comparisons, yielding periodically. The generator's return value is True if all of them hold.
 
     ``found[i]`` contains the encoded KeyValues that ``compares[i]`` applies to.
     """
@@ -161,7 +161,7 @@ def compare_missing_key(c: rpc.Compare) -> bool:
 
 
 def compare_all(c: rpc.Compare, found: Sequence[bytes]) -> bool:
-    """Return whether a compare is true for each encoded KeyValue in ``found``."""
+    """Return True if the comparison ``c`` holds for all encoded KeyValues in ``found``."""
     reader = _READERS.get(c.target)
     if reader is None:  # a target outside the enumeration counts as equal
         return holds(c.result, 0)
@@ -218,7 +218,7 @@ def is_serializable(r: Txn) -> bool:
 
 
 def read(writes: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
-    """Execute a read-only transaction on the current state. Yield None between time slices, and then the result.
+    """Execute a read-only transaction on the current state. Yield None periodically, and finally the result.
 
     Raises Compacted or FutureRevision.
     """
@@ -262,11 +262,14 @@ Steps = Iterator[RangeResult | None]
 
 
 def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[RangeResult | None]] | EtcdError:
-    """Run the first step of each Range operation in one branch of the read-only transaction ``r``.
+    """Start each Range operation in one branch of the read-only transaction ``r``.
 
-    ``taken`` is true for the success branch and false for the failure branch. Return the iterator of each Range, and
-    the first item that each iterator has yielded. That item is None if the Range needs more steps. Writes after the
-    first step do not affect the result of a Range. If a Range fails, the error is returned instead of raised.
+    ``taken`` is true for the success branch and false for the failure branch. Each Range is a generator
+    (``Store.range_steps``), and this function advances each generator once. The first advance determines which state
+    the Range reads, so later writes do not affect its result.
+
+    Return two parallel lists: the generators, and their results. A result is None if its Range has not finished yet. If
+    a Range fails, the error is returned instead of raised.
     """
     try:
         asked = [op.request_range for op in (r.success if taken else r.failure)]
@@ -279,7 +282,10 @@ def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[Ra
 
 
 def write(writes: KVApplier, r: Txn) -> ApplyResult:
-    """Execute a transaction that may write. Errors, including NeedsSlices, are raised before any change."""
+    """Execute a transaction that may write. Any error is raised before anything changes.
+
+    Raises NeedsSlices if the transaction is too large to run in one step.
+    """
     if type(r) is CompareAndPut:
         return r.write(writes)
     store, weight = writes.store, TxnBudget()
@@ -296,16 +302,16 @@ def write(writes: KVApplier, r: Txn) -> ApplyResult:
 
 
 def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
-    """Raise any error that the chosen branches would encounter during execution.
+    """Raise any error that the transaction would fail with when it executes the branches that ``path`` selects.
 
     For a Range, this function checks that the requested revision is available. A Range at an old revision is also
     executed once as a trial, because such a read goes to the disk and fails if the data is corrupt. For a Put, this
     function checks that the lease exists. If the Put sets ignore_value or ignore_lease, the key must also exist. The
-    affected keys and operations are counted against the budget ``weight``, which raises NeedsSlices if the transaction
-    is too large for one step.
+    affected keys and operations are added to the counter ``weight``. If the count shows that the transaction is too
+    large to run in one step, NeedsSlices is raised.
 
-    large_txn.py has a copy of this function that works in time slices. Using one generator for both cases would
-    make transactions 5% slower.
+    large_txn.py has a copy of this function that yields periodically. Using one generator for both cases would make
+    transactions 5% slower.
     """
     store, operations = writes.store, next_branch(r, path)
     weight.add(len(operations))

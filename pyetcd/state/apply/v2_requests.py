@@ -31,11 +31,10 @@ _VERSION: Final = "/0/version"
 
 
 def translate_entry(entry: Entry) -> Entry:
-    """Convert a log entry with a v2 request into the equivalent v3 entry.
+    """Convert a log entry with a v2 request into the equivalent v3 entry. Other entries are returned unchanged.
 
-    An obsolete v2 request becomes an entry with an empty payload. Any other entry is returned unchanged.
-
-    Raises ValueError if a relevant v2 request is malformed.
+    Only v2 requests that set the cluster version or a member's attributes have a v3 equivalent. Raises ValueError if
+    such a request is malformed. Any other v2 request becomes an entry with an empty payload.
     """
     request = v2_request(entry.data) if entry.type == EntryType.NORMAL and entry.data else None
     if request is None:

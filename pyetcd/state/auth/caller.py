@@ -1,4 +1,7 @@
-"""The identity of the user who sent a request, as given by a token or a certificate and stored in the log entry."""
+"""The identity of the user who sent a request.
+
+The identity comes from a token or a certificate. If the request is proposed to Raft, its log entry stores the identity.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
-"""Reproduces etcd's permission check for inverted ranges, whose end is not after their key.
+"""Reproduces etcd's permission check for inverted ranges, which are ranges [key, end) with end <= key.
 
-Such a range contains no keys, but etcd still looks the range up in its tree of granted intervals. The result depends on
-the shape of the tree, and therefore on the order of the grants. No data is read or written either way, so this module
-exists only to return the same result (conformance case auth/inverted_ranges). permissions.py checks all other requests.
+Such a range contains no keys, but etcd still looks the range up in its tree of granted intervals. Whether etcd allows
+the request depends on the shape of the tree, and therefore on the order of the grants. Even an allowed request reads or
+writes no data. This module exists only so that pyetcd allows and denies the same requests as etcd (conformance case
+auth/inverted_ranges). permissions.py checks all other requests.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ class GrantTree:
         self._complete()
 
     def allows(self, key: bytes, end: bytes) -> bool:
-        """Return whether etcd permits the inverted range [key, end), where end <= key."""
+        """Return whether etcd would let a user with these grants access the range [key, end), where end <= key."""
         wanted = as_end(end)
         first: bytes | None = None
         reached = as_end(b"")

@@ -1,7 +1,8 @@
 """Creates JWT signers and verifiers from the PEM keys that ``--auth-token=jwt,…`` specifies.
 
-PyJWT computes the signatures. pyetcd calls its algorithms directly instead of ``jwt.encode`` and ``jwt.decode``, which
-reject or warn about keys that etcd accepts, such as a short HMAC secret or a PEM file as an HMAC secret.
+PyJWT computes the signatures. pyetcd calls PyJWT's algorithm classes directly instead of ``jwt.encode`` and
+``jwt.decode``, which reject or warn about keys that etcd accepts, such as a short HMAC secret or a PEM file as an HMAC
+secret.
 """
 
 from __future__ import annotations
@@ -73,7 +74,7 @@ class Signer:
 def signer(method: str, public: bytes, private: bytes) -> Signer:
     """Return the signer for ``sign-method``, ``pub-key`` and ``priv-key``. Raises BadTokenOptions.
 
-    ``public`` and ``private`` are the contents of the key files. The value is empty if the option was not given.
+    ``public`` and ``private`` are the contents of the key files. Each of them is empty if its option was not given.
     """
     if method not in METHODS:
         raise BadTokenOptions("auth: invalid auth options")

@@ -38,15 +38,15 @@ class SignedTokens:
         self._known: dict[bytes, tuple[Caller, float, float]] = {}
 
     def enable(self) -> None:
-        """Do nothing when authentication is enabled, because this provider stores no tokens.
+        """Handle AuthEnable. There is nothing to do, because this provider stores no tokens.
 
-        The auth revision inside each token determines whether the token is still valid.
+        Instead, the auth revision inside each token determines whether the token is still valid.
         """
 
     def disable(self) -> None:
-        """Do nothing when authentication is disabled, because this provider stores no tokens to invalidate.
+        """Handle AuthDisable. There is nothing to do, because this provider stores no tokens to invalidate.
 
-        The auth revision inside each token determines whether the token is still valid.
+        Instead, the auth revision inside each token determines whether the token is still valid.
         """
 
     def prefix(self) -> str:
@@ -82,7 +82,10 @@ class SignedTokens:
         return None
 
     def _read(self, token: bytes) -> tuple[Caller, float, float] | None:
-        """Return a token's caller and the start and end of its validity, or None if the token is invalid."""
+        """Verify a token, and return its user and the times from which and until which the token is valid.
+
+        Return None if the token is malformed or has an invalid signature.
+        """
         parts = token.split(b".")
         if len(parts) != 3:
             return None

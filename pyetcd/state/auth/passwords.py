@@ -42,7 +42,7 @@ def hash_password(password: bytes, cost: int, salt: bytes) -> bytes:
 def is_password(password: bytes, stored: bytes) -> bool:
     """Return whether ``password`` matches the hash ``stored``. Return False if ``stored`` is not a bcrypt hash.
 
-    As in Go, only the first 72 bytes of a password are compared, because a longer password cannot have been hashed.
+    As in Go, only the first 72 bytes of ``password`` are compared, because bcrypt uses at most 72 bytes.
     """
     import bcrypt
 
@@ -63,7 +63,7 @@ def stored_password(r: Any) -> bytes:
     """
     if r.password and not r.hashedPassword:
         raise LookupError(
-            "cannot apply a Raft log entry with an unhashed password, which etcd wrote before version 3.5"
+            "cannot apply a Raft log entry with an unhashed password. etcd wrote such entries before version 3.5"
         )
     text = r.hashedPassword.replace("\r", "").replace("\n", "")
     try:

@@ -298,8 +298,9 @@ class AuthStore(AuthRecords):
     def permissions_of(self, name: str) -> list[authpb.Permission]:
         """Return the permissions of the role ``name`` for a RoleGet response. Raises RoleNotFound.
 
-        For the ``root`` role, the result is one permission that covers all keys. If pyetcd emulates an etcd version
-        before 3.6, the result has only the permissions that were explicitly granted to the ``root`` role.
+        For the ``root`` role, the result is normally one permission that covers all keys. If pyetcd emulates an etcd
+        version before 3.6, the result instead has only the permissions that were explicitly granted to the ``root``
+        role.
         """
         role = self._role(name)
         everything = name == ROOT and not self.root_without_permissions

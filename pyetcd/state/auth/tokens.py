@@ -96,7 +96,7 @@ class SimpleTokens:
         self._tokens.clear()
 
     def prefix(self) -> str:
-        """Return 16 uniformly distributed random letters."""
+        """Return the random part of a new token, which consists of 16 letters. Every letter is equally likely."""
         letters = bytearray()
         fair = 256 - 256 % len(LETTERS)
         while len(letters) < PREFIX_LENGTH:

@@ -1,7 +1,8 @@
 """Stores members and cluster versions in the buckets ``members``, ``members_removed`` and ``cluster``.
 
 The stored records, including the downgrade state, have etcd's format (docs/protocol/files.md#buckets). The member list
-also matches etcd's (docs/protocol/membership.md#messages). IDs are generated in operations/config/initial_cluster.py.
+has the same fields and order as in etcd's responses (docs/protocol/membership.md#messages). Member IDs and cluster IDs
+are generated in operations/config/initial_cluster.py.
 """
 
 from __future__ import annotations
@@ -152,7 +153,7 @@ class Membership:
         )
 
     def conf_state_json(self) -> bytes:
-        """Return the ``confState`` value of the meta bucket."""
+        """Encode the voters and learners as JSON, to be stored under the key ``confState`` in the meta bucket."""
         now = self.conf_state()
         learners = {"learners": list(now.learners)} if now.learners else {}
         return go_json({"voters": list(now.voters), **learners, "auto_leave": False})

@@ -29,7 +29,8 @@ def quorum(voters: int) -> int:
 def check_addition(membership: Membership, new: MemberInfo, active_for: ActiveFor) -> None:
     """Raise NotEnoughStarted or UnhealthyCluster if adding the member ``new`` would put the quorum at risk.
 
-    A cluster whose only voter has started may always add a member.
+    If the cluster has only one voter and that voter has started, the addition is always allowed. The function
+    ``active_for`` returns the seconds for which a member has been reachable.
     """
     voters = _voters(membership)
     if len(voters) == 1 and voters[0].name:
@@ -45,7 +46,7 @@ def check_removal(membership: Membership, member_id: int, active_for: ActiveFor,
 
     A learner can always be removed, and the last voter can never be removed. If ``strict`` is true, a quorum of the
     remaining voters must have started and must be connected. The connections are not checked if the member to remove is
-    unreachable.
+    unreachable, because removing that member cannot reduce the number of connected voters.
     """
     leaving = membership.members.get(member_id)
     if leaving is not None and leaving.is_learner:

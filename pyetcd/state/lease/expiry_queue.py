@@ -1,9 +1,9 @@
 """A priority queue (heap) of the times at which to check whether each lease has expired.
 
-Lease renewals do not update the heap, because renewals are very frequent and an update would cost 0.6 µs per renewal
-(`make micro`). A heap entry may therefore be earlier than the lease's deadline. When an entry is due, the lessor (the
-component that tracks leases) compares the entry with the lease's current deadline, and reschedules the entry if the
-lease has not expired yet.
+Lease renewals do not update the heap, because renewals are very frequent and must be as cheap as possible. An update
+would add 0.6 µs to each renewal, as measured by `make micro`. A heap entry may therefore be earlier than the lease's
+deadline. When an entry is due, the lessor (the component that tracks leases) compares the entry with the lease's
+current deadline, and reschedules the entry if the lease has not expired yet.
 """
 
 from __future__ import annotations
@@ -12,7 +12,10 @@ from heapq import heappop, heappush
 
 
 class DueQueue:
-    """A queue of IDs, ordered by the time in seconds at which to check them. Each ID has at most one valid entry."""
+    """A queue of IDs, ordered by the time in seconds at which to check them.
+
+    Each ID has at most one due time. If an ID is rescheduled or removed, its old heap entry is ignored.
+    """
 
     __slots__ = ("_due", "_heap")
 

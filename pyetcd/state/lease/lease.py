@@ -6,8 +6,9 @@ The lifecycle, as a client observes it:
        ◀──demote─────────┘  ▲ renew          │
        ◀──demote─────────────────────────────┘
 
-A lease is PAUSED on a member that is not the leader, and does not expire there. It is EXPIRED after its deadline while
-its revocation is in flight, and cannot be renewed. tests/state/lease/test_lease_states.py tests every transition.
+``promote`` means that the member becomes the leader, and ``demote`` means that the member loses leadership. A lease is
+PAUSED on a member that is not the leader, and does not expire there. A lease is EXPIRED after its deadline while its
+revocation is in flight, and cannot be renewed. tests/state/lease/test_lease_states.py tests every transition.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ class Lease:
 
     @property
     def full(self) -> int:
-        """The number of seconds until the lease expires when its timer is restarted.
+        """The number of seconds that the lease has left immediately after a restart of its timer.
 
         This is the remaining TTL from the last checkpoint, or the granted TTL if there is no checkpoint.
         """
@@ -87,7 +88,10 @@ class Lease:
         return ceil(left) - 1 if left > 0 else int(left)
 
     def settle(self) -> None:
-        """Wake the renewal requests that are waiting for this lease to be revoked or for the leader to change."""
+        """Wake the renewal requests that arrived after this lease had expired.
+
+        Such a request is not answered until the lease has been revoked or the leader has changed.
+        """
         waiters, self.waiters = self.waiters, []
         for wake in waiters:
             wake()
@@ -112,10 +116,11 @@ def spread_deadlines(leases: Collection[Lease], now: float, extend: float, rate:
 
     A new leader restarts the timers of all leases together, so many leases get the same deadline. The deadlines are
     grouped into windows of about one second, starting at the earliest deadline. ``rate`` is the maximum number of
-    revocations per second, and three quarters of that number may expire in each window. Any further lease in the window
-    is delayed, and the delay grows with the number of leases that precede the lease in the window
+    revocations per second. In each window, the first ``0.75 * rate`` leases keep their deadlines. Any further lease in
+    the window is delayed, and the delay grows with the number of leases that precede the lease in the window
     (docs/protocol/lease.md#times-after-a-leader-change). Nothing changes if there are fewer than ``rate`` leases.
-    ``extend`` is the number of seconds by which the deadlines were already extended.
+    ``extend`` is the number of seconds by which all deadlines were already extended. A delayed lease keeps that
+    extension in addition to its delay.
     """
     if len(leases) < rate:
         return

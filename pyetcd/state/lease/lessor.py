@@ -201,7 +201,7 @@ class Lessor:
         return [lease.id for lease in sorted(self._leases.values(), key=lambda each: (each.deadline, each.id))]
 
     def granted_ttls(self, ids: Iterable[int] | None = None) -> dict[int, int]:
-        """Return the granted TTL in seconds by lease ID, for the existing leases among ``ids`` or for all leases."""
+        """Return the granted TTL in seconds of each existing lease in ``ids``, or of all leases if ``ids`` is None."""
         leases = self._leases
         return {id: leases[id].ttl for id in (leases if ids is None else ids) if id in leases}
 
@@ -219,12 +219,12 @@ class Lessor:
 
         Return None if the lease does not exist, or 0 if the lease has expired but has not been revoked yet.
 
-        A renewal request may arrive before the deadline, and then wait in the socket until after the deadline. A lease
-        therefore counts as expired only if the member has read all requests that arrived before the deadline. The
-        lessor's attribute ``read_until`` is the time up to which the member has read all incoming requests.
+        A renewal request may arrive before the lease's deadline, and then wait in the socket until after the deadline.
+        Such a renewal must succeed. A lease therefore counts as expired only once its deadline is no later than
+        ``read_until``, the time up to which the member has read all incoming requests.
 
-        If the result is 0, the caller must use when_settled() to delay its response until the revocation is applied.
-        Raises NotPrimaryLessor.
+        If the result is 0, the caller must delay its response until the revocation is applied. The method
+        ``when_settled`` registers a callback for that moment. Raises NotPrimaryLessor.
         """
         if not self.primary:
             raise NotPrimaryLessor
@@ -255,8 +255,8 @@ class Lessor:
     def has_checkpoint(self, id: int) -> bool:
         """Return whether this member is the leader and the lease ``id`` has a stored or proposed checkpoint.
 
-        A checkpoint saves the lease's remaining TTL on every member. Before the leader renews a lease with a
-        checkpoint, the leader must propose a Raft entry that resets the checkpoint. A checkpoint that has only been
+        A checkpoint saves the lease's remaining TTL on every member. If a lease has a checkpoint, the leader must
+        propose a Raft entry that resets the checkpoint before it renews the lease. A checkpoint that has only been
         proposed counts, because the next leader may still apply the proposal. A stored checkpoint counts even if
         checkpoints are disabled on this member.
         """
@@ -264,11 +264,14 @@ class Lessor:
         return self.primary and lease is not None and (lease.checkpointed > 0 or lease.proposed_checkpoint > 0)
 
     def checkpoints_overwritten(self, id: int, serial: int) -> None:
-        """Forget the proposed checkpoints of the lease ``id`` after a Raft entry has reset the lease's checkpoint.
+        """Record that the checkpoint of the lease ``id`` has been reset, which overrides earlier checkpoint proposals.
 
-        A checkpoint saves a lease's remaining TTL on every member. The attribute ``checkpoint_serial`` numbers the
-        checkpoint proposals, and ``serial`` is the value of that attribute when the reset was proposed. A checkpoint
-        that was proposed after the reset is not forgotten, so ``has_checkpoint`` still returns True in that case.
+        A checkpoint saves a lease's remaining TTL on every member. Before a renewal, the leader proposes a Raft entry
+        that resets the checkpoint. Call this method after that entry has been applied.
+
+        The attribute ``checkpoint_serial`` counts the checkpoint proposals. ``serial`` is the value that the counter
+        had when the reset was proposed. If another checkpoint of the lease was proposed after the reset, the reset does
+        not override that checkpoint, and ``has_checkpoint`` still returns True.
         """
         lease = self._leases.get(id)
         if lease is not None and lease.proposed_checkpoint <= serial:
@@ -348,7 +351,7 @@ class Lessor:
     def load(self, attachments: Iterable[tuple[bytes, int]] = ()) -> None:
         """Load all leases from the backend. ``attachments`` has a ``(key, lease ID)`` pair for each key with a lease.
 
-        All leases are paused until promote().  An attachment to a lease that does not exist is ignored.
+        No lease expires until ``promote`` is called. An attachment to a lease that does not exist is ignored.
         """
         for lease in list(self._leases.values()):
             lease.deadline = inf

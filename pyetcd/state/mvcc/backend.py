@@ -1,7 +1,7 @@
 """The backend interface: ten buckets of ordered keys and values, written in atomic batches.
 
-The buckets have etcd's names (docs/protocol/files.md#buckets), so etcd's tools would recognize the contents of any
-implementation. ``storage/rocks.py`` stores the data on disk, and ``memory_backend.py`` stores it in memory.
+Every implementation uses the same bucket names as etcd (docs/protocol/files.md#buckets). ``storage/rocks.py`` stores
+the data on disk, and ``memory_backend.py`` stores it in memory.
 """
 
 from __future__ import annotations
@@ -36,8 +36,9 @@ class Bucket(StrEnum):
 class EarlyBatch(Protocol):
     """The interface of a batch of new revisions that is too large to write to the backend in one step.
 
-    The rows are written in parts before the batch is committed. Backend reads do not see the rows until ``join`` is
-    called. The rows belong to the ``key`` bucket. See Backend.early_batch.
+    The rows are written in parts before the batch is committed. ``join`` adds the batch to the backend's next commit,
+    and backend reads do not see the rows until ``join`` is called. The rows belong to the ``key`` bucket. See
+    Backend.early_batch.
     """
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
@@ -92,17 +93,18 @@ class Backend(Protocol):
         """
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
-        """Read an entire bucket in ascending order, as lists of keys and of values with up to ``size`` rows each.
+        """Read an entire bucket in ascending order, in batches. Each batch has a list of keys and a list of values.
 
-        A batch also ends when its values reach about BATCH_BYTES.
+        A batch ends after ``size`` rows, or when its values reach about BATCH_BYTES. The backend must not be written
+        during the iteration.
 
-        Return a prefix length and an iterator over the batches. Each key begins with an internal prefix of that length,
-        which the caller must skip. This method leaves the prefix in place, because removing it would copy every key.
-        The backend must not be written during the iteration.
+        Return a prefix length and an iterator over the batches. An implementation may store each key with a prefix that
+        identifies the bucket. The keys are returned with that prefix, because removing it would copy every key. The
+        caller must skip the prefix.
         """
 
     def commit(self) -> None:
-        """Make everything written since the last commit one atomic batch."""
+        """Commit all writes since the previous commit as one atomic batch."""
 
     def commit_eventually(self) -> None:
         """Commit as ``commit`` does, except that a few small changes may be postponed until the next commit."""
@@ -110,10 +112,10 @@ class Backend(Protocol):
     def early_batch(self, start: bytes) -> EarlyBatch:
         """Begin a batch of new revisions that is too large for one write.
 
-        ``start`` is the key of the first new revision, and must not be in use yet.
+        ``start`` is the backend key of the batch's first row, and must not be in use yet.
 
-        Until the batch's ``join`` method is called, backend reads do not see these rows, even after other commits, and
-        a crash discards all of them.
+        The batch's ``join`` method adds the rows to the backend's next commit. Until ``join`` is called, backend reads
+        do not see the rows, even after other commits, and a crash discards all of them.
         """
 
 
@@ -144,8 +146,8 @@ def in_batches(rows: Iterable[tuple[bytes, bytes]], limit: int) -> Iterator[list
 def scan_columns(backend: Backend, bucket: Bucket, size: int) -> Iterator[Rows]:
     """Yield the rows of a bucket as batches of keys and values, by calling ``backend.batch`` repeatedly.
 
-    A backend can use this function to implement ``Backend.columns``. The keys are yielded exactly as ``batch``
-    returns them, so that backend reports a prefix length of 0.
+    An implementation of ``Backend.columns`` can use this function. The keys are yielded exactly as ``backend.batch``
+    returns them, without a bucket prefix. Such an implementation must therefore return a prefix length of 0.
     """
     start: bytes | None = b""
     while start is not None:

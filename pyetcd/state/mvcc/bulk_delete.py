@@ -1,9 +1,10 @@
 """Deletes a key range or the keys of a lease in bulk, one tree leaf at a time. One request may delete a million keys.
 
-Putting 2,000 keys and deleting them in bulk takes 4 µs per key, compared with 11 µs when the keys are deleted
-individually (`make micro`). The functions whose names end in ``_steps`` are generators that yield between time slices.
-They must run on the private store of a pending revision (pending_revision.py), so that readers never see a partial
-deletion.
+In a benchmark that puts 2,000 keys and then deletes them (`make micro`), the total time per key is 4 µs with bulk
+deletion and 11 µs with individual deletions.
+
+The functions whose names end in ``_steps`` are generators that yield periodically. They must run on the separate Store
+of an unfinished revision (pending_revision.py), so that readers never see a partial deletion.
 """
 
 from __future__ import annotations
@@ -27,7 +28,9 @@ SORTED: Final = 3000
 
 
 class Deletions(Sequence[Change]):
-    """The changes of one delete operation. Each Change is created on demand, because most keys have no watcher.
+    """The changes of one delete operation.
+
+    Each Change object is created on demand, because watchers need these objects only for the keys that they watch.
 
     ``keys`` is sorted, and ``prevs`` has the previous KeyValue of each key as a length-delimited protobuf field.
     """
@@ -68,7 +71,7 @@ def erase(index: Index, key: bytes, end: bytes, main: int, sub: int) -> Deletion
 
 
 def erase_steps(index: Index, key: bytes, end: bytes, sub: int, deleted: Deletions) -> Iterator[None]:
-    """Delete a key range as ``erase`` does, but yield between time slices. The changes are appended to ``deleted``."""
+    """Delete a key range as ``erase`` does, but yield periodically. The changes are appended to ``deleted``."""
     live = index.live
     start, stop = live.bounds(key, end or key + b"\0")
     mark = SLICE
@@ -93,9 +96,10 @@ def erase_keys(index: Index, keys: Iterable[bytes], main: int) -> Deletions:
 
 
 def erase_keys_steps(index: Index, keys: Iterable[bytes], deleted: Deletions) -> Iterator[None]:
-    """Delete keys as ``erase_keys`` does, but yield between time slices.
+    """Delete keys as ``erase_keys`` does, but yield periodically so that other requests can run.
 
-    The keys are sorted leaf by leaf, because sorting a million keys in one step would block the event loop.
+    The keys must be deleted in ascending order, but sorting a million keys in one step would block the event loop. This
+    function therefore groups the keys by the tree leaf that holds them, and sorts each group separately.
     """
     firsts = index.live.firsts
     by_leaf: defaultdict[int, list[bytes]] = defaultdict(list)

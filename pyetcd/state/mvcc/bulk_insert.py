@@ -25,10 +25,11 @@ PutRow = tuple[bytes, bytes, int]
 
 
 def put_new(index: Index, rows: Sequence[PutRow], main: int, sub: int) -> list[Change] | None:
-    """Insert new keys in one step as part of revision ``main``, with sub-revisions that start at ``sub``.
+    """Insert adjacent new keys into one leaf of the key tree with a single operation, and return their changes.
 
-    The keys must be new and in ascending order, and no existing key may lie between them. If the keys cannot be
-    inserted in one step, return None and change nothing.
+    The keys become part of revision ``main``, with sub-revisions that start at ``sub``. The keys must be in ascending
+    order, must have no earlier revisions, and must belong to the same leaf. No existing key may lie between them. If
+    any of these conditions is not met, return None and change nothing.
     """
     keys = [row[0] for row in rows]
     position = index.live.gap(keys[0], keys[-1])

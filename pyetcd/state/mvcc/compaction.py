@@ -5,9 +5,9 @@ first phase scans the history's list of changes, and removes the old revisions f
 phase deletes those revisions from the backend in batches, and computes the hash of the store.
 
 The meta key ``scheduledCompactRev`` is written before the removal begins, and ``finishedCompactRev`` is written with
-the last batch. If the server restarts between those two writes, the removal starts again. The steps do not commit the
-backend, so the caller must do so. Batches reach the disk in order, so restarting the removal is safe no matter how many
-batches were written.
+the last batch. If the server restarts between those two writes, the removal starts again. ``Compaction.step`` does not
+call ``Backend.commit``, so the code that runs the steps must do so. Batches reach the disk in order, so restarting the
+removal is safe no matter how many batches were written.
 
 If a read of an old revision is in progress when the compaction is requested, the removal waits until that read has
 finished.
@@ -58,10 +58,11 @@ class Compaction:
     """The background work of one compaction, which removes old revisions from the index and then from the backend.
 
     Attributes:
-        hash: The hash of the compacted store, which is set when the background work ends.
+        hash: The HashKV checksum of the store at the compaction's revision. The checksum is set when the background
+            work ends.
         is_cached: Whether ``hash`` is cached for later requests. The hash is not cached if the previous compaction was
-            still running when this compaction was requested. The hash is also not cached if this compaction was
-            requested before the last restart, because etcd would have no cached hash in that case.
+            still running when this compaction was requested. The hash is also not cached if this compaction is being
+            resumed after a restart of the server, because etcd would have no cached hash in that case.
         deleted: The number of backend entries removed so far.
     """
 
@@ -112,9 +113,12 @@ class Compaction:
     def step(self, batch_limit: int = BATCH_LIMIT) -> bool:
         """Run one bounded step of the compaction, and return True when the compaction is complete.
 
-        If an earlier compaction is unfinished, this method runs a step of that compaction instead. The compaction waits
-        for the reads that began before it was requested. The compaction also waits while a large write is being applied
-        in several steps (pending_revision.py), because the history already contains changes of that unfinished write.
+        If an earlier compaction is unfinished, this method runs a step of that compaction instead.
+
+        The method never blocks. It returns False without doing any work while a read that began before the compaction
+        is still running. It does the same while a large write is being applied in several steps (pending_revision.py).
+        The history already contains changes of that unfinished write, and must not be compacted until the write is
+        complete.
         """
         if self._index.drafting:
             return False
@@ -135,8 +139,9 @@ class Compaction:
     def _index_step(self) -> None:
         """Remove the compacted revisions of the next batch of keys from the in-memory index.
 
-        The keys are taken from the history's list of changes. That list is sufficient, because every key with revisions
-        to remove has a change at or before the compaction's revision.
+        The keys are taken from the history's list of changes, which has every change since the previous compaction. A
+        key can have revisions to remove only if the key changed between the previous compaction and this compaction, so
+        the list contains all such keys.
         """
         history, live, revision = self._index.history, self._index.live, self.revision
         stop = history.position_after(revision)
@@ -157,10 +162,11 @@ class Compaction:
                 self._hasher = Hasher(self.previous_revision, [self._drop] if found.value else [])
 
     def _keeps_anything(self) -> Generator[None, None, bool]:
-        """Return whether the compaction keeps any backend entry whose revision is at most ``self.revision``.
+        """Return whether the compaction keeps at least one backend entry whose revision is at most ``self.revision``.
 
-        The result is needed to reproduce etcd's compaction hash. If the compaction keeps no such entry, etcd hashes all
-        revisions that remained after the previous compaction.
+        The result is needed to reproduce a quirk of etcd's compaction hash. The hash covers the entries up to
+        ``self.revision``. Normally, it leaves out the entries that this compaction removes if they are no newer than
+        the previous compaction. If the compaction keeps no entry at all, etcd includes those entries in the hash.
         """
         if (yield from live_at(self._index, self.revision)):
             return True

@@ -33,8 +33,9 @@ Rows = Callable[[str], Iterable[tuple[bytes, bytes]]]
 class HashResult(NamedTuple):
     """A hash and the revisions that it covers.
 
-    ``compact_revision`` is the store's compact revision at the time of hashing. If the hash was computed during a
-    compaction, ``compact_revision`` is the revision of the previous compaction.
+    The hash covers the store up to ``hash_revision``. For a hash that a HashKV request computed, ``compact_revision``
+    is the store's compact revision at that time. For a hash that a compaction computed, ``compact_revision`` is the
+    revision of the previous compaction.
     """
 
     hash: int
@@ -43,7 +44,7 @@ class HashResult(NamedTuple):
 
 
 class HashCache:
-    """An in-memory cache of the hashes of the last ten compactions.
+    """An in-memory cache of the store checksums that the last ten compactions computed.
 
     HashKV checks this cache before it computes a hash.
     """
@@ -61,9 +62,8 @@ class HashCache:
     def find(self, revision: int) -> HashResult | None:
         """Return the hash that was cached by the compaction at exactly ``revision``, or None if there is no such hash.
 
-        In a HashKV request, revision 0 normally means the current revision. This method gives 0 no special meaning. If
-        a client has compacted at revision 0, a HashKV request for revision 0 therefore gets the hash of that
-        compaction.
+        Revision 0 gets no special treatment, although it normally means the current revision in a HashKV request. After
+        a compaction at revision 0, a HashKV request for revision 0 gets the hash that this compaction cached.
         """
         return next((r for r in self.results if r.hash_revision == revision), None)
 
@@ -71,8 +71,9 @@ class HashCache:
 class Hasher:
     """Computes the HashKV checksum of backend rows, which the caller passes to ``feed`` in ascending order.
 
-    ``skip`` is a list of sets of backend keys. A row is left out of the checksum if its key is in one of those sets and
-    its main revision is at most ``compact_revision``.
+    ``compact_revision`` is the revision of the last compaction before the hash. ``skip`` has the backend keys that
+    compactions remove, in several sets because several compactions can be running. A row is left out of the checksum if
+    its key is in one of those sets and its main revision is at most ``compact_revision``.
     """
 
     __slots__ = ("_compacted", "_lower", "_skip", "crc")
@@ -96,9 +97,9 @@ class Hasher:
 
 
 def hash_steps(index: Index, cache: HashCache, request: int) -> Iterator[HashResult | None]:
-    """Compute the HashKV checksum at the revision ``request``, or at the current revision if ``request`` is 0.
+    """Compute the HashKV checksum of the store. ``request`` is the revision to hash, or 0 for the current revision.
 
-    Yield None between time slices, and then the result.
+    Yield None periodically so that other requests can run, and finally yield the result.
     """
     compacted = index.compact_revision
     cached = cache.find(request)
@@ -130,15 +131,17 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
-    """Return the backend keys that HashKV skips because a compaction at ``revision`` would drop them.
+    """Return the sets of backend keys that the HashKV checksum at ``revision`` leaves out.
 
-    ``compacted`` is the store's compact revision, and only backend keys with a main revision of at most ``compacted``
-    are included.
+    ``compacted`` is the revision of the store's last actual compaction. Only rows with a main revision of at most
+    ``compacted`` can be left out. To select those rows, etcd simulates a compaction at ``revision``, and leaves out the
+    rows that the simulated compaction would remove.
 
-    The result includes keys that a running compaction has removed from the index but not yet from the backend. A real
-    compaction keeps a tombstone at exactly ``revision``, but HashKV treats that tombstone as dropped. If a compaction
-    at ``revision`` would keep no revision at all, no key is skipped, because etcd treats that case as if there were no
-    compaction.
+    The simulated compaction removes a tombstone at exactly ``revision``, whereas a real compaction keeps that
+    tombstone. If the simulated compaction would remove every row up to ``revision``, etcd leaves out nothing, so the
+    result is empty.
+
+    The result also includes the keys that a running compaction has removed from the index but not yet from the backend.
     """
     skip = RevisionKeySet()
     if compacted < 0:
@@ -182,10 +185,11 @@ def kept(index: Index, key: bytes, revision: int) -> int:
 
 
 def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
-    """Return whether a compaction at ``revision`` would keep a revision of any key, by the rules of HashKV.
+    """Return whether at least one key would keep a revision up to ``revision`` after a compaction at ``revision``.
 
-    The function ``kept`` implements those rules for one key. The search includes the keys that have been modified or
-    deleted since ``revision``.
+    HashKV simulates that compaction with slightly different rules than a real compaction has. The function ``kept``
+    describes those rules and applies them to one key. The search includes the keys that have been modified or deleted
+    since ``revision``.
     """
     if (yield from live_at(index, revision - 1)):
         return True

@@ -1,7 +1,7 @@
 """The index of older data: superseded revisions, deleted keys and the list of changes since the last compaction.
 
-An existing key that was written only once has no entry here, so a newly loaded or compacted store needs no memory per
-key.
+An existing key with only one stored revision needs no list of earlier revisions here. The keys of a bulk load or of a
+freshly compacted store therefore need no such lists.
 """
 
 from __future__ import annotations
@@ -123,10 +123,10 @@ class History:
                     self.supersede(key, rev)
 
     def draft(self) -> History:
-        """Return a History for a pending revision that is built in time slices (pending_revision.py).
+        """Return a partial copy of this History for a large write that is applied in short steps (pending_revision.py).
 
-        The result shares the superseded revisions and the list of changes with this History. The result has its own
-        copy-on-write set of deleted keys, so changes to that set do not affect this History.
+        The copy shares the earlier revisions of all keys, and the list of changes, with the original. The copy has its
+        own copy-on-write set of deleted keys, so changes to that set do not affect the original.
         """
         draft = History.__new__(History)
         draft.revs, draft.changed_revs, draft.changed_keys = self.revs, self.changed_revs, self.changed_keys
@@ -136,11 +136,11 @@ class History:
     # -- reading
 
     def at(self, key: bytes, revision: int) -> int:
-        """Return the revision that ``key`` had at the main revision ``revision``, or 0 if the key did not exist then.
+        """Return the last change of ``key`` at or before the store revision ``revision``, as a packed integer.
 
-        The result is a packed revision (revision.py).
+        revision.py describes the packed form. The result is 0 if the key did not exist at ``revision``.
 
-        Only superseded revisions are searched, so the caller must check the key's current revision first.
+        The key's current value is not in the history, so the caller must check the key's current revision first.
         """
         revs = self.revs.get(key)
         if revs is None:
@@ -151,9 +151,10 @@ class History:
         return revs[i - 1]
 
     def position_after(self, revision: int) -> int:
-        """Return the position in the list of changes of the first change after the main revision ``revision``.
+        """Find the first change after the main revision ``revision``, and return its position in the list of changes.
 
-        Positions include the changes that compactions have trimmed from the list.
+        A position is the list index plus the number of changes that compactions have removed from the front of the
+        list.
         """
         return self.trimmed + bisect_left(self.changed_revs, after(revision))
 

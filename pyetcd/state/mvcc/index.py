@@ -24,12 +24,12 @@ class Index:
     """The in-memory index, which holds all keys and locates their revisions in the backend.
 
     Attributes:
-        revision: The main revision of the last change, or 1 for an empty store.
+        revision: The store's current revision, which is the revision of the last change, or 1 for an empty store.
         compact_revision: The revision of the last compaction, or -1 if there was none.
         dropping: For each running compaction, oldest first, the backend keys that the compaction has removed from the
             index but not yet from the backend.
-        drafting: True while the next revision is being built in time slices (pending_revision.py). No other write is
-            allowed during that time.
+        drafting: True while a large write is being applied over several event loop iterations (pending_revision.py). No
+            other write is allowed during that time.
         generation: The number of times that a snapshot has replaced the contents.
         keys_only_shows_lease: Whether keys_only responses include the lease, as in etcd before 3.7.
     """

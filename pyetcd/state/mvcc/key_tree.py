@@ -1,10 +1,10 @@
-"""The in-memory tree of all existing keys, in sorted leaves that hold each key's current encoded KeyValue.
+"""The in-memory tree of all existing keys. Each leaf holds sorted keys and their current encoded KeyValues.
 
-Reading a key range takes only a few list slices. Counting the keys in a range adds up the lengths of the leaves. The
-tree consists of four parallel lists, which hold the leaves, the first key of each leaf, the number of keys in each
-leaf, and the size of each leaf in bytes. ``sum`` over plain integers runs in C, so adding up 2,000 leaves (a million
-keys) takes microseconds. The tree therefore does not cache any totals. Cached totals would have to be updated by every
-write.
+To read a key range, the tree only has to slice a few Python lists. To count the keys in a range, the tree adds up the
+lengths of the leaves. The tree consists of four parallel lists, which hold the leaves, the first key of each leaf, the
+number of keys in each leaf, and the size of each leaf in bytes. ``sum`` over plain integers runs in C, so adding up
+2,000 leaves (a million keys) takes microseconds. The tree therefore does not cache any totals. Cached totals would have
+to be updated by every write.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class Leaf:
     """A leaf of the tree. Three parallel lists hold its sorted keys, their encoded KeyValues and their revisions.
 
     ``shared`` is nonzero if a query result (a Rope) refers to the list of KeyValues, or if another tree refers to the
-    leaf. LiveTree.own then copies the shared data before the next write.
+    leaf. Before a shared leaf is modified, the method ``LiveTree.own`` copies the shared data.
     """
 
     __slots__ = ("framed", "keys", "revs", "shared")
@@ -98,7 +98,10 @@ class LiveTree:
         return start, start if end <= key else self.position(end)
 
     def count(self, start: Position, stop: Position) -> int:
-        """Return the number of keys between two positions."""
+        """Return the number of keys from ``start`` up to, but not including, ``stop``.
+
+        A position is a pair of a leaf's index and an index within that leaf.
+        """
         return sum(self.counts[start[0] : stop[0]]) - start[1] + stop[1]
 
     def count_between(self, key: bytes, end: bytes | None) -> int:
@@ -119,7 +122,7 @@ class LiveTree:
         return leaf, n
 
     def rope(self, start: Position, stop: Position) -> Rope:
-        """Return the entries between two positions.
+        """Return the encoded KeyValues from the tree position ``start`` up to ``stop``, as a Rope (a list of chunks).
 
         If a leaf lies entirely between the positions, the result shares the leaf's list of entries instead of copying
         it.
@@ -137,9 +140,11 @@ class LiveTree:
         return Rope(sum(map(len, head)) + sum(self.sizes[first + 1 : last]) + sum(map(len, tail)), chunks)
 
     def items(self) -> Iterator[tuple[bytes, bytes, int]]:
-        """Yield each key with its encoded KeyValue and its mod revision (packed into an int), in key order.
+        """Yield each key with its encoded KeyValue and the revision of its last change, in key order.
 
-        This is for checks and dumps. The tree must not change during the iteration.
+        The main revision and the sub-revision are packed into one integer (revision.py).
+
+        This method is for checks and dumps. The tree must not change during the iteration.
         """
         for leaf in self.leaves:
             yield from zip(leaf.keys, leaf.framed, leaf.revs, strict=True)
@@ -158,7 +163,8 @@ class LiveTree:
     def own(self, i: int) -> Leaf:
         """Make leaf ``i`` writable by copying its shared data, and return the leaf.
 
-        The other tree or Rope that shared the leaf keeps the original data.
+        The leaf may be shared with a copy of this tree or with a query result (a Rope). That tree or Rope keeps the
+        original data.
         """
         leaf = self.leaves[i]
         if leaf.shared & BY_TREE:
@@ -191,7 +197,10 @@ class LiveTree:
         return place if self.position(last) == place and (j == len(keys) or keys[j] != last) else None
 
     def insert_all(self, place: Position, keys: list[bytes], framed: list[bytes], revs: list[int]) -> None:
-        """Insert sorted new keys at one position. The keys must fit in half a leaf."""
+        """Insert consecutive new keys, in ascending order, at the position ``place`` in one leaf.
+
+        ``keys`` may have at most ``FULL // 2`` items, because the leaf is split at most once.
+        """
         i, j = place
         leaf = self.leaves[i]
         if leaf.shared:
@@ -207,9 +216,9 @@ class LiveTree:
     def _split(self, i: int, j: int) -> None:
         """Split leaf ``i`` into two leaves after a key was inserted at its index ``j``.
 
-        The leaf is normally split in half. If the new key is the last key of the tree, the left leaf keeps LOADED keys
-        instead, which is more than half. Without this rule, inserting keys in ascending order would leave every leaf
-        half empty.
+        The leaf is normally split in half. If the new key is the last key of the tree, the left leaf instead keeps 500
+        keys (the constant ``LOADED``), which is more than half. Without this rule, inserting keys in ascending order
+        would leave every leaf half empty.
         """
         leaf, count = self.leaves[i], self.counts[i]
         at = LOADED if j == count - 1 and i == len(self.leaves) - 1 else count // 2

@@ -55,7 +55,10 @@ class _Table:
 
 
 class _EarlyBatch:
-    """An in-memory EarlyBatch, which keeps its rows out of the backend until ``join`` is called."""
+    """Collects the rows of a large write, and adds them to the MemoryBackend only when ``join`` is called.
+
+    This class implements the interface ``backend.EarlyBatch``.
+    """
 
     def __init__(self, backend: MemoryBackend) -> None:
         self._backend = backend
@@ -82,8 +85,8 @@ class _EarlyBatch:
 class MemoryBackend:
     """A Backend that keeps all buckets in memory.
 
-    With ``crashable=True``, the backend keeps an undo log. ``crash(kept)`` then restores the state after the first
-    ``kept`` commits since the last ``flush``, which simulates a power loss with unsynced writes.
+    With ``crashable=True``, the backend keeps an undo log. ``crash(kept)`` then simulates a power loss with unsynced
+    writes. Of the commits since the last ``flush``, the first ``kept`` commits survive, and the others are undone.
     """
 
     def __init__(self, *, crashable: bool = False) -> None:
@@ -150,7 +153,7 @@ class MemoryBackend:
             self._undo(self._unflushed.pop())
 
     def copy(self) -> MemoryBackend:
-        """Return a new backend with the same rows, none of which a simulated crash can lose."""
+        """Return a new backend with the same rows. The rows are flushed, so they survive a simulated crash."""
         other = MemoryBackend(crashable=self._crashable)
         for bucket, table in self._tables.items():
             other.put_all(bucket, [*table.values], [*table.values.values()])

@@ -1,9 +1,11 @@
 """Applies a very large write in short steps (time slices), while readers still see the previous revision.
 
-The unfinished revision is called a draft. A draft has its own Store, with copy-on-write copies of the existing keys and
-the deleted keys. The draft adds its changes directly to the history of the real store. Readers do not see those
-changes, because no read can request the draft's revision yet. Compactions wait until the draft becomes the current
-revision.
+The unfinished revision is called a draft. A draft has its own Store, which has a copy-on-write copy of the real store's
+key tree and of its set of deleted keys.
+
+The rest of the history (the earlier revisions and the list of changes) is not copied, so the draft's changes appear in
+the real store's history immediately. Readers do not see those changes, because no read can request the draft's revision
+yet. Compactions wait until the draft becomes the current revision.
 """
 
 from __future__ import annotations
@@ -21,9 +23,9 @@ LEAVES: Final = 4
 
 
 class RevisionDraft:
-    """A pending revision that readers of the store ``base`` cannot see yet.
+    """An unfinished revision of the Store ``base``. Readers cannot see the revision yet.
 
-    Do not write to ``base`` until ``accept`` has been called.
+    Do not write to ``base`` until this draft's ``accept`` method has been called.
     """
 
     def __init__(self, base: Store) -> None:
@@ -40,7 +42,7 @@ class RevisionDraft:
     def accept(self) -> LiveTree:
         """Make this revision current. Its rows become part of the backend's next commit.
 
-        Return the previous tree, to be passed to ``free_tree``.
+        The draft's key tree replaces the store's key tree. Return the replaced tree, to be passed to ``free_tree``.
         """
         base, store = self.base, self.store
         before, base.live = base.live, store.live
@@ -53,7 +55,10 @@ class RevisionDraft:
 
 
 def free_tree(before: LiveTree) -> Iterator[None]:
-    """Free a replaced tree in time slices. Freeing a million entries in one step takes 0.1 seconds."""
+    """Free the key tree that ``RevisionDraft.accept`` has replaced, a few leaves at a time.
+
+    Freeing a million entries in one step would block the event loop for 0.1 seconds.
+    """
     while before.leaves:
         del before.leaves[-LEAVES:]
         yield

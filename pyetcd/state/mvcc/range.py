@@ -67,9 +67,9 @@ def _interval(live: LiveTree, q: Query, current: int) -> RangeResult:
 
 
 def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | None]:
-    """Execute a range query incrementally. Yield None between time slices, and then the result.
+    """Execute a range query incrementally. Yield None periodically, and finally yield the result.
 
-    The result reflects the store at the first time slice.
+    The result reflects the state of the store when the iteration began.
 
     Writes between the slices do not affect the result.
     """
@@ -128,11 +128,11 @@ def _pinned(live: LiveTree, key: bytes, end: bytes | None, n: int) -> Iterable[C
 def _gather(
     q: Query, source: Iterable[Chunk], wanted: int, *, is_fetched: bool
 ) -> Generator[None, None, tuple[list[bytes], int]]:
-    """Collect the entries from ``source`` that pass the query's filters, and yield between time slices.
+    """Collect the entries from ``source`` that pass the query's filters, yielding periodically.
 
-    Return the collected entries and the total number of entries read. Reading stops after ``wanted`` entries, unless
-    ``wanted`` is 0. Set ``is_fetched`` if the entries come from the backend. A time slice then ends sooner if the
-    entries are large.
+    The generator's return value is the list of collected entries and the total number of entries read. Reading stops
+    after ``wanted`` entries, unless ``wanted`` is 0. ``is_fetched`` tells whether the entries come from the backend. In
+    that case, large entries make the generator yield more often.
     """
     entries: list[bytes] = []
     seen = work = 0
@@ -203,8 +203,9 @@ def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int 
 def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revision: int) -> list[Entry]:
     """Return the entries that existed at ``revision`` in one small key range.
 
-    Two groups of keys are examined: the existing keys at the positions ``a`` to ``b`` - 1 in leaf number ``i`` of the
-    key tree, and the keys in ``dead_keys``, which lie in the same range but have been deleted.
+    The key range has two groups of keys. The keys that exist now are ``keys[a:b]`` of leaf number ``i`` of the key
+    tree. The keys that have been deleted are in ``dead_keys``. A key of either group is returned only if it existed at
+    ``revision``.
     """
     leaf, bound, at = index.live.leaves[i], after(revision), index.history.at
     keys = leaf.keys[a:b]
@@ -220,9 +221,10 @@ def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revisio
 
 
 def _fetched(index: Index, batches: Iterator[list[Entry]], wanted: int) -> Iterator[list[bytes]]:
-    """Yield the encoded KeyValues of the first ``wanted`` entries, or of all entries if ``wanted`` is 0.
+    """Yield the encoded KeyValues of the entries in ``batches``, as lists. ``wanted`` is the limit, or 0 for none.
 
-    Entries that are not in memory are read from the backend, about BATCH_BYTES at a time.
+    An entry is either an encoded KeyValue or the revision of a KeyValue that must be read from the backend. A list ends
+    once about BATCH_BYTES bytes have been read from the backend.
     """
     count = 0
     for entries in batches:
@@ -245,7 +247,7 @@ def _fetched(index: Index, batches: Iterator[list[Entry]], wanted: int) -> Itera
 
 
 def count_steps(index: Index, key: bytes, end: bytes | None, revision: int, current: int) -> Generator[None, None, int]:
-    """Return the number of keys that existed in [key, end) at ``revision``, yielding between time slices.
+    """Return the number of keys that existed in [key, end) at ``revision``, yielding periodically.
 
     ``current`` is the current revision. The function chooses the cheaper of two methods. The first method examines
     every key in the range. The second method starts with the current number of keys, and corrects that number for the
@@ -275,7 +277,10 @@ def _count_by_walk(index: Index, key: bytes, end: bytes | None, revision: int) -
 
 
 def count(index: Index, key: bytes, end: bytes | None, revision: int) -> int:
-    """Return the number of keys that existed in [key, end) at ``revision``. This runs ``count_steps`` in one step."""
+    """Return the number of keys that existed in [key, end) at ``revision``.
+
+    This function runs the generator ``count_steps`` to completion, without yielding to the event loop.
+    """
     steps = count_steps(index, key, end, revision, index.revision)
     while True:
         try:
@@ -287,7 +292,7 @@ def count(index: Index, key: bytes, end: bytes | None, revision: int) -> int:
 def _lived(index: Index, key: bytes, revision: int) -> bool:
     """Return whether ``key`` existed at ``revision``.
 
-    The tree of existing keys is searched only if the key's history does not give the answer.
+    The history of earlier revisions is checked first. The key's current revision is looked up only if necessary.
     """
     revs, bound = index.history.revs.get(key), after(revision)
     if revs is not None and revs[-1] < bound and not revs[-1] & TOMBSTONE:

@@ -48,9 +48,9 @@ def filter_by_revision(q: Query, entries: list[bytes]) -> list[bytes]:
 
 
 def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[bytes]]:
-    """Sort ``entries``, which are in key order, by the query's target. Yield between time slices.
+    """Sort ``entries``, which are in key order, by the query's sort target. Yield periodically.
 
-    The order NONE is treated as ASCEND.
+    If the query's sort order is ``NONE``, the entries are sorted in ascending order.
     """
     of = SORT_KEYS[q.target]
     down = q.order == ORDER_DESCEND
@@ -84,8 +84,10 @@ def _first_index(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -
 
     A sorted query that needs only one entry uses this function instead of a full sort. For example, a lock client sends
     such a query to find the oldest key. For 2,000 keys, this function takes 0.7 ms, whereas sorting takes 0.9 ms
-    (`make micro`). If any two entries have equal sort keys, a full sort is slower still, because the sort must emulate
+    (`make micro`). The gain is larger if any two entries have equal sort keys, because a full sort must then emulate
     Go's algorithm to order those entries as etcd does.
+
+    If the result is None, the caller falls back to a full sort.
     """
     best: Any = None
     where: int | None = None
@@ -105,7 +107,7 @@ def _first_index(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -
 def _with_ties(keys: list[Any], entries: list[bytes], down: bool) -> Generator[None, None, list[bytes]]:
     """Sort the entries by their sort keys ``keys``, in descending order if ``down`` is true.
 
-    Entries with equal keys end up in the same order as with Go's sort.
+    Entries with equal sort keys end up in the same order as with Go's sort.
     """
     ranks = {key: rank for rank, key in enumerate(sorted(set(keys), reverse=down))}
     pairs = [(ranks[key], entry) for key, entry in zip(keys, entries, strict=True)]
@@ -117,7 +119,7 @@ def _with_ties(keys: list[Any], entries: list[bytes], down: bool) -> Generator[N
 
 
 def _draining(run: list[tuple[Any, bytes]]) -> Iterator[tuple[Any, bytes]]:
-    """Yield each pair of ``run`` and remove the pair from the list.
+    """Yield each ``(sort key, entry)`` pair in the sorted list ``run``, and remove the pair from the list.
 
     The pairs are thereby freed gradually, which avoids a long pause at the end of a large sort.
     """

@@ -94,7 +94,7 @@ class RangeResult:
         kvs: The KeyValues, each encoded as a length-delimited protobuf field.
         returned: The number of entries in ``kvs``.
         more: Whether the limit has excluded any entries.
-        count: The number of keys in the interval.
+        count: The total number of keys in the requested key range, regardless of the limit.
         revision: The store's revision at the time of the read.
     """
 

@@ -47,11 +47,14 @@ def load(index: Index, columns: tuple[int, Iterator[Rows]] | None = None) -> int
 
 
 class _Loader:
-    """Collects all revisions in order, in parallel lists.
+    """Collects the rows of the ``key`` bucket in revision order, in the lists ``keys``, ``framed`` and ``revs``.
+
+    As long as every row creates a new key, a set of the keys is enough to detect a repetition. At the first row that
+    overwrites or deletes a key, the loader replaces the set ``_seen`` with the dict ``_newest``.
 
     Attributes:
-        _seen: All keys loaded so far. The set is emptied when the first repeated or deleted key is found.
-        _newest: The position of each existing key's newest revision, or None until a repeated or deleted key is found.
+        _seen: All keys loaded so far, or an empty set once ``_newest`` is in use.
+        _newest: Maps each existing key to the list index of its newest row, or is None while ``_seen`` is in use.
     """
 
     def __init__(self, history: History, skip: int) -> None:
@@ -95,7 +98,7 @@ class _Loader:
             self.feed([raw for raw, _ in rows], [body for _, body in rows])
 
     def _all_new(self, keys: list[bytes], raws: Sequence[bytes]) -> bool:
-        """Return whether every row of the batch puts a key for the first time, so no key is repeated or deleted."""
+        """Return True if none of these rows deletes a key, and no key appears twice in all rows loaded so far."""
         if len(b"".join(raws)) > len(raws) * (self._skip + 17):
             return False
         seen = self._seen
@@ -110,10 +113,11 @@ class _Loader:
                 self._add_repeated(newest, key, at, rev)
 
     def _add_repeated(self, newest: dict[bytes, int], key: bytes, at: int, rev: int) -> None:
-        """Process the row at position ``at``, which may overwrite or delete a key that was loaded earlier.
+        """Process the row at list index ``at``, which may overwrite or delete a key that was loaded earlier.
 
-        The earlier revision is moved to the history. ``newest`` maps each existing key to the position of its newest
-        row, and is updated. The same key may appear several times in one batch.
+        If the key was loaded earlier, its previous revision is recorded in the History as superseded. ``newest`` maps
+        each existing key to the list index of its newest row, and this method updates that map. The same key may appear
+        several times in the rows of one ``feed`` call.
         """
         old = newest.get(key, at)
         if old != at:
@@ -129,7 +133,7 @@ class _Loader:
     def fill(self, index: Index) -> None:
         """Move the loaded keys and revisions into ``index``.
 
-        To avoid a copy, the index's history takes ownership of the loader's lists of keys and revisions.
+        The loader's lists of keys and revisions become the History's list of changes, without being copied.
         """
         history, newest = self._history, self._newest
         positions = range(len(self.keys)) if newest is None else newest.values()

@@ -1,8 +1,8 @@
 """Replays the transactions of a source store on the local store, with the same revision numbers.
 
 The local store computes the create revision and the version of each key itself. If the replay has missed a change,
-these values differ from the values in the source store. The replay therefore compares the values, and returns every key
-for which they differ.
+those two fields differ from the fields in the source store. The replay functions therefore compare each written
+KeyValue with the source's KeyValue, and return every key that differs.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ SLICE: Final = 200
 def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[list[Change], list[bytes]]:
     """Apply the events of revision ``main`` in sub-revision order, and make ``main`` the current revision.
 
-    Return the changes, and the keys whose result differs from the other store. ``main`` may be more than one revision
-    ahead of the store. Raises ValueError if ``main`` is not after the store's revision.
+    Return the changes, and the keys whose state in ``store`` does not match their event from the source store. ``main``
+    may be more than one revision ahead of the store. Raises ValueError if ``main`` is not after the store's revision.
     """
     changes: list[Change] = []
     different: list[bytes] = []
@@ -36,10 +36,11 @@ def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[l
 def replay_steps(
     store: Store, main: int, events: Iterable[Event], changes: list[Change], different: list[bytes]
 ) -> Iterator[None]:
-    """Replay a revision as ``replay_revision`` does, but yield between time slices.
+    """Replay a revision as ``replay_revision`` does, but yield periodically so that other requests can run.
 
-    ``store`` must be the store of a pending revision, which readers cannot see yet. The results are appended to
-    ``changes`` and ``different``.
+    Readers must not see a partial revision, so pass the separate Store of a RevisionDraft (pending_revision.py) as
+    ``store``. Each applied change is appended to ``changes``. If a key's state does not match its event from the source
+    store, the key is appended to ``different``.
 
     The ``prev`` of a change is the state before the transaction, even if the key changes twice in the transaction.
     """
@@ -61,7 +62,7 @@ def replay_steps(
 
 
 def _repeat(store: Store, main: int, sub: int, event: Event) -> Change | None:
-    """Apply one event. Return None for the deletion of a key that does not exist."""
+    """Apply one event, and return the resulting Change. Return None if the event deletes a key that does not exist."""
     kv = event.kv
     if event.type != DELETE:
         return store.write(kv.key, kv.value, kv.lease, main, sub)

@@ -15,7 +15,9 @@ Chunk = Sequence[bytes]  # entries; never changed once a Rope holds it (leaves c
 
 
 class Rope:
-    """A sequence of ``size`` bytes that is stored as lists (``chunks``) of encoded entries instead of one bytes object.
+    """A sequence of ``size`` bytes that is stored in chunks instead of one bytes object.
+
+    Each item of ``chunks`` is a list of encoded KeyValues.
 
     Later writes to the store do not change a rope.
     """

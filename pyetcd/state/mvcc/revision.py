@@ -30,7 +30,10 @@ def sub_revision(packed: int) -> int:
 
 
 def after(main: int) -> int:
-    """Return the smallest packed revision above every change of ``main``, as a bound for binary search."""
+    """Return the first packed revision of the main revision ``main + 1``, as a bound for binary search.
+
+    The packed revisions of all changes up to and including the main revision ``main`` are below this bound.
+    """
     return main + 1 << MAIN_SHIFT
 
 

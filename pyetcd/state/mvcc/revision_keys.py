@@ -1,4 +1,7 @@
-"""Holds the backend keys that a compaction will delete, possibly millions, without long pauses."""
+"""A set for the backend keys that a compaction will delete, possibly millions.
+
+The set avoids the long event loop pauses that resizing and garbage collection cause with a built-in set of that size.
+"""
 
 from __future__ import annotations
 
@@ -40,12 +43,14 @@ class RevisionKeySet:
             yield from part
 
     def forget(self, keys: Iterable[bytes], last: bytes) -> None:
-        """Free the memory of the shards whose keys a compaction has already deleted from the backend.
+        """Free the memory of backend keys that a compaction has already deleted from the backend.
 
-        A shard holds the keys that share a prefix. ``keys`` are the keys that the compaction has just deleted, and
-        ``last`` is the last backend key that the compaction has processed. The compaction must already have deleted all
-        keys of this set up to ``last``. A shard is freed if it contains one of ``keys`` and its prefix sorts before the
-        prefix of ``last``.
+        ``keys`` are the backend keys that the compaction has just deleted, and ``last`` is the last backend key that it
+        has processed. The compaction must already have deleted every member of this RevisionKeySet up to ``last``.
+
+        Memory is freed one shard at a time, where a shard holds the backend keys that share a prefix. This method frees
+        the shards of ``keys`` that come before the shard of ``last``. The shard of ``last`` is kept, because it may
+        contain backend keys that have not been deleted yet.
         """
         for start in {key[:_SHARED_PREFIX_BYTES] for key in keys}:
             if start < last[:_SHARED_PREFIX_BYTES]:

@@ -1,4 +1,4 @@
-"""A sorted set for the deleted keys, which range queries at old revisions must still be able to find."""
+"""A sorted set for keys that clients have deleted, which range queries at old revisions must still find."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MANY: Final = 16  # merge at least this many keys at a time, unless the affected
 
 
 class SortedKeys:
-    """A sorted set of keys, stored as a list of chunks with at most FULL keys each.
+    """A sorted set of keys, stored as a list of chunks. The constant ``FULL`` limits the number of keys per chunk.
 
     ``firsts`` has the lower bound of each chunk, and the first bound is b"". ``borrowed`` has the ``id()`` of each
     chunk that is shared with another set. Such a chunk must be copied before it is modified.
@@ -63,9 +63,10 @@ class SortedKeys:
             self._split(i)
 
     def add_all(self, keys: list[bytes]) -> None:
-        """Add new keys in ascending order. A large batch is merged with the existing keys in its range.
+        """Add new keys, which must be sorted in ascending order.
 
-        Adding 2,000 keys takes 70 µs, compared with 490 µs one at a time (`make micro`).
+        A large batch is merged with the existing keys in its range. As measured by `make micro`, adding 2,000 keys
+        takes 70 µs, compared with 490 µs one at a time.
         """
         if len(keys) >= MANY:
             i, k = bisect_right(self.firsts, keys[0]) - 1, bisect_right(self.firsts, keys[-1])

@@ -42,8 +42,8 @@ class Store(Index):
         """Rebuild the store from the backend.
 
         If the previous process left a compaction unfinished, this method schedules the compaction again. The caller
-        must then get the compaction from the property ``compaction``, and call its ``step`` method until it is
-        complete.
+        must then get the compaction from the property ``compaction``, and call ``Compaction.step`` until that method
+        returns True.
         """
         unfinished = rebuild_index.load(self)
         if unfinished is not None:
@@ -61,13 +61,16 @@ class Store(Index):
         return self.live.get(key)
 
     def range(self, q: Query) -> RangeResult:
-        """Return the result of a query in one step. Raises Compacted, FutureRevision or InvalidSortOption."""
+        """Return the result of a query. Unlike ``range_steps``, this method never yields to the event loop.
+
+        Raises Compacted, FutureRevision or InvalidSortOption.
+        """
         return range_at(self, q, self.revision)
 
     def range_steps(self, q: Query) -> Iterator[RangeResult | None]:
-        """Execute a range query incrementally. Yield None between time slices, and then the result.
+        """Execute a range query incrementally. Yield None periodically, and finally the result.
 
-        The result reflects the store at the first time slice.
+        The result reflects the state of the store when the iteration began.
         """
         if 0 < q.revision < self.revision:
             return self.restart_if_replaced(lambda: range_steps(self, q, self.revision))
@@ -173,12 +176,10 @@ class Store(Index):
     # -- compaction and hashes
 
     def compact(self, revision: int) -> Compaction:
-        """Compact the store at ``revision``. Readers see the effect immediately.
+        """Compact the store at ``revision``. Readers see the effect immediately. Raises Compacted or FutureRevision.
 
-        Call ``step`` on the result to remove the old revisions in batches.
-
-        Raises Compacted or FutureRevision. This method records the scheduled compaction in the backend, so commit the
-        backend before you call ``step``.
+        Return a Compaction, whose ``step`` method removes the old revisions in batches. This method writes ``revision``
+        to the backend, so that a restart can resume the removal. Commit the backend before you call ``step``.
         """
         self._compaction = schedule(self, self.hashes, revision, self.compaction)
         return self._compaction
@@ -197,9 +198,10 @@ class Store(Index):
         return next(result for result in self.hash_kv_steps(revision) if result is not None)
 
     def hash_kv_steps(self, revision: int) -> Iterator[HashResult | None]:
-        """Compute the HashKV of a revision incrementally. Yield None between time slices, and then the result.
+        """Compute the HashKV checksum of a revision incrementally.
 
-        The result reflects the store at the first time slice.
+        The iterator yields None periodically so that other requests can run, and finally yields the result. The result
+        reflects the state of the store when the iteration began.
         """
         return self.restart_if_replaced(lambda: hash_steps(self, self.hashes, revision))
 
@@ -284,7 +286,7 @@ class WriteTxn:
         self.changes.append(change)
 
     def add_all(self, changes: Iterable[Change]) -> None:
-        """Add changes to this transaction. The caller must already have written the changes to the store."""
+        """Record changes that the caller has written directly to the store, so that ``end`` returns them too."""
         for change in changes:
             self._add(change)
 
@@ -297,7 +299,7 @@ class WriteTxn:
         return self.changes
 
     def free_memory(self) -> Iterator[None]:
-        """Free the memory of a very large transaction in time slices."""
+        """Free the memory of a very large transaction a little at a time, yielding in between."""
         before = self._before
         while before:
             for _ in range(min(len(before), 2000)):

@@ -60,8 +60,8 @@ def _change(index: Index, rev: int, body: bytes, with_prev: bool) -> Change:
 def before(index: Index, key: bytes, main: int) -> bytes | None:
     """Return the encoded KeyValue that ``key`` had just before revision ``main``.
 
-    The result is a length-delimited protobuf field (key_value_codec.py). Return None if the key did not exist or that
-    revision is compacted.
+    The result is a length-delimited protobuf field (key_value_codec.py). Return None if the key did not exist at
+    revision ``main - 1``, or if that revision is compacted.
     """
     if main - 1 < index.compact_revision:
         return None

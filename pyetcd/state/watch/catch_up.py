@@ -1,10 +1,12 @@
 """Lets watchers that are behind (unsynced watchers) catch up by reading the store's history.
 
-One scan of the history (a pass) serves up to 512 watchers. A scan runs in short steps, so that the event loop stays
-responsive. One scan serves the watchers that are nearly caught up, and another scan serves the watchers that are far
-behind. The two scans take turns. A watcher that is nearly caught up therefore never waits for a watcher that started at
-revision 1. A scan continues until it reaches the store's current revision. The watchers of the scan can then switch to
-live events without missing a revision.
+A scan of the history (a HistoryPass) serves up to 512 watchers. The scan runs in short steps, so that the event loop
+stays responsive. The scan continues until it reaches the store's current revision. Its watchers can then switch to live
+events without missing a revision.
+
+Up to two scans run at a time, and they take turns. The first scan serves the watchers that are nearly caught up, and
+the second scan serves the watchers that are far behind. A watcher that is nearly caught up therefore never waits for a
+watcher that started at revision 1.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ NEAR: Final = 1000
 
 
 class CatchUp:
-    """Schedules the history scans (passes) through which unsynced watchers catch up.
+    """Schedules the scans of the revision history (HistoryPass objects) through which lagging watchers catch up.
 
     At most two scans run at a time: one for watchers that are nearly caught up, and one for watchers that are far
     behind.
@@ -83,7 +85,10 @@ class CatchUp:
         return max(0.0, self._last_start + self._period - now) if self.waiting else None
 
     def _fail_pass(self, failed: HistoryPass, error: Exception) -> None:
-        """Close the watch streams of a failed history scan, which removes their watchers from the scan."""
+        """Handle an error in the history scan ``failed`` by closing the streams of all watchers in that scan.
+
+        Closing a stream removes its watchers from the scan.
+        """
         self.passes.append(failed)
         self._registry.failed({watcher.stream for watcher in failed}, error)
         if not len(failed):

@@ -56,7 +56,10 @@ class _Batch:
 
 
 class HistoryPass:
-    """One scan of the revision history. ``near`` is true if the watchers had nearly caught up when the scan started."""
+    """One scan of the revision history, which sends a group of lagging watchers the events that they have missed.
+
+    ``near`` is true if those watchers were at most ``catch_up.NEAR`` revisions behind when the scan started.
+    """
 
     __slots__ = (
         "_batches",
@@ -90,7 +93,10 @@ class HistoryPass:
         self.near = near
 
     def step(self) -> bool:
-        """Read the next batch of revisions. Return True when the scan is finished and has no watchers left."""
+        """Read the next batch of revisions for the watchers in this scan.
+
+        Return True if the scan is over, because every watcher has caught up or has left the scan.
+        """
         store = self._registry.store
         if self._cursor < store.compact_revision:
             self._cancel_compacted(store.compact_revision)
@@ -143,12 +149,13 @@ class HistoryPass:
     # -- a revision in parts ------------------------------------------------------------------------------------
 
     def _read_on(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
-        """Process the next part of a revision that has too many changes to read in one step.
+        """Continue with the revision at the cursor, which has so many changes that the previous read stopped inside it.
 
-        ``history`` has the changes that were just read, grouped by revision. If its first item belongs to the large
-        revision, that item is removed and its events are added to the watchers' responses. ``sub`` is the sub-revision
-        at which the next read must resume, or 0 if the read did not stop inside a revision. The responses are sent once
-        the whole revision has been read.
+        ``history`` has the ``(revision, changes)`` pairs that were just read. If the first pair belongs to the
+        unfinished revision, this method removes the pair from ``history`` and adds the changes to the watchers'
+        responses. The responses are sent once the whole revision has been read.
+
+        ``sub`` is the sub-revision at which the next read must resume, or 0 if the read did not stop inside a revision.
         """
         if history and history[0][0] == self._cursor:
             revision, changes = history.pop(0)
@@ -174,7 +181,7 @@ class HistoryPass:
             self._large.setdefault(watcher, LargeResponse()).add(watcher, events)
 
     def _forget_part(self) -> None:
-        """Discard the events that were collected for a large revision that has been read only in part."""
+        """Discard the events collected so far from a partly read revision, so that the revision is read again."""
         self._sub = 0
         self._large.clear()
 
@@ -196,7 +203,7 @@ class HistoryPass:
         return len(wanted)
 
     def _wanted(self, revision: int, changes: Sequence[Change]) -> dict[Watcher, list[SharedEvent]]:
-        """Return the events of a revision, or of a part of a revision, grouped by the watchers that they match."""
+        """Map each watcher to the events in ``changes`` that it must receive. All changes belong to ``revision``."""
         wanted: dict[Watcher, list[SharedEvent]] = {}
         watching = self._group.watching
         for change in changes:
@@ -254,7 +261,7 @@ class HistoryPass:
             stream.flush()
 
     def _finish(self) -> None:
-        """Mark the remaining watchers as synced, because the scan has reached the current revision."""
+        """End the scan at the current revision, and mark the watchers that are still in the scan as synced."""
         for watcher in list(self._batches):
             self._send(watcher)
             if watcher in self._batches:

@@ -35,14 +35,14 @@ class ChangeListener(Protocol):
     def changed(self, revision: int, changes: Sequence[Change]) -> None: ...
 
     def changed_in_slices(self, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-        """Receive a revision with very many changes, and yield between time slices."""
+        """Receive a revision with very many changes, yielding periodically."""
 
 
 class WatchHub(Registry):
     """Tracks all watchers of a member and delivers the store's changes to them.
 
-    ``notifying`` is true while a revision is being delivered in several time slices. No watcher counts as up to date
-    during that time.
+    ``notifying`` is true while a revision with very many changes is being delivered over several event loop iterations.
+    No watcher counts as up to date during that time.
     """
 
     __slots__ = ("_gathered", "_touched", "catch_up", "listener", "notifying", "stream_count")
@@ -80,7 +80,7 @@ class WatchHub(Registry):
             self._deliver(revision, change, (exact,))
 
     def notify_steps(self, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-        """Deliver a revision with very many changes in time slices. The store must not change in the meantime."""
+        """Deliver a revision with very many changes in short steps. The store must not change in the meantime."""
         if len(self.synced):
             self.notifying = True
             yield from notify_in_slices(self, revision, changes)
@@ -102,8 +102,9 @@ class WatchHub(Registry):
     def _deliver(self, revision: int, change: Change, sets: Sequence[Members]) -> None:
         """Queue a watch response that contains only ``change`` for each watcher in the watcher sets ``sets``.
 
-        For a watcher without filters or fragmentation, building the response takes only one concatenation. This method
-        takes 0.11 ms for 1,000 watchers, compared with 0.66 ms without this optimization (`make micro`).
+        A watcher without filters or fragmentation takes a fast path, which builds the response with a single
+        concatenation. This method takes 0.11 ms for 1,000 watchers, compared with 0.66 ms without the fast path
+        (`make micro`).
         """
         head = self.header(revision)
         shared = SharedEvent(change)
@@ -200,7 +201,8 @@ class WatchHub(Registry):
 
         The snapshot must contain a later state of the same cluster. Watchers that were up to date are now behind, and
         catch up by reading the newer revisions from the snapshot's history. Watchers that start at a future revision
-        are not changed. If ``notify_steps`` was still delivering a revision, the caller must abandon that generator.
+        are not changed. If a generator from ``notify_steps`` was still delivering a revision, the caller must not
+        resume that generator.
         """
         self.flush()
         first = self._first_undelivered(known)
@@ -213,8 +215,8 @@ class WatchHub(Registry):
     def _first_undelivered(self, known: int) -> int:
         """Return the first revision that a synced watcher may not have received.
 
-        ``known`` is the newest revision that the hub was notified of. The result is normally ``known`` + 1. The result
-        is ``known`` if ``notify_steps`` has not finished delivering that revision.
+        ``known`` is the newest revision that the hub was notified of. The result is normally the revision after
+        ``known``. If ``notify_steps`` is still delivering the revision ``known``, the result is that revision itself.
         """
         return known if self.notifying else known + 1
 
@@ -232,10 +234,12 @@ class WatchHub(Registry):
     # -- catching up ------------------------------------------------------------------------------------------
 
     def sync_step(self, now: float) -> float | None:
-        """Run one catch-up step. Return the seconds until the next step, or None if no watcher is behind.
+        """Do a small part of the work of sending lagging watchers their missed events.
 
-        A watcher that is paused because its stream is full does not count as behind. When such a watcher can continue,
-        the hub calls the ``wake`` callback to request another step.
+        Return the seconds until the next call is due, or None if no watcher is behind.
+
+        A watcher does not count as behind while it is paused because its client has too many unread responses. When
+        such a watcher can continue, the hub calls the ``wake`` callback to request another call.
         """
         return self.catch_up.step(now)
 

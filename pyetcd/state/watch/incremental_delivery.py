@@ -1,7 +1,8 @@
-"""Delivers a revision with very many changes in time slices. Each watcher still receives one response.
+"""Delivers a revision with very many changes over several event loop iterations.
 
-Between time slices, clients may send requests on the same streams, and watchers may be added or canceled. A watcher
-that is added as synced during the delivery receives only later revisions.
+Each watcher still receives one response. During the delivery, clients may send requests on the same streams, and
+watchers may be added or canceled. A watcher that is created or finishes catching up during the delivery receives only
+later revisions from the hub.
 """
 
 from __future__ import annotations
@@ -20,7 +21,10 @@ SLICE_WORK: Final = 1000
 
 
 def notify_in_slices(registry: Registry, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-    """Deliver a large revision to the synced watchers, and yield between time slices. See WatchHub.notify_steps."""
+    """Deliver a revision with very many changes to the synced watchers, yielding periodically.
+
+    See WatchHub.notify_steps.
+    """
     large: dict[Watcher, LargeResponse] = {}
     for wanted in _wanted(registry, changes):
         for watcher, events in wanted.items():
@@ -40,7 +44,7 @@ def notify_in_slices(registry: Registry, revision: int, changes: Sequence[Change
 
 
 def _send_response(registry: Registry, watcher: Watcher, revision: int, head: bytes, response: LargeResponse) -> None:
-    """Send the response for a large revision to one watcher.
+    """Send one watcher the response for a revision with very many changes.
 
     As in WatchHub._offer, a watcher whose stream is full is paused instead, and catches up from the history later.
     """
@@ -61,7 +65,10 @@ def _send_response(registry: Registry, watcher: Watcher, revision: int, head: by
 
 
 def _wanted(registry: Registry, changes: Sequence[Change]) -> Iterator[dict[Watcher, list[SharedEvent]]]:
-    """Yield the matching events of ``changes``, grouped by watcher. Each result covers one time slice."""
+    """Yield dicts that map each watcher to the events in ``changes`` that it matches.
+
+    Each dict covers the next part of ``changes``, which is small enough to process without blocking the event loop.
+    """
     wanted: dict[Watcher, list[SharedEvent]] = {}
     watching, work = registry.synced.watching, 0
     keys: Sequence[bytes] | None = changes.keys if type(changes) is Deletions else None

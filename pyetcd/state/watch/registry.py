@@ -31,17 +31,19 @@ class WatchedStore(Protocol):
     ) -> tuple[list[tuple[int, list[Change]]], int]:
         """Return the changes of up to ``limit_revisions`` revisions in [start, end), and the point at which to resume.
 
-        The changes are grouped by revision, in ascending order. ``start`` must not be before the compact revision. The
-        read stops after ``most`` changes. If the read stops inside a revision, the second item of the result is the
-        sub-revision to pass as ``sub`` in the next call. Otherwise, the second item is 0.
+        The changes are grouped by revision, in ascending order. ``start`` must not be before the compact revision.
+
+        The read also stops after ``most`` changes, which can be in the middle of a revision. In that case, the second
+        item of the result is a sub-revision of the last returned revision. To resume, pass that revision as ``start``
+        and the sub-revision as ``sub``. Otherwise, the second item is 0.
         """
 
 
 def revision_header(revision: int) -> bytes:
     """Encode a response header that contains only the revision.
 
-    A watch hub encodes its response headers with this function by default. The server passes its own header function to
-    ``Registry.connect``.
+    A watch hub uses this function only until ``Registry.connect`` sets another one. The server always sets a function
+    that encodes the complete header.
     """
     body = b"\x18" + varint(revision) if revision else b""
     return b"\x0a" + varint(len(body)) + body
@@ -94,7 +96,7 @@ class Registry:
 
         Args:
             header: Returns the encoded ``header`` field of a response for a revision.
-            error_text: Returns the message for a client whose history cannot be read.
+            error_text: Returns the message to send to a client if the store's history cannot be read.
             wake: Called when sync_step() has new work.
             failed: Receives the streams whose events could not be delivered, and the error. The callback must close
                 those streams and no others.
@@ -118,7 +120,8 @@ class Registry:
     def cancel_with_reason(self, watcher: Watcher, reason: str) -> None:
         """Cancel a watcher, and send ``reason`` to its client.
 
-        The caller must already have removed the watcher from the synced watchers or from its history scan.
+        The caller must already have stopped event delivery to the watcher. To do so, remove the watcher from the group
+        ``synced`` if it is up to date, or from its HistoryPass if it is catching up.
         """
         del watcher.stream.watchers[watcher.id]
         watcher.state = WatcherState.CANCELED

@@ -89,10 +89,10 @@ def progress(header: bytes, watch_id: int) -> bytes:
 
 
 def fragments(head: bytes, events: Sequence[bytes], limit: int) -> Iterator[bytes]:
-    """Yield a watch response in fragments that are each smaller than ``limit`` bytes.
+    """Yield a watch response in fragments, and keep each fragment below ``limit`` bytes if possible.
 
     ``head`` is the encoded response header and watch ID. A response that is below the limit or has only one event is
-    not split. An event that is larger than the limit gets its own fragment.
+    not split. An event is never split, so an event that exceeds the limit gets its own oversized fragment.
     """
     if len(head) + sum(map(len, events)) < limit or len(events) < 2:
         yield head + b"".join(events)

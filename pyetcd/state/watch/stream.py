@@ -38,7 +38,9 @@ class WatchStream(ResponseStream):
         fragment: bool = False,
         refusal: str | None = None,
     ) -> Watcher | None:
-        """Handle a WatchCreateRequest (docs/protocol/watch.md#create). Return the watcher, or None if it is rejected.
+        """Handle a WatchCreateRequest (docs/protocol/watch.md#create).
+
+        Return the new watcher, or None if the request is rejected.
 
         ``refusal`` is the error message if the caller is not authorized to watch this range.
         """

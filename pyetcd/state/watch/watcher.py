@@ -7,13 +7,13 @@
 
 - SYNCED: The watcher is up to date. The watch hub (hub.py) has sent every matching event so far.
 - UNSYNCED: The watcher is behind. It catches up through a scan of the history, or waits for such a scan to start.
-- VICTIM: The watcher's stream is full. The watcher reads the history when the stream has drained.
+- VICTIM (etcd's term): The watcher is paused, because its client has too many unread responses (the stream is full).
+  When the client has read them (the stream has drained), the watcher catches up from the history.
 - COMPACTED: The client has been told that a revision that the watcher needs was compacted. The watcher keeps its ID
   until the client cancels the watcher.
 
-The attribute ``Watcher.next_revision`` is not updated while a watcher is synced. A synced watcher continues with the
-next revision that the hub delivers. If the watcher's start revision is in the future, the watcher continues with its
-start revision instead.
+The attribute ``Watcher.next_revision`` is not updated while a watcher is synced. The next event of a synced watcher
+comes from the next revision that the hub delivers, or from the watcher's start revision if that is later.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class ResponseSink(Protocol):
 
     @property
     def backlogged(self) -> bool:
-        """True while the connection as a whole has a large backlog."""
+        """True while the connection that carries this stream has a lot of unsent data, counting all of its streams."""
 
     def send(self, body: bytes) -> None: ...
 
@@ -118,7 +118,10 @@ class ResponseStream:
         return len(body)
 
     def send_large(self, watcher: Watcher, head: bytes, response: LargeResponse) -> None:
-        """Send one response with very many events, or its fragments, after all queued responses."""
+        """Send one response with very many events, after all queued responses.
+
+        The response is split into fragments if the watcher has requested fragmentation.
+        """
         self.flush()
         watcher.progress_due = False
         head += watcher.id_field
@@ -209,7 +212,7 @@ class Watcher:
         self.fast_path = False
 
     def mark_synced(self, next_revision: int) -> None:
-        """Mark the watcher as synced. ``next_revision`` is the revision of the hub's next event."""
+        """Mark the watcher as up to date. ``next_revision`` is the next revision that the WatchHub will deliver."""
         self.state = WatcherState.SYNCED
         self.next_revision = max(self.next_revision, next_revision)
         self.fast_path = self.next_revision <= next_revision and not self.has_options

@@ -44,7 +44,8 @@ _IntervalSet = dict[_Interval, None]
 class Intervals:
     """An index of watched key ranges.
 
-    The keyspace is split into segments [bounds[i], bounds[i + 1]) at the range ends.
+    The start and the end of every watched range divide the keyspace into segments [bounds[i], bounds[i + 1]). For each
+    segment, the index caches which watched ranges cover the segment.
     """
 
     __slots__ = ("_answers", "_by_end", "_by_start", "_cached", "_intervals", "bounds")
@@ -110,9 +111,9 @@ class Intervals:
             del table[bound]
 
     def _cut(self, bound: bytes) -> None:
-        """Split the segment that contains ``bound``.
+        """Add ``bound`` to ``bounds``, which splits one segment of the keyspace in two.
 
-        The new segment inherits the cached result of the original segment.
+        The same watched ranges cover both halves, so the new segment inherits the cached list of those ranges.
         """
         bounds = self.bounds
         at = bisect_left(bounds, bound)
@@ -131,7 +132,10 @@ class Intervals:
             self._cached -= len(self._answers.pop(at) or ())
 
     def _forget(self, interval: _Interval) -> None:
-        """Invalidate the cached results of all segments inside the interval."""
+        """Clear the cache for the part of the keyspace that ``interval`` covers.
+
+        The cache records which watched ranges cover each segment, which is the span between two neighboring ``bounds``.
+        """
         first = bisect_left(self.bounds, interval.start)
         last = len(self.bounds) if interval.end is None else bisect_left(self.bounds, interval.end)
         answers = self._answers
@@ -141,10 +145,10 @@ class Intervals:
     # -- lookup -----------------------------------------------------------------------------------------------
 
     def _answer(self, at: int) -> tuple[_Interval, ...]:
-        """Compute, cache and return the watched key ranges that cover the keyspace segment with the index ``at``.
+        """Compute, cache and return the watched key ranges that cover the segment [bounds[at], bounds[at + 1]).
 
-        The computation starts from the nearest preceding segment that has a cached result. It then adds the ranges that
-        start, and removes the ranges that end, between the two segments.
+        The computation starts with the cached ranges of the nearest preceding segment that is in the cache. At each
+        bound between the two segments, it adds the ranges that start there and removes the ranges that end there.
         """
         known = at
         while known >= 0 and self._answers[known] is None:

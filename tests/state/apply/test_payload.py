@@ -30,9 +30,7 @@ values = st.binary(max_size=200) | st.sampled_from([16_000, 16_400, 20_000]).map
 
 
 @given(ids, callers, values, st.integers(0, 1 << 62), st.booleans())
-def test_fast_path_decodes_a_put_entry_from_another_member_to_the_original_fields(
-    request_id, caller, value, lease, prev_kv
-):
+def test_put_entry_keeps_its_fields_and_user_when_decoded_by_the_fast_path(request_id, caller, value, lease, prev_kv):
     request = rpc.PutRequest(key=b"k", value=value, lease=lease, prev_kv=prev_kv)
     data = entry_codec.encode("put", request.SerializeToString(), request_id, caller)
     field, put, found = entry_codec.decode_to_apply(data)
@@ -41,7 +39,7 @@ def test_fast_path_decodes_a_put_entry_from_another_member_to_the_original_field
 
 
 @given(ids, callers, values)
-def test_fast_path_decodes_a_transaction_entry_from_another_member_to_the_original_fields(request_id, caller, value):
+def test_transaction_entry_keeps_its_fields_and_user_when_decoded_by_the_fast_path(request_id, caller, value):
     request = kubernetes_update(value)
     data = entry_codec.encode("txn", request.SerializeToString(), request_id, caller)
     field, txn, found = entry_codec.decode_to_apply(data)

@@ -49,7 +49,7 @@ def test_fast_path_is_not_used_for_puts_that_need_full_parsing(r: rpc.PutRequest
 
 
 @given(puts, st.data())
-def test_fast_path_either_declines_a_corrupt_put_or_parses_it_as_protobuf_does(
+def test_fast_path_either_returns_none_for_a_corrupt_put_or_parses_it_as_protobuf_does(
     r: rpc.PutRequest, data: st.DataObject
 ) -> None:
     body = bytearray(r.SerializeToString())

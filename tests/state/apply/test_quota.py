@@ -63,7 +63,7 @@ def test_quota_cost_of_a_transaction_is_the_cost_of_its_more_expensive_branch(r:
     assert txn_cost(r) == cost("txn", r) == by_recursion(r)
 
 
-def test_cost_is_computed_for_a_deeply_nested_transaction() -> None:
+def test_quota_cost_of_a_deeply_nested_transaction_is_the_cost_of_its_only_put() -> None:
     r = rpc.TxnRequest(success=[rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"v"))])
     for _ in range(45):
         r = rpc.TxnRequest(failure=[rpc.RequestOp(request_txn=r)])

@@ -113,7 +113,7 @@ def test_traditional_openssl_private_key_format_is_accepted(method: str) -> None
     assert tokens(method, private=old).find(foreign(method, CLAIMS), 5) == Caller("u", 5)
 
 
-def test_a_pss_salt_of_any_length_is_accepted() -> None:
+def test_rsa_pss_signature_with_the_maximum_salt_length_is_accepted() -> None:
     data = foreign("PS256", CLAIMS).rpartition(b".")[0]
     longest = padding.PSS(padding.MGF1(hashes.SHA256()), padding.PSS.MAX_LENGTH)
     signature = base64.urlsafe_b64encode(RSA.sign(data, longest, hashes.SHA256())).rstrip(b"=")
@@ -244,7 +244,7 @@ def test_unknown_signing_method_is_rejected(method: str) -> None:
 
 
 @pytest.mark.parametrize("method", sorted(METHODS))
-def test_missing_key_is_rejected(method: str) -> None:
+def test_jwt_signer_without_a_public_or_private_key_is_rejected(method: str) -> None:
     with pytest.raises(BadTokenOptions, match="auth: missing key data"):
         signer(method, b"", b"")
 

@@ -37,15 +37,13 @@ def token_survives_reload(follower, change):
     return follower.tokens.find(token, follower.revision) is not None
 
 
-def test_token_is_invalid_after_snapshot_that_deleted_its_user(leader, follower):
+def test_token_is_invalid_after_installing_a_snapshot_in_which_the_user_is_deleted(leader, follower):
     assert not token_survives_reload(follower, lambda: leader.delete_user("alice"))
 
 
-def test_token_is_invalid_after_loading_a_snapshot_if_auth_was_disabled_and_enabled_again_before_the_snapshot(
-    leader, follower
-):
+def test_token_is_invalid_after_installing_a_snapshot_if_the_leader_turned_auth_off_and_on(leader, follower):
     assert not token_survives_reload(follower, lambda: (leader.disable(), leader.enable()))
 
 
-def test_token_stays_valid_after_snapshot_without_auth_changes(follower):
+def test_token_stays_valid_after_installing_a_snapshot_without_auth_changes(follower):
     assert token_survives_reload(follower, lambda: None)

@@ -94,7 +94,7 @@ def test_membership_changes_are_encoded_with_the_same_type_and_json_context_as_i
         (membership_changes.promotion(2), SingleVoterOnly),
     ],
 )
-def test_membership_change_is_accepted_or_rejected_with_the_expected_error(
+def test_valid_membership_changes_are_accepted_and_each_invalid_change_raises_its_specific_error(
     change: ConfChange, error: type[EtcdError] | None
 ) -> None:
     if error is None:

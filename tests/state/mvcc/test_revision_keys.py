@@ -8,7 +8,7 @@ from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 
 
-def test_set_of_revision_keys_behaves_like_a_builtin_set() -> None:
+def test_sharded_set_of_backend_keys_contains_the_added_keys_and_forgets_only_processed_keys() -> None:
     random = Random(1)
     keys = {main_key(random.randrange(5000)) for _ in range(2000)}
     dropped = RevisionKeySet()

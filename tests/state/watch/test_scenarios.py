@@ -74,5 +74,5 @@ class Story:
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_watch_script_produces_the_recorded_output(path: Path, rewrite: bool) -> None:
+def test_each_watch_scenario_in_testdata_produces_the_output_stored_in_its_file(path: Path, rewrite: bool) -> None:
     run_script(path, Story().run, rewrite=rewrite)

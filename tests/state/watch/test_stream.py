@@ -47,7 +47,7 @@ def test_watcher_receives_only_events_in_its_key_range(key: bytes, range_end: by
         ({"key": b"b", "range_end": b"a", "watch_id": 7}, EMPTY_RANGE),
     ],
 )
-def test_invalid_create_request_is_rejected_without_using_an_id(request_: dict[str, Any], reason: str) -> None:
+def test_invalid_create_request_is_rejected_without_consuming_a_watch_id(request_: dict[str, Any], reason: str) -> None:
     world = World(puts=2)
     world.stream.create(b"k", watch_id=7)
     world.said()
