@@ -7,9 +7,9 @@ the entry's size, so deleting the entry subtracts the same amount. For entries o
 of the tree that storage/bbolt/tree.py builds. etcd uses a few more pages, because an old copy of the last leaf stays in
 use until the next commit. The number of extra pages depends on the timing of etcd's background commits.
 
-For the same writes, the estimate was within 1% of etcd's size after 4,000 puts of 20 B to 4 KB, after a compaction, and
-after a defragmentation. With values of 1 MB, a leaf holds up to four values, and etcd's file is 10% larger than the
-estimate.
+In a comparison with etcd, both servers received 4,000 puts of 20 B to 4 KB. The estimate was within 1% of etcd's size,
+and stayed within 1% after a compaction and after a defragmentation. With values of 1 MB, of which a leaf holds up to
+four, etcd's file is 10% larger than the estimate.
 """
 
 from __future__ import annotations
@@ -35,9 +35,9 @@ SMALL: Final = _FILL - _HEADER - _ENTRY + 1  # SHARES has the precomputed share 
 def share(size: int) -> int:
     """Estimate how many bytes of a bbolt leaf an entry occupies, if its key and value have ``size`` bytes in total.
 
-    The estimate assumes that the leaf contains only entries of this size. bbolt fills a page only up to ``_FILL``
-    bytes. The result is therefore the leaf's number of pages, multiplied by ``_FILL`` and divided by the leaf's number
-    of entries.
+    The estimate assumes that the leaf contains only entries of this size. A leaf with large entries spans several
+    pages. Each page counts as ``_FILL`` bytes, because bbolt fills a page only up to that size. The result is the
+    leaf's total, divided by the leaf's number of entries.
     """
     need = _ENTRY + size
     entries = max((_FILL - _HEADER) // need, _MIN_ENTRIES)
@@ -56,7 +56,9 @@ def shares(keys: Sequence[bytes], values: Sequence[bytes]) -> int:
 
 
 class PageAccount:
-    """Estimates the size of the equivalent bbolt file from the leaf page space that keys and leases use.
+    """Estimates the size that etcd's bbolt file would have with the same keys and leases.
+
+    The estimate is based on the number of bytes that those entries would occupy in leaf pages.
 
     ``high_water`` is the estimated file size. Like the size of a real bbolt file, the estimate does not shrink when
     entries are deleted.
@@ -75,7 +77,7 @@ class PageAccount:
         return PAGE * (_FIXED + leaves + (-(-leaves // _LEAVES) if leaves > 1 else 0))
 
     def grow(self) -> None:
-        """Increase the estimated file size, if necessary, to the size of the pages in use plus one spare page.
+        """Raise ``high_water``, the estimated bbolt file size, so that it covers the pages in use and one spare page.
 
         bbolt needs the spare page for copy-on-write. For example, a new etcd database uses 4 of its 5 pages.
         """

@@ -9,9 +9,10 @@ A checkpoint at the Raft log index A has four steps:
 
 A crash between any two steps loses no data. The next start only has to replay more of the WAL.
 
-A restart was measured at 4 µs per WAL record read and about 30 µs per entry reapplied. With a checkpoint every 50,000
-entries or 32 MiB of WAL, a restart after kill -9 takes at most two seconds longer than after a clean shutdown. More
-frequent checkpoints would make RocksDB write a larger number of smaller table files.
+In measurements, a restart took 4 µs to read each WAL record and about 30 µs to apply each entry again. There is a
+checkpoint every 50,000 entries or 32 MiB of WAL, and 50,000 entries take about 1.7 seconds. A restart after kill -9
+therefore takes at most two seconds longer than after a clean shutdown. More frequent checkpoints would make RocksDB
+write a larger number of smaller table files.
 """
 
 from __future__ import annotations
@@ -92,7 +93,7 @@ class Checkpointer:
             self.start(SnapshotRecord(index, term, members()))
 
     def restart(self, index: int) -> None:
-        """Treat the Raft log index ``index`` as the latest checkpoint after a snapshot has replaced the database.
+        """Record that a snapshot has replaced the database. The snapshot's log index ``index`` counts as a checkpoint.
 
         The interval until the next checkpoint starts again, and the WAL segments before ``index`` may be removed. The
         WAL must already record that the new database is on disk up to the entry ``index``.

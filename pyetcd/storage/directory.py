@@ -33,15 +33,16 @@ class DataDirectory:
     """A data directory that this process has opened and locked. The constructor creates a missing directory.
 
     Raises DirectoryInUse, or OSError if the directory cannot be created. The paths ``member``, ``wal``, ``snap`` and
-    ``state`` stay valid even if the directory is renamed. directory_handle.readable() converts these paths to
-    human-readable paths.
+    ``state`` stay valid even if the directory is renamed, because on Linux they have the form ``/proc/self/fd/N/name``.
+    directory_handle.readable() converts these paths to human-readable paths.
     """
 
     def __init__(self, path: str, wal_dir: str = "", member: str = "") -> None:
         """Open and lock the data directory ``path``.
 
-        The server's files are normally in the subdirectory member/ of ``path``. If ``member`` is set, the files are in
-        that directory instead. server/datadir/import_etcd.py sets ``member`` for data that is imported from etcd.
+        The server's files are normally in the subdirectory member/ of ``path``. If the argument ``member`` is not
+        empty, it names a different directory for those files. server/datadir/import_etcd.py sets ``member`` for data
+        that is imported from etcd.
         """
         self.path = path
         self._name = member or os.path.join(path, "member")
@@ -63,7 +64,11 @@ class DataDirectory:
             self.wal = os.path.join(self._hold(directory), name)
 
     def _hold(self, path: str) -> str:
-        """Open a directory, creating it if necessary. Return a path that stays valid if the directory is renamed."""
+        """Open a directory, creating it if necessary, and return a path that refers to it by file descriptor.
+
+        Such a path (``/proc/self/fd/N``) stays valid if the directory is renamed. On a system without /proc, the result
+        is an ordinary path.
+        """
         _make(path)
         self._held.append(HeldDirectory(path))
         return self._held[-1].path
@@ -101,14 +106,15 @@ class DataDirectory:
         if not refers_to(self._name, self._held[0].descriptor):
             return (
                 f"{self._name} was moved or hidden by a mount while the server was running. "
-                f"The server writes its remaining data to the original directory, which is now {readable(self.member)}"
+                "The server saves its pending data in the directory that it opened, "
+                f"which is now at {readable(self.member)}"
             )
         return ""
 
     def check_in_place(self) -> None:
         """Raise OSError if the directory has been removed or replaced."""
         if not self.is_in_place:
-            raise OSError(ESTALE, "the directory was removed or replaced while the server was running", self._name)
+            raise OSError(ESTALE, "the data directory was removed or replaced while the server was running", self._name)
 
     def close(self) -> None:
         """Release the lock, so that the next server can start."""

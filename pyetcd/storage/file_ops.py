@@ -18,8 +18,9 @@ _UNKNOWN_HERE = frozenset((EINVAL, ENOSYS, ENOTTY, EOPNOTSUPP, EPERM))
 class Files:
     """File operations on a real disk. ``durable=False`` (--unsafe-no-fsync) skips every sync.
 
-    ``may_change`` is called before a file is created, renamed or removed. That callback raises OSError if the change
-    would affect another server's directory (directory.py).
+    ``may_change`` is called before a file is created, renamed or removed. That callback raises OSError if the data
+    directory has been removed or replaced, because its path may then belong to another server (see
+    ``DataDirectory.check_in_place``).
     """
 
     def __init__(self, *, durable: bool = True, may_change: Callable[[], None] = lambda: None) -> None:

@@ -81,9 +81,9 @@ class ReceivedSnapshot:
     """Writes the blocks of an incoming snapshot to disk on a worker thread. ``size`` counts the bytes written."""
 
     def __init__(self, directory: str, index: int, files: Files, worker: Worker, target: Target | None = None) -> None:
-        """Start receiving the snapshot at ``index``.
+        """Start receiving the snapshot at the Raft log index ``index``.
 
-        If ``target`` is None, the blocks are written to a DatabaseFile.
+        ``target`` writes the received data to disk. By default, the data goes to a single bbolt file in ``directory``.
         """
         self._target = target or DatabaseFile(directory, index, files)
         self.path = self._target.path
@@ -106,7 +106,10 @@ class ReceivedSnapshot:
         return False
 
     def finish(self, done: Done) -> None:
-        """Call ``done`` with None once all data is on disk, or with an error. After an error, call ``abort``."""
+        """Finish writing the snapshot. The callback ``done`` receives None once all data is on disk, or an error.
+
+        If ``done`` receives an error, the caller must call ``abort``.
+        """
         self._submit(self._target.keep, done)
 
     def abort(self) -> None:

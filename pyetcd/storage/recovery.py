@@ -1,8 +1,8 @@
 """Crash recovery, which reconciles the WAL with the database after a crash or a clean shutdown.
 
-1. The database is opened as the crash left it. The database contains the result of all entries up to some index A. The
-   index A is stored in the same atomic batch as the data. A clean shutdown flushes the database, so A is then the last
-   applied entry.
+1. The database is opened in whatever state it has on disk. The database contains the result of all entries up to some
+   index A. The index A is stored in the same atomic batch as the data. A clean shutdown flushes the database, so A is
+   then the last applied entry.
 2. The WAL is read from the segment that contains entry A + 1. An incomplete last record (a torn tail) is removed,
    because its write was never acknowledged.
 3. The entries after A are passed to the Raft engine. Entries up to the commit index are applied immediately. The other
@@ -11,7 +11,7 @@
 4. Recovery fails if the WAL begins after A + 1, which means that WAL segments or the database were removed. Recovery
    fails if the WAL ends before A, which means that synced writes were lost or that the power failed while
    --unsafe-no-fsync was set. Recovery also fails if the WAL has a corrupt record. A record that looks like a torn tail
-   counts as corrupt if a later record shows that an unreadable entry was committed. See
+   counts as corrupt if a later record shows that the entry in the unreadable record had been committed. See
    :func:`check_nothing_committed_after`.
 """
 
@@ -73,10 +73,13 @@ def check_nothing_committed_after(path: str, offset: int, last_index: int) -> No
     Such an entry may have been acknowledged to a client. ``offset`` is the position of the unreadable record, and
     ``last_index`` is the index of the last entry that could be read.
 
-    The WAL stores an entry in one write, and stores a commit index that covers the entry in a later write. The only
-    exception is the first entry of a single-node cluster. If a record after ``offset`` has a commit index above
-    ``last_index``, the write of the unreadable entry must therefore have completed, and its data was lost afterward.
-    Without this check, a lost sector in the middle of the WAL would look like a torn write.
+    The WAL stores an entry in one write, and stores a commit index that covers the entry in a later write. If a record
+    after ``offset`` has a commit index above ``last_index``, the write of the unreadable entry must therefore have
+    completed, and its data was lost afterward. Without this check, a lost sector in the middle of the WAL would look
+    like a torn write.
+
+    A commit index of 1 is ignored, because the first entry of a single-node cluster is stored and committed in the same
+    write.
     """
     remainder = read_from_offset(path, offset)
     states = framed_records(remainder, 0, len(remainder), RecordType.STATE)

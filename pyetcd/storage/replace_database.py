@@ -25,9 +25,10 @@ REPLACED: Final = "rocks.replaced"
 
 
 def settle(directory: str, files: Files) -> None:
-    """Finish an interrupted replacement of the database, and remove its leftovers.
+    """If a crash interrupted the installation of a snapshot from another member, finish the installation.
 
-    Call this before opening the database.
+    The temporary directories of installations and snapshot transfers are removed. Call this before opening the
+    database.
     """
     if os.path.isdir(os.path.join(directory, RECEIVED)):
         _replace(directory, files)
@@ -37,7 +38,7 @@ def settle(directory: str, files: Files) -> None:
 
 
 def current_state(directory: str) -> str:
-    """Return the database directory that the next start will use, without changing anything."""
+    """Return the database directory that the next start will use. This function changes nothing on disk."""
     received = os.path.join(directory, RECEIVED)
     return received if os.path.isdir(received) else os.path.join(directory, STATE)
 

@@ -6,10 +6,11 @@ A crash therefore leaves the complete state of some commit, and pyetcd's WAL has
 families for the buckets would have to be flushed atomically, but the Python binding (rocksdict) can flush only one
 column family at a time.
 
-The bucket with the revisions sorts before all other buckets. Each new revision has a greater key than all earlier
-revisions, so RocksDB table files from different times do not overlap within that bucket. Every commit also rewrites a
-few keys in the other buckets, but those keys affect only the last table file in each RocksDB level. RocksDB's
-compaction can therefore move tables instead of merging them.
+The ``key`` bucket, which stores the revisions, sorts before all other buckets. Each new revision has a greater key than
+all earlier revisions, so RocksDB table files from different times do not overlap within that bucket. Every commit also
+rewrites a few keys in the other buckets. Those keys sort after all revisions, so they affect only the last table file
+in each RocksDB level. RocksDB's own background compaction can therefore move the other table files between levels
+instead of merging them.
 
 Measured with entries of 350 B, committing a single put takes 3.2 µs, and batches of 50 take 0.6 µs per put. Scanning a
 million revisions takes 0.45 s. Flushing 32 MB takes 0.1 s and does not hold the GIL.
@@ -200,7 +201,10 @@ class RocksBackend:
         self.commit_timings.add(perf_counter() - started)
 
     def commit_eventually(self) -> None:
-        """Commit, unless the changes are few and small, because each write to RocksDB has a large fixed cost."""
+        """Commit the pending changes, or leave them for a later commit if they are few and small.
+
+        Combining small commits saves time, because each write to RocksDB has a large fixed cost.
+        """
         account = self._account
         if len(self._pending) < _FEW_ROWS and abs(account.bytes - self._committed_bytes) < _FEW_BYTES:
             account.grow()
@@ -263,8 +267,8 @@ class RocksBackend:
     def _join_early(self, rows: dict[bytes, bytes], size: int) -> None:
         """Add ``rows``, the last rows of a large batch, to the next commit.
 
-        The other rows of the batch are already in RocksDB, but they are not valid until that commit. ``size`` is the
-        number of bytes that the entire batch adds to the estimated database size.
+        The other rows of the batch are already in RocksDB, but a crash before that commit would discard them
+        (staged_batch.py). ``size`` is the number of bytes that the entire batch adds to the estimated database size.
         """
         self._pending.update(rows)
         self._pending[_UNFINISHED] = None
@@ -345,7 +349,7 @@ class RocksBackend:
         self._in_use = set()
 
     def _close_files(self) -> None:
-        """Close the files, even if RocksDB then reports that its last flush failed."""
+        """Close the database files. Errors from RocksDB, such as a failure of its last flush, are ignored."""
         with suppress(Exception):
             self._db.close()
         self._drop_links()
@@ -366,8 +370,8 @@ class RocksBackend:
 def _open(path: str, read_only: bool) -> Rdict:
     """Open the database.
 
-    The current options are passed explicitly for the column family "default". Otherwise, RocksDB would keep using the
-    options with which the column family was created.
+    The options from rocks_options.py are passed explicitly for the column family "default". Otherwise, RocksDB would
+    keep using the options with which the column family was created.
     """
     os.makedirs(path, 0o700, exist_ok=True)
     access = AccessType.read_only(False) if read_only else AccessType.read_write()

@@ -1,4 +1,7 @@
-"""Creates directories of links to RocksDB's files: symbolic links for reading, and hard links for a transfer."""
+"""Creates directories of links to RocksDB's files.
+
+Symbolic links are used to read a database. Hard links are used to send a snapshot to another member.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ class LinkedDirectory:
             os.symlink(os.path.abspath(os.path.join(original, name)), os.path.join(self.path, name))
 
     def close(self) -> None:
-        """Remove the links."""
+        """Remove the temporary directory and its symbolic links. The original files are not affected."""
         self._directory.cleanup()
 
 

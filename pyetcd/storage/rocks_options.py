@@ -10,7 +10,7 @@ _MEMTABLE: Final = 32 << 20
 
 
 def options() -> Options:
-    """Return RocksDB options that use little memory and keep the cost of a growing database low.
+    """Return RocksDB options that use little memory and keep RocksDB's overhead low as the database grows.
 
     Compression is disabled because the values are nearly incompressible. etcd does not compress them either.
     """

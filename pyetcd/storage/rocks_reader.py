@@ -84,9 +84,10 @@ class RocksReader:
 
         The first ``skip`` bytes of each key are removed. The returned function can be called repeatedly, but only one
         iteration may run at a time. While a reference to the returned function exists, RocksDB keeps the snapshot's
-        files and cannot close.
+        files, and the database cannot be closed.
 
-        The snapshot is implemented with a raw iterator, because rocksdict's own snapshots show later writes.
+        The snapshot is implemented with a raw iterator, because the snapshot objects of rocksdict (the Python binding
+        for RocksDB) do not hide later writes.
         """
         at: Any = self._db.iter(_below(high))
         return lambda: self._walk(at, low, skip)
@@ -97,7 +98,9 @@ class RocksReader:
         RocksDB raises no error at the time of such a failure, but rejects all later writes.
         """
         if self._db.property_int_value("rocksdb.background-errors"):
-            raise self.failure("a RocksDB background flush or compaction failed. See the LOG file in that directory")
+            raise self.failure(
+                "a RocksDB background flush or compaction failed. See the file LOG in the database directory"
+            )
 
     def failure(self, reason: object) -> DamagedState:
         """Build and return the error for a failed read.

@@ -50,7 +50,10 @@ def _fill(file: FileIO, view: memoryview) -> None:
 
 
 def end_of_data(fd: int, size: int) -> int:
-    """Return the offset at which the file's last data ends, or ``size`` if the file system does not report it."""
+    """Return the offset at which the trailing hole of a sparse or preallocated file begins.
+
+    Return ``size`` if the file has no such hole, or if the file system cannot report holes.
+    """
     end = 0
     try:
         while end < size:

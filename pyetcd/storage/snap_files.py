@@ -3,8 +3,8 @@
 The format is in docs/protocol/files.md#snapshot-records-and-files. etcd's tools and etcd versions before 3.7 look for
 the .snap file that matches the newest snapshot record in the WAL.
 
-A .snap file also has a ``data`` field, in which etcd stores its v2 membership tree. pyetcd may leave that field empty,
-because pyetcd stores its database in separate files.
+A .snap file also has a ``data`` field, in which etcd stores its v2 membership tree. pyetcd does not use that field and
+leaves it empty, because pyetcd keeps the membership in its database.
 """
 
 from __future__ import annotations

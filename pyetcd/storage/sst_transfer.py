@@ -58,7 +58,7 @@ class SentTables:
             return self._read(size)
 
     def close(self) -> None:
-        """Remove the directory."""
+        """Close the file that is being sent, and remove the temporary directory with the table files."""
         with self._lock:
             if self._descriptor >= 0:
                 self._end_file()
@@ -84,9 +84,10 @@ class SentTables:
 
 
 class TableDirectory:
-    """Stores the RocksDB table files of an incoming snapshot in the directory ``path`` (a received_snapshot.Target).
+    """Stores the RocksDB table files of an incoming snapshot in the directory ``path``.
 
-    OSError is raised for disk failures, and also if the file list is invalid or the data does not match the list.
+    This class implements ``received_snapshot.Target``. The transfer begins with a list of the files' names and sizes.
+    OSError is raised for disk failures, and also if that list is invalid or the data does not match the list.
     """
 
     def __init__(self, directory: str, index: int, files: Files) -> None:
@@ -108,7 +109,7 @@ class TableDirectory:
             block = self._read_list(self._head + block)
         while block:
             if self._descriptor < 0:
-                raise _malformed("received more data than the file list specifies")
+                raise _malformed("received more data than the file sizes that the leader announced")
             written = os.write(self._descriptor, block[: self._missing] if self._missing < len(block) else block)
             self._missing -= written
             block = block[written:]
@@ -116,7 +117,7 @@ class TableDirectory:
 
     def keep(self) -> None:
         if self._head is not None or self._descriptor >= 0:
-            raise _malformed("received less data than the file list specifies")
+            raise _malformed("received less data than the file sizes that the leader announced")
         self._files.sync_directory(self._passing)
         shutil.rmtree(self.path, ignore_errors=True)  # from an earlier transfer of the same snapshot
         self._files.rename(self._passing, self.path)
@@ -130,7 +131,7 @@ class TableDirectory:
         """Parse the file list once it is complete, and return the bytes that follow it."""
         size = int.from_bytes(head[:8])
         if len(head) >= 8 and size > _LONGEST_LIST:
-            raise _malformed(f"the file list has {size} bytes, but the limit is {_LONGEST_LIST}")
+            raise _malformed(f"the list of database files has {size} bytes, but the limit is {_LONGEST_LIST}")
         if len(head) < 8 + size:
             self._head = head
             return b""
@@ -160,7 +161,7 @@ class TableDirectory:
 
 
 def incoming_tables(directory: str, index: int) -> str:
-    """Return the directory of the tables that were received for the snapshot at ``index``."""
+    """Return the directory for the RocksDB table (SST) files of the received snapshot at the log index ``index``."""
     return os.path.join(directory, f"{INCOMING}{index:016x}")
 
 
@@ -185,7 +186,7 @@ def _listed(data: bytes) -> list[tuple[str, int]]:
     except (ValueError, TypeError) as error:
         raise _malformed(str(error)) from None
     if not all(_NAME.fullmatch(name) and size >= 0 for name, size in listed):
-        raise _malformed("the file list contains an invalid name or size")
+        raise _malformed("the list of database files contains an invalid name or size")
     return listed
 
 

@@ -1,7 +1,8 @@
 """Writes a large batch of revisions to RocksDB in several parts, before the batch is committed.
 
 The revisions are valid only after the commit. Until then, a marker row in RocksDB contains the key of the first
-uncommitted revision. The marker is written with the first part and deleted with the last part.
+uncommitted revision. The write of the first part also creates the marker, and the commit of the last part also deletes
+the marker.
 
 If the server finds the marker at startup, the server removes the uncommitted revisions. The log entry that produced
 those revisions is then applied again from the WAL.
@@ -16,10 +17,10 @@ from pyetcd.storage.bbolt_size import share, shares
 
 
 class RocksEarlyBatch:
-    """A large batch of revisions that is written to RocksDB in parts before its commit (an mvcc.backend.EarlyBatch).
+    """A large batch of revisions that is written to RocksDB in parts before its commit.
 
-    If writing a part fails, the unwritten rows stay in memory. The final commit then writes those rows, and reports an
-    error if that write also fails.
+    This class implements ``mvcc.backend.EarlyBatch``. If writing a part fails, the unwritten rows stay in memory. The
+    final commit then writes those rows, and reports an error if that write also fails.
 
     Args:
         prefix: The key prefix of the revision bucket.

@@ -125,8 +125,8 @@ class WriteAheadLog:
     def save(self, ready: Ready, done: Done) -> bool:
         """Write the entries and then the hard state of ``ready``.
 
-        Return True if the caller does not have to wait. Either the data is already synced, or ``ready.must_sync`` is
-        false and the data was buffered for the next write. The callback ``done`` is then never called.
+        Return True if the data is already synced, or if ``ready.must_sync`` is false and the data was buffered for the
+        next write. The caller then does not have to wait, and the callback ``done`` is never called.
 
         Return False if the caller has to wait for ``done``, which runs on the event loop after this method has
         returned. ``done`` receives None on success, or DiskFailure if the write has failed permanently.
@@ -151,10 +151,10 @@ class WriteAheadLog:
     def save_snapshot(self, snapshot: SnapshotRecord, before: Job | None, done: Done) -> None:
         """Write a snapshot record, which states that the data up to entry ``snapshot.index`` is on disk.
 
-        The optional job ``before`` writes the .snap file, and runs before the record is written.
+        ``before`` is an optional job that writes the .snap file. The job runs before the record is written.
 
-        The current commit index is also written if the WAL does not have it yet. Code that reads the WAL ignores a
-        snapshot record whose index is higher than the commit index in the WAL.
+        Code that reads the WAL ignores a snapshot record whose index is higher than the commit index in the WAL. This
+        method therefore also writes the current commit index if the WAL does not have it yet.
         """
         if self._commit_withheld:
             self._note_state(())
@@ -197,9 +197,11 @@ class WriteAheadLog:
     def _note_state(self, entries: Sequence[Entry]) -> None:
         """Queue a Raft hard state record, to be written after ``entries`` in the same WAL write.
 
-        Crash recovery (recovery.check_nothing_committed_after) relies on the rule that a write never marks its own
-        entries as committed. If any of ``entries`` is already committed, the record therefore gets a lower commit
-        index, which is the index just before the first of ``entries``. A commit index of 1 is never lowered.
+        Crash recovery (recovery.check_nothing_committed_after) requires that the commit index in a WAL write never
+        covers the entries of the same write. However, some of ``entries`` may already be committed, for example on a
+        follower that is catching up. In that case, the record gets a lower commit index, which is the index just before
+        the first of ``entries``. A commit index of 1 is not lowered, and crash recovery makes an exception for that
+        value.
 
         If the commit index was lowered, the WAL adds the actual commit index to the next synced write. The WAL must
         remember to do so, because the Raft engine does not report the same commit index again.
@@ -313,8 +315,9 @@ def create_wal(
 ) -> None:
     """Atomically create a WAL that contains only its metadata.
 
-    ``index`` is the index of the WAL's first entry, and is nonzero if the WAL continues from an imported database.
-    Raises DiskFailure if the directory contains other data, whereas etcd would remove that data.
+    ``index`` is the Raft log index at which the WAL will begin, and becomes part of the first segment's name. ``index``
+    is nonzero if the WAL continues from an imported database. Raises DiskFailure if the directory contains other data,
+    whereas etcd would remove that data.
     """
     files = files or Files()
     temporary = directory.rstrip("/") + ".tmp"

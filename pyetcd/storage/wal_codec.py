@@ -2,8 +2,8 @@
 
 A record consists of an eight-byte little-endian length field, a protobuf message {type=1, crc=2, data=3}, and zero
 padding to a multiple of eight bytes. The low 56 bits of the length field contain the message size. If there is padding,
-the top byte is 0x80 plus the number of padding bytes. A length field therefore never spans two sectors, and a torn
-length field reads as zero.
+the top byte is 0x80 plus the number of padding bytes. The padding aligns every length field to eight bytes, so a length
+field never spans two disk sectors. After a torn write, a length field is therefore either complete or all zeros.
 
 ``crc`` is a rolling CRC-32C over the data of all records since the start of the WAL, across segments.
 """
@@ -152,7 +152,10 @@ class RecordDecoder:
         self.offset = 0
 
     def next(self) -> LogRecord | None:
-        """Return the record at ``offset`` and advance. Return None at the end or at the preallocated zeros."""
+        """Return the record at ``offset``, and advance to the next record.
+
+        Return None at the end of the segment's data, or where the zeros of its preallocated space begin.
+        """
         data, offset = self.data, self.offset
         if offset and (record := self._usual_entry(data, offset)):
             return record
@@ -202,7 +205,11 @@ class RecordDecoder:
             raise self._bad(offset, end, "the segment does not begin with a checksum record")
         if kind == RecordType.CRC:
             if self.crc is not None and crc != self.crc:
-                raise self._bad(offset, end, f"checksum chain broken: {crc:08x} recorded, {self.crc:08x} computed")
+                raise self._bad(
+                    offset,
+                    end,
+                    f"the checksum record has {crc:08x}, but the checksum of the preceding records is {self.crc:08x}",
+                )
             self.crc = crc
         else:
             computed = extend(self.crc or 0, body)
@@ -215,15 +222,15 @@ class RecordDecoder:
         return BadRecord(offset, reason, self._is_torn(offset + 8, end))
 
     def _is_torn(self, start: int, end: int) -> bool:
-        """Return whether an unreadable record is torn, which means that it may have been written only partially.
+        """Return whether an unreadable record may be the result of an interrupted write (a torn record).
 
         As in etcd, a record is torn if one of its sectors is all zeros or if the file ends inside the record. pyetcd
         adds two rules:
 
-        - A record is also torn if the file contains only zeros from the last byte of the record's message onward. A
-          complete record does not end in zeros, except for its padding.
-        - A record is not torn if another well-formed record begins before the data that seems to be missing. In that
-          case, the unreadable record has a corrupt length field.
+        - A record is also torn if the last byte of its protobuf message and all later bytes in the file are zero. The
+          message of a complete record does not end in a zero byte.
+        - A record is not torn if another well-formed record begins inside it, before the first all-zero sector or the
+          end of the file. In that case, the length field of the unreadable record is corrupt.
         """
         data = self.data
         edges = [start, *range((start // _SECTOR + 1) * _SECTOR, min(end, len(data)), _SECTOR), min(end, len(data))]

@@ -3,9 +3,9 @@
 The WAL is append-only, but the Raft log is not.  docs/protocol/files.md#wal-recovery has the rules by which later
 records discard earlier entries.
 
-The last write before a power loss can be missing, truncated, or lack any of its sectors.  Such a torn tail was never
-acknowledged, and segment_writer.repair() removes it.  Any other unreadable record is reported as corruption with its
-file and offset, because acknowledged writes may follow it.
+The last write before a power loss can be missing or truncated, or any of its sectors can be missing. Such a torn tail
+was never acknowledged, and segment_writer.repair() removes it. Any other unreadable record is reported as corruption
+with its file and offset, because acknowledged writes may follow it.
 """
 
 from __future__ import annotations
@@ -81,8 +81,10 @@ class SnapshotRecord:
 class WalContents:
     """The Raft log that a WAL contains, and the position of the next write.
 
-    The list ``entries`` has the consecutive entries after the index ``base_index``. The list ``earlier`` has
-    consecutive entries up to and including ``base_index``, but only from the segments that were read.
+    ``base_index`` is the index after which the caller asked to read, normally the last applied index. The list
+    ``entries`` has the consecutive entries after ``base_index``. The list ``earlier`` has consecutive entries up to and
+    including ``base_index``. That list may not reach back to the start of the log, because segments that contain only
+    such entries are not read.
     """
 
     segments: list[Segment]
@@ -102,7 +104,8 @@ class WalContents:
         """True if the member crashed during its first startup, before it finished writing its initial log entries.
 
         Such a member has to be bootstrapped again. The initial entries are the only entries with term 1, and they are
-        known to be complete only after the WAL has marked them as committed.
+        known to be complete only after the WAL has marked them as committed. The WAL therefore counts as blank if its
+        term is at most 1, it has no vote and no commit index, and its log starts at the first entry.
         """
         term, vote, commit = self.hard_state
         return term <= 1 and vote == commit == 0 and self.last_index == len(self.entries)
@@ -147,11 +150,11 @@ def select_segments(directory: str, after: int) -> list[Segment]:
 
 
 def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
-    """Return the Raft log entries whose index is higher than ``after``, including uncommitted entries.
+    """Read the WAL, and return the Raft log entries with an index above ``after``, including uncommitted entries.
 
-    By default, ``after`` is assumed to be the index of the last entry that was applied to the database. To also read
-    entries that are already applied, pass the last applied index as ``applied`` and a lower index as ``after``. If a
-    snapshot from the leader has replaced those applied entries, the result begins after ``applied``.
+    ``applied`` is the index of the last entry that was applied to the database, and defaults to the value of ``after``.
+    To also read entries that the database already contains, pass an ``after`` that is lower than ``applied``. If a
+    snapshot from the leader has replaced those entries, the first returned entry has the index ``applied + 1``.
 
     Raises CorruptWal if the WAL is corrupt. Raises TornTail if the last record is incomplete. After TornTail, call
     segment_writer.repair(), and then call this function again.
@@ -229,9 +232,9 @@ class LogReplay:
     def _precedes_imported_leftovers(self, snapshot: SnapshotRecord) -> bool:
         """Return whether all entries after ``snapshot`` are obsolete entries that were imported from etcd by mistake.
 
-        An earlier version of pyetcd imported WAL entries even if a snapshot had already superseded them. Such entries
-        are uncommitted and have a lower term than the snapshot, so they can be dropped. Any other entry must be kept,
-        because it may have been acknowledged to a client.
+        An earlier version of pyetcd also imported the entries that a follower had discarded when it installed a
+        snapshot. Those entries have a higher index than the snapshot, but they are uncommitted and have a lower term,
+        so they can be dropped. Any other entry must be kept, because it may have been acknowledged to a client.
         """
         contents = self.contents
         return (
@@ -309,8 +312,9 @@ class LogReplay:
         """Add a snapshot record, which describes either a local checkpoint or a snapshot received from a leader.
 
         A local checkpoint means that the member saved its own database, and leaves the log unchanged. A snapshot from a
-        leader discards all log entries that were read so far. However, the entries are kept if the member crashed
-        before it replaced its database with that snapshot.
+        leader discards all log entries that were read so far. However, the member may have crashed after it wrote the
+        record and before it installed the snapshot. The database is then older than the snapshot, so the entries are
+        kept.
         """
         contents = self.contents
         contents.snapshots.append(snapshot)

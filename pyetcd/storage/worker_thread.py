@@ -1,12 +1,13 @@
 """Runs blocking jobs off the event loop. Each worker has one thread and runs its jobs in order.
 
 Passing a job to the thread and its result back costs 38 µs of latency and 28 µs of CPU time, measured on two cores with
-an idle uvloop. Jobs are passed through a queue, and results through call_soon_threadsafe. Using eventfds for both
-directions is no faster.
+an idle uvloop. Jobs are passed through a queue, and results through call_soon_threadsafe. Linux eventfds were measured
+as an alternative and are no faster.
 
 While the event loop is busy, the worker thread gets the GIL only after Python's thread switch interval has passed
-(sys.setswitchinterval). With the default interval, the disk would stay idle for 5 ms before each write. The server
-therefore sets the shorter interval SWITCH_INTERVAL, which lets a write overlap with the next event loop iteration.
+(sys.setswitchinterval). The thread needs the GIL to start a disk write, so with the default interval, each write would
+start 5 ms late. The server therefore sets the shorter interval SWITCH_INTERVAL, which lets a write overlap with the
+next event loop iteration.
 """
 
 from __future__ import annotations

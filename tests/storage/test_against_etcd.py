@@ -51,7 +51,7 @@ def ask(port: int, *arguments: str) -> str:
     return etcdctl(f"127.0.0.1:{port}", *arguments).stdout.decode()
 
 
-def test_etcd_starts_on_a_pyetcd_wal_and_pyetcd_reads_its_new_entries(tmp_path: Path) -> None:
+def test_etcd_starts_on_a_pyetcd_wal_and_pyetcd_reads_the_entries_that_etcd_appends(tmp_path: Path) -> None:
     write_log(tmp_path / "data" / "member" / "wal")
     before = len(list_segments(str(tmp_path / "data" / "member" / "wal")))
     port = next(free_ports)

@@ -165,7 +165,7 @@ def test_no_wal_entries_need_to_be_replayed_after_a_clean_shutdown(station: Stat
     assert station.after_a_crash() == (7, 7)
 
 
-def test_checkpoint_also_writes_database_changes_whose_commit_was_deferred(tmp_path):
+def test_checkpoint_also_writes_changes_that_the_backend_has_not_yet_committed_to_rocksdb(tmp_path):
     station = Station(tmp_path / "running")
     station.backend.put(Bucket.META, b"consistent_index", (10).to_bytes(8, "big"))
     station.backend.commit_eventually()

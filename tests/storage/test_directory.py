@@ -116,7 +116,7 @@ def test_lookup_of_the_lock_owner_is_retried_when_proc_locks_is_incomplete(tmp_p
     os.close(held)
 
 
-def test_creating_a_wal_does_not_delete_unrelated_files_or_existing_entries(tmp_path: Path) -> None:
+def test_creating_a_wal_does_not_delete_unrelated_files_or_a_wal_that_has_entries(tmp_path: Path) -> None:
     """A mistyped --wal-dir must not cause data loss."""
     create_wal(str(tmp_path / "other"), b"m")
     log = OfflineWal(read_wal(str(tmp_path / "other")), Files())

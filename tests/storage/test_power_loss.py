@@ -78,7 +78,7 @@ def test_wal_recovers_when_the_last_write_is_truncated_at_any_byte(tmp_path: Pat
     assert seen == {3, 4, 5}
 
 
-def test_wal_recovers_when_the_last_write_is_zeroed_from_any_byte(tmp_path: Path) -> None:
+def test_wal_recovers_when_the_last_write_is_zeroed_from_any_offset_to_its_end(tmp_path: Path) -> None:
     log, start, end = written(tmp_path / "wal")
     data = Path(log.contents.segments[0].path).read_bytes()
     assert {survives(variants(tmp_path, data[:cut] + bytes(len(data) - cut))) for cut in range(start, end)} == {3, 4, 5}
@@ -110,7 +110,7 @@ def test_torn_wal_is_not_repaired_while_another_process_has_locked_it(tmp_path: 
     log.close()
 
 
-def test_changed_byte_is_reported_with_file_and_offset(tmp_path: Path) -> None:
+def test_corrupt_byte_in_a_wal_segment_is_reported_with_file_and_offset(tmp_path: Path) -> None:
     log, start, _ = written(tmp_path / "wal")
     data = Path(log.contents.segments[0].path).read_bytes()
     offsets = set()
@@ -247,7 +247,7 @@ def test_disk_failure_at_any_operation_keeps_exactly_the_acknowledged_entries(tm
     assert acknowledged == 40 and fatal > 50
 
 
-def test_entries_of_a_failed_sync_are_not_read_back_from_the_page_cache(tmp_path: Path) -> None:
+def test_wal_does_not_contain_entries_whose_sync_failed_when_it_is_read_again(tmp_path: Path) -> None:
     """The kernel keeps these pages but never writes them. A power loss would then lose later acknowledged entries."""
     log = SteppedLog(tmp_path / "wal", FaultyFiles(OPENED + 2, 1.0, errno.EIO), segment_size=SEGMENT)
     log.save(value(1))

@@ -130,7 +130,9 @@ class Follower:
 
 
 @pytest.mark.parametrize("seeds", [range(20), pytest.param(range(20, 150), marks=pytest.mark.all)], ids=str)
-def test_recovery_from_any_legal_history_matches_the_model(tmp_path: Path, seeds: range) -> None:
+def test_recovery_after_random_follower_operations_returns_the_same_log_as_an_in_memory_copy(
+    tmp_path: Path, seeds: range
+) -> None:
     for seed in seeds:
         print("seed", seed)
         follower = Follower(tmp_path / str(seed), Random(seed))
@@ -142,7 +144,7 @@ def test_recovery_from_any_legal_history_matches_the_model(tmp_path: Path, seeds
         follower.wal.close()
 
 
-def test_recovery_returns_the_applied_entries_that_lagging_members_may_need(tmp_path: Path) -> None:
+def test_reading_the_wal_also_returns_already_applied_entries_for_sending_to_lagging_members(tmp_path: Path) -> None:
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 6), state=HardState(2, 0, 0))
     log.save(*entries(3, 4, 9), state=HardState(3, 0, 7))
@@ -150,7 +152,7 @@ def test_recovery_returns_the_applied_entries_that_lagging_members_may_need(tmp_
     assert log.read(7).earlier == [*entries(2, 1, 3), *entries(3, 4, 7)]
 
 
-def test_an_entry_of_a_lower_term_overwrites_an_uncommitted_entry(tmp_path: Path) -> None:
+def test_new_leader_can_overwrite_uncommitted_entries_with_an_entry_from_an_earlier_term(tmp_path: Path) -> None:
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 2), *entries(3, 3, 5), state=HardState(3, 0, 0))
     log.save(*entries(2, 3, 3), *entries(4, 4, 4), state=HardState(4, 0, 0))
@@ -169,7 +171,9 @@ def test_wal_is_reported_as_corrupt_if_the_term_decreases_from_one_entry_to_the_
         log.read()
 
 
-def test_overwritten_entries_are_not_replayed_when_recovery_starts_from_a_later_index(tmp_path: Path) -> None:
+def test_overwritten_entries_are_not_replayed_when_recovery_starts_after_the_entries_that_replaced_them(
+    tmp_path: Path,
+) -> None:
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 40), state=HardState(2, 0, 0))
     log.save(*entries(3, 3, 4), state=HardState(3, 0, 2))
@@ -177,7 +181,7 @@ def test_overwritten_entries_are_not_replayed_when_recovery_starts_from_a_later_
     assert (log.read(4).entries, log.read(4).last_index) == ([], 4)
 
 
-def test_stale_entries_imported_by_an_earlier_pyetcd_version_are_discarded_on_recovery(tmp_path: Path) -> None:
+def test_recovery_discards_superseded_entries_that_an_earlier_pyetcd_version_imported_from_etcd(tmp_path: Path) -> None:
     create_wal(str(tmp_path / "wal"), METADATA, segment_size=4096, index=9)
     log = SteppedLog(tmp_path / "wal", applied=8)
     record_snapshot(log, 8, 5)
@@ -198,7 +202,7 @@ def test_recovery_keeps_entries_that_follow_the_snapshot_index_even_if_their_ter
     assert log.read(4).entries == [*entries(2, 5, 6), *later]
 
 
-def test_database_older_than_an_installed_snapshot_is_rejected(tmp_path: Path) -> None:
+def test_recovery_fails_if_the_wal_continues_from_a_snapshot_that_is_newer_than_the_database(tmp_path: Path) -> None:
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 9), state=HardState(2, 0, 0))
     record_snapshot(log, 5, 3)

@@ -241,7 +241,7 @@ def test_deleting_rows_reduces_the_reported_database_size_in_use(tmp_path: Path)
     backend.close()
 
 
-def test_database_size_estimate_round_trips_through_its_encoding() -> None:
+def test_database_size_estimate_is_unchanged_after_encoding_and_decoding() -> None:
     account = PageAccount(12345, 99 * PAGE)
     again = PageAccount.decode(account.encode())
     assert (again.bytes, again.high_water) == (12345, 99 * PAGE)

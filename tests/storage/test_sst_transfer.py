@@ -51,7 +51,7 @@ def test_truncated_transfer_is_discarded(tmp_path: Path, cut: int) -> None:
     folder = TableDirectory(str(tmp_path), 7, Files())
     folder.open()
     folder.write(sent(tmp_path / "sent")[:cut])
-    with pytest.raises(OSError, match="received less data than the file list specifies"):
+    with pytest.raises(OSError, match="received less data than the file sizes that the leader announced"):
         folder.keep()
     folder.drop()
     assert os.listdir(tmp_path) == []

@@ -82,7 +82,9 @@ def test_crash_before_the_commit_discards_all_staged_writes(
     last.abandon()
 
 
-def test_failed_staged_write_is_retried_at_the_commit(backend: RocksBackend, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_part_of_a_large_batch_that_could_not_be_written_early_is_written_at_the_commit(
+    backend: RocksBackend, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def full(rows: object) -> bool:
         refused.append(rows)
         raise OSError("no space left on device")

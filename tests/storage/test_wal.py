@@ -113,7 +113,7 @@ def test_saved_entries_and_hard_state_are_read_back(stepped: OpenLog) -> None:
     assert not contents.is_blank and stepped().contents == contents
 
 
-def test_commit_index_is_deferred_to_the_next_wal_write_if_it_commits_entries_of_the_current_write(
+def test_commit_index_that_covers_entries_in_the_same_write_is_stored_in_the_next_write(
     stepped: OpenLog,
 ) -> None:
     log = stepped()
@@ -128,7 +128,7 @@ def test_commit_index_is_deferred_to_the_next_wal_write_if_it_commits_entries_of
     assert log.wal.bytes_written == written  # an unchanged hard state is not written again
 
 
-def test_membership_change_commit_is_persisted_before_it_is_acknowledged(stepped: OpenLog) -> None:
+def test_save_with_a_membership_change_completes_only_after_the_commit_index_is_on_disk(stepped: OpenLog) -> None:
     """Otherwise, after a power loss, the member could wait for the vote of a removed member."""
     log = stepped()
     log.save(value(1), state=HardState(2, 7, 1))
@@ -185,7 +185,7 @@ def test_writes_use_the_worker_thread_while_the_disk_is_slow(stepped: OpenLog, c
     assert log.heard == [None] * 4
 
 
-def test_commit_index_update_is_deferred_to_the_next_synced_write(stepped: OpenLog) -> None:
+def test_hard_state_that_changes_only_the_commit_index_is_written_with_the_next_synced_write(stepped: OpenLog) -> None:
     log = stepped()
     log.save(value(1), state=HardState(2, 7, 0))
     log.save(state=HardState(2, 7, 1), must_sync=False)
@@ -358,7 +358,7 @@ def test_uncommitted_entries_may_be_overwritten(stepped: OpenLog) -> None:
     assert log.read().entries == [value(1), Entry(5, 2, 0, b"other")]
 
 
-def test_wal_implements_the_write_ahead_log_interface(stepped: OpenLog) -> None:
+def test_wal_reports_its_size_bytes_written_and_number_of_syncs(stepped: OpenLog) -> None:
     log = stepped()
     assert isinstance(log.wal, WriteAheadLog) and log.wal.size < 200
     log.wal.save(Ready(1, None, [value(1)], [], True), log.heard.append)

@@ -47,7 +47,7 @@ def sample() -> tuple[bytes, int]:
 
 
 @pytest.mark.parametrize("name", RECORDED)
-def test_etcd_wal_is_reencoded_byte_for_byte(name: str) -> None:
+def test_decoding_and_reencoding_a_wal_written_by_etcd_reproduces_the_same_bytes(name: str) -> None:
     data = (TESTDATA / name).read_bytes()
     encoder = RecordEncoder()
     out: list[bytes] = []
@@ -133,7 +133,7 @@ def test_record_truncated_at_any_byte_is_reported_as_torn() -> None:
         assert caught.value.torn and caught.value.offset == start, cut
 
 
-def test_record_zeroed_from_any_byte_is_reported_as_torn_or_treated_as_the_end_of_the_log() -> None:
+def test_record_zeroed_from_any_offset_onward_is_reported_as_torn_or_read_as_the_end_of_the_log() -> None:
     data, start = sample()
     pad = data[start + 7] & 7
     for cut in range(start, len(data) - pad):

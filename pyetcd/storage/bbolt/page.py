@@ -91,7 +91,10 @@ def encode_leaf(page: int, rows: Sequence[Row], flags: int = 0) -> bytes:
 
 
 def encode_branch(page: int, children: Sequence[tuple[bytes, int]]) -> bytes:
-    """Encode a branch from the first key and the page of each child, padded to whole pages."""
+    """Encode a branch node, and pad the result to whole pages.
+
+    ``children`` has a ``(first key, page number)`` pair for each child node.
+    """
     count = len(children)
     elements: list[int] = []
     at = count * ELEMENT_BYTES

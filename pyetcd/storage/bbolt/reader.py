@@ -107,7 +107,10 @@ class BboltReader:
         return found
 
     def _row_lists(self, name: bytes, backwards: bool = False, since: bytes = b"") -> Iterator[list[Row]]:
-        """Yield the rows of a bucket, one leaf at a time. Leaves that end before the key ``since`` are skipped."""
+        """Yield the rows of a bucket, one leaf at a time.
+
+        In either direction, a leaf is skipped if all of its keys sort before the key ``since``.
+        """
         bucket = self._buckets.get(name)
         if bucket is None:
             return
@@ -134,7 +137,7 @@ class BboltReader:
     ) -> Iterator[list[Row]]:
         """Yield the rows of each leaf in the subtree at ``page``, and check that all keys lie in [low, high).
 
-        Leaves that end before ``since`` are not read.
+        A leaf is not read if all of its keys sort before the key ``since``.
         """
         if depth > _MAX_DEPTH:
             raise ValueError(f"page {page}: the tree has more than {_MAX_DEPTH} levels")

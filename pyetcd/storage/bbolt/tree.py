@@ -79,7 +79,7 @@ class Tree:
         yield from self._place((children[0][0], page), height + 1)
 
     def _finish(self) -> Iterator[Node]:
-        """Finish the open nodes from the bottom up, until only the root remains."""
+        """Yield the branch nodes that are still being filled, level by level from the bottom, and set the root page."""
         height = 0
         while height < len(self._levels):
             nodes = self._levels[height].rest()
@@ -95,8 +95,9 @@ class Tree:
 class _Level:
     """Groups child nodes into the branch nodes of one level of the tree.
 
-    ``add`` does not return a full branch node until the next branch node is also full. The reason is that every branch
-    node needs at least two children, so the last node of the level may have to take a child from the preceding node.
+    ``add`` returns each finished branch node to the caller, but holds back a full node until the next node is also
+    full. The reason is that every branch node needs at least two children, so the last node of the level may have to
+    take a child from the preceding node.
     """
 
     __slots__ = ("_children", "_full", "_used")
@@ -118,7 +119,11 @@ class _Level:
         return finished
 
     def rest(self) -> list[list[Child]]:
-        """Return the one or two branches that are still unfinished after the last child was added."""
+        """Return the children of the last one or two branch nodes of this level, after the last child was added.
+
+        These are the node that is being filled and the full node that ``add`` has held back, if any. The two nodes are
+        rebalanced or merged if the last node has too few children.
+        """
         if self._full is None:
             return [self._children]
         if len(self._children) >= MIN_KEYS:

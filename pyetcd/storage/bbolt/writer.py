@@ -1,10 +1,10 @@
-"""Writes a bbolt file from ordered rows. The size is computed first, and the pages are then produced in order.
+"""Writes a bbolt file from ordered rows. The file size is computed first, and the pages are then produced in order.
 
-The first two pages contain the root's location and the page count, so the rows are traversed twice: once to count the
-pages and once to write them. Each traversal keeps only a few nodes in memory.
+The first two pages contain the location of the root bucket and the page count, so the rows are traversed twice: once to
+count the pages and once to write them. Each traversal keeps only a few nodes in memory.
 
-Measured with rows of 300 B, counting takes 0.2 µs per row and writing takes 0.6 µs. Reading a row from RocksDB adds 0.4
-µs to each traversal.
+Measured with rows of 300 B, the counting traversal takes 0.2 µs per row, and the writing traversal takes 0.6 µs per
+row. Reading a row from RocksDB adds 0.4 µs to each traversal.
 """
 
 from __future__ import annotations
@@ -113,8 +113,8 @@ class _Walk:
 def small(rows: Iterable[Row]) -> tuple[bytes | None, Iterable[Row]]:
     """Encode a bucket for inline storage in its parent's page, if the bucket is small enough.
 
-    For a small bucket, return the encoded bucket and an empty tuple. For a bucket that is too large, return None and an
-    iterable of all its rows.
+    Return a pair of the encoded bucket and the rows that still have to be written. For a small bucket, no rows remain.
+    For a bucket that is too large, the encoded bucket is None and all rows remain.
     """
     source = iter(rows)
     head: list[Row] = []
