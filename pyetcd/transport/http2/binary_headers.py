@@ -27,7 +27,10 @@ def decode_binary(value: bytes) -> bytes:
 
 
 def _first_error(value: bytes, padded: bool) -> int | None:
-    """Return the offset that Go reports for the first illegal byte, or None if the value is valid."""
+    """Return the offset that Go reports for the first illegal byte of a base64 value, or None if the value is valid.
+
+    ``padded`` tells whether the value may end in ``=`` padding.
+    """
     for offset, byte in enumerate(value):
         if byte in _ALPHABET:
             continue

@@ -54,10 +54,10 @@ class ObservedCall:
 
 
 class CallObserver:
-    """Observes calls, and notifies the registered listeners when an observed call ends.
+    """Measures the duration and the outcome of selected calls, and reports both to listeners when a call ends.
 
-    A read request that is not observed from its start is still observed if it is slow. ``slow_threshold`` is the number
-    of seconds after which a read counts as slow.
+    A selected call is said to be observed. Calls of a method that is wrapped with ``intercept`` are observed from their
+    start. Any other read request is observed only if it takes longer than ``slow_threshold`` seconds.
     """
 
     def __init__(self, now: Callable[[], float], slow_threshold: float = 0.3) -> None:
@@ -69,7 +69,7 @@ class CallObserver:
         self.sinks.append(sink)
 
     def intercept(self, method: Method, start: Start) -> Start:
-        """Return a wrapper for the handler ``start`` that observes every call of ``method`` from its beginning."""
+        """Wrap the handler ``start``, so that every call of ``method`` is timed and reported to the listeners."""
         return partial(self._start, method.kind is not Kind.BIDI, start)
 
     def _start(self, has_message: bool, start: Start, call: Call, *message: bytes) -> Any:
@@ -84,8 +84,8 @@ class CallObserver:
     def counted(self, call: Call, message: Any, count: int, seconds: float) -> None:
         """Record that a read request has found ``count`` keys. This method is called just before the response is sent.
 
-        ``seconds`` is the duration of the read so far. If the read is slow and is not observed yet, start observing the
-        read.
+        ``seconds`` is the duration of the read so far. If the read is slow, this method makes sure that the read is
+        reported to the listeners when it ends.
         """
         if seconds > self._patience:
             self.adopt(call, seconds, message)

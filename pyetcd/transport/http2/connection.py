@@ -147,8 +147,8 @@ class Connection:
     def take(self) -> bytes | list[Piece]:
         """Remove and return the bytes to write to the socket.
 
-        The data of large responses is returned as a list of byte strings. This method returns at most output.BURST
-        bytes of that data at a time.
+        The result is normally one byte string. While a large response is being sent, the result can be a list of byte
+        strings instead. Each call returns at most ``output.BURST`` bytes of large responses.
         """
         data = take(self.output)
         if self.state.draining:
@@ -165,7 +165,8 @@ class Connection:
     def tick(self, now: float) -> None:
         """Run the timers that are due at the time ``now``.
 
-        Call this method at the time ``state.wake_at``. Calling it earlier or later is harmless.
+        The next timer is due at ``state.wake_at``, so call this method at that time. An earlier call is harmless, and a
+        later call only delays the timers.
         """
         connection_timers.tick(self.state, now)
 
@@ -191,7 +192,9 @@ class Connection:
             if output.held > state.settings.max_held:
                 handle_overload(state)
             if not output.writable and len(output.frames) > MAX_UNSENT_FRAMES:
-                raise HTTP2ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, "answers are not read")
+                raise HTTP2ConnectionError(
+                    ErrorCode.ENHANCE_YOUR_CALM, "the client keeps sending but does not read the frames from the server"
+                )
             state.rest = _parse(state, state.rest + data if state.rest else data)
             if state.complete_calls:
                 _start_complete(state)
@@ -302,7 +305,10 @@ def _read_preface(state: ConnectionState, buffer: bytes) -> bool:
 
 
 def _replenish_window(state: ConnectionState) -> None:
-    """Restore the connection's receive window with a WINDOW_UPDATE, because half of it is used (RFC 9113 §6.9)."""
+    """Restore the connection's receive window to its full size with a WINDOW_UPDATE frame (RFC 9113 §6.9).
+
+    Call this function when the client has used half of the window.
+    """
     whole = state.settings.connection_window
     if state.window < 0:
         raise HTTP2ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, "connection window exceeded")
@@ -313,8 +319,8 @@ def _replenish_window(state: ConnectionState) -> None:
 def _acknowledge(state: ConnectionState) -> None:
     """Acknowledge the PING frames that have been received.
 
-    If the server has not responded to the newest call yet, the acknowledgments are delayed briefly. The acknowledgments
-    and the response can then be sent in one socket write.
+    A client often sends a PING together with a request. If the server has not responded to the newest request yet, the
+    acknowledgments are delayed briefly. The acknowledgments and the response can then be sent in one socket write.
     """
     call = state.streams.get(state.last_stream)
     if call is None or call.phase is not _MESSAGE_COMPLETE:
@@ -327,8 +333,8 @@ def _start_complete(state: ConnectionState) -> None:
     """Start the unary calls whose request message has arrived, and reject calls to unknown methods.
 
     A call is started or rejected even if the client has not ended its stream yet. This function runs only after all
-    received bytes have been parsed. If END_STREAM arrived together with the request, the stream is therefore already
-    half-closed when the call starts, as in gRPC-Go.
+    received bytes have been parsed, so an END_STREAM flag that arrived together with the request has already been
+    processed. As in gRPC-Go, such a stream is half-closed when its call starts.
     """
     whole, state.complete_calls = state.complete_calls, []
     for call in whole:

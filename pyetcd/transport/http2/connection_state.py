@@ -29,13 +29,14 @@ class ConnectionState:
     These invariants hold between frames:
 
     - ``streams`` has exactly the open and half-closed streams. ``last_stream`` is the highest stream ID that the client
-      has opened. A lower ID that is not in ``streams`` was reset by the server (``output.recently_reset``), was skipped
-      by the client (``skipped``), or is closed.
+      has opened. If a lower ID is not in ``streams``, the server has reset that stream (``output.recently_reset``), the
+      client never used the ID (``skipped``), or the stream is closed.
     - While a header block is incomplete (``assembly`` is set), only CONTINUATION frames may arrive.
     - The remaining receive window (``window``) is at least half of its configured size, and at most that size.
-    - The next timer run (``wake_at``) is no later than the preface timeout (``preface_at``), the next step of a
-      graceful stop (``drain_at``), the next keepalive check (``ping_at``) or any call's deadline. While PING
-      acknowledgments are pending, ``wake_at`` is also no later than their deadline (``acks_due``).
+    - The time of the next timer run (``wake_at``) is no later than any of these times: the preface timeout
+      (``preface_at``), the final GOAWAY of a graceful stop (``drain_at``), the next keepalive check (``ping_at``) and
+      each call's deadline. While PING acknowledgments are pending, ``wake_at`` is also no later than their deadline
+      (``acks_due``).
     - While a graceful stop waits for the last calls (``draining``), new streams are refused (``refusing``).
     - Once ``closing`` is set, no stream remains and no more frames are read.
 

@@ -41,8 +41,9 @@ def age(state: ConnectionState) -> None:
 
     When a client resets a long-lived stream, the reset does not count against the client's rate limit.
 
-    This function runs periodically, and marks the streams that were already open at its previous run. If the current
-    run is late by LONG_LIVED_SECONDS or more, the function marks all open streams.
+    This function runs before received data is parsed, at most once every LONG_LIVED_SECONDS. It marks the streams that
+    were already open at its previous run. No stream can have been opened since the current run became due. If that was
+    at least LONG_LIVED_SECONDS ago, the function therefore marks all open streams.
     """
     state.lasting = state.last_stream if state.now >= state.aging_at + LONG_LIVED_SECONDS else state.recent
     state.recent = state.last_stream
@@ -148,7 +149,10 @@ def shut_down(state: ConnectionState, now: float) -> None:
 
 
 def drain_acknowledged(state: ConnectionState) -> None:
-    """Continue a graceful stop, because the client has received the first GOAWAY."""
+    """Send the final GOAWAY frame of a graceful stop, now that the client has received the first GOAWAY frame.
+
+    The first GOAWAY only announces the stop. The final GOAWAY names the last stream that the server will process.
+    """
     if state.drain_at != NEVER:
         _last_goaway(state)
 

@@ -50,8 +50,8 @@ def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
     sends the pair together with its next request.
 
     The effect is the same as calling ``on_window_update`` and then ``on_ping``. The fast path applies only if the
-    server has sent data since the last PING. In that case, neither frame counts against the rate limit (limits.py),
-    even if the window increment is tiny.
+    server has sent data since the last PING. A client therefore cannot flood the server with these pairs, so neither
+    frame counts against the rate limit (limits.py), even if the window increment is tiny.
     """
     output = state.output
     if not output.wrote or len(buffer) - at < PROBE_SIZE:
@@ -111,7 +111,9 @@ def on_reset(state: ConnectionState, stream: int, _flags: int, payload: bytes) -
 def on_settings(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
     charge(state)
     if stream:
-        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "SETTINGS on a stream")
+        raise HTTP2ConnectionError(
+            ErrorCode.PROTOCOL_ERROR, f"a SETTINGS frame must use stream 0, but used stream {stream}"
+        )
     if flags & ACK:
         if payload:
             raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS acknowledgement with a payload")

@@ -31,7 +31,7 @@ _TWO_MESSAGES: Final = "cardinality violation: received multiple request message
 
 
 def on_data(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
-    """Handle a DATA frame on the general path.
+    """Handle a DATA frame that the fast path in connection.py did not handle.
 
     The caller has already subtracted the frame's size from the connection's receive window.
     """

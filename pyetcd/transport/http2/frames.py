@@ -1,7 +1,8 @@
 """Constants and encoders for HTTP/2 frames (RFC 9113 §4, §6, §7).
 
 A frame has a nine-byte header (length:24, type:8, flags:8, stream:32) and a payload. ``read_head`` parses a header into
-``word, flags, stream`` with one call. The length is ``word >> 8``, and the type is ``word & 0xFF``.
+``word, flags, stream`` with one call, where ``word`` is the first four bytes as one integer. The length is
+``word >> 8``, and the type is ``word & 0xFF``.
 """
 
 from __future__ import annotations

@@ -29,8 +29,9 @@ class GrpcStatusError(Exception):
 class MessageReader:
     """Splits the DATA of one stream into messages.
 
-    As in gRPC-Go, a length above ``max_receive`` is rejected when the prefix arrives, and an invalid flag is rejected
-    when the message is complete.
+    Each gRPC message begins with a five-byte prefix, which has a compression flag and the message length. As in
+    gRPC-Go, a length above ``max_receive`` is rejected when the prefix arrives, and an invalid compression flag is
+    rejected when the message is complete.
     """
 
     __slots__ = ("_buffer", "_encoding", "_max_receive", "_need")

@@ -104,9 +104,9 @@ class Router(Protocol):
     def admit(self, metadata: Metadata, method: Method) -> tuple[int, str] | None:
         """Return the status code and message with which to reject a call, or None if the call may start.
 
-        A call is rejected because of its headers, or because it requires a leader and the cluster has none. This method
-        is called once per distinct header block. If the request requires a leader (``Metadata.has_leader``), the method
-        is called for every call.
+        A call is rejected because of its headers, or because it requires a leader and the cluster has none. The result
+        is cached, so this method is normally called only once per distinct header block. The result is not cached for a
+        request that requires a leader (``Metadata.has_leader``).
         """
 
     def variant(self, metadata: Metadata, method: Method) -> Method:

@@ -56,7 +56,10 @@ class BlockAssembly:
     def add(self, stream: int, flags: int, fragment: bytes) -> bytes | None:
         """Add a fragment. Return the complete block if this was the last fragment."""
         if stream != self.stream:
-            raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "CONTINUATION of another stream")
+            raise HTTP2ConnectionError(
+                ErrorCode.PROTOCOL_ERROR,
+                f"received a CONTINUATION frame for stream {stream} inside the header block of stream {self.stream}",
+            )
         self._frames += 1
         self._take(fragment)
         if self._frames > MAX_CONTINUATIONS + self._size // MIN_MAX_FRAME:
@@ -111,7 +114,8 @@ class BlockAssembly:
     def _begin(self, block: bytes, at: int, size: int, body: int) -> int:
         """Start reading a long HPACK string whose length prefix is at offset ``at``.
 
-        Return the offset at which the string's data in this block ends.
+        Return the offset in ``block`` just after the string, or ``len(block)`` if the string continues in the next
+        frame.
         """
         if block[at] & 0x80:
             self._long = HuffmanString()
@@ -121,7 +125,10 @@ class BlockAssembly:
         return len(block) - len(self._continue_string(block[body:]))
 
     def _continue_string(self, fragment: bytes) -> bytes:
-        """Read more of a long string, and return the bytes that follow it."""
+        """Read the next part of an HPACK string literal that may span several frames.
+
+        Return the bytes of ``fragment`` that follow the string, or no bytes if the string is still incomplete.
+        """
         part, rest = fragment[: self._missing], fragment[self._missing :]
         self._missing -= len(part)
         if self._long is None:

@@ -1,6 +1,6 @@
-"""Handles the request headers to which the fast path in connection.py does not apply.
+"""Handles request headers in the general case. The common case has a fast path in connection.py.
 
-This module assembles and validates header blocks, and opens calls.
+This module assembles and validates header blocks, and creates a call for each accepted request.
 """
 
 from __future__ import annotations
@@ -63,7 +63,11 @@ def on_stray_continuation(_state: ConnectionState, _stream: int, _flags: int, _p
 
 
 def _on_block(state: ConnectionState, stream: int, flags: int, block: bytes, self_dependent: bool) -> None:
-    """Handle a complete header block, which either opens a new stream or belongs to an earlier stream."""
+    """Handle a complete header block.
+
+    The block opens a new stream if its stream ID is higher than all earlier IDs. Any other block belongs to a stream
+    that is already open, was closed or was never used.
+    """
     ended = bool(flags & END_STREAM)
     if not stream & 1:
         raise HTTP2ConnectionError(
@@ -154,7 +158,11 @@ def _open(state: ConnectionState, stream: int, head: RequestHead, timeout: float
 
 
 def _record_content_length(state: ConnectionState, stream: int, length: int) -> None:
-    """Record a stream's content-length. Entries of streams that ended early are removed periodically."""
+    """Record a stream's content-length in ``state.lengths``.
+
+    A stream that is closed before its whole body has arrived can leave its length behind. Such lengths are removed when
+    too many have accumulated.
+    """
     lengths = state.lengths
     lengths[stream] = length
     if len(lengths) > 64 + 2 * len(state.streams):

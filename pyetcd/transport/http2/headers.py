@@ -136,8 +136,10 @@ class HeaderDecoder:
     def decode(self, block: bytes) -> tuple[Field, ...]:
         """Decode a header block and return its fields in order.
 
-        If the block has a grpc-timeout field that is encoded as an HPACK literal, that field is not returned. Its value
-        is stored in the attribute ``timeout``. A malformed block causes the connection error COMPRESSION_ERROR.
+        If the block has a grpc-timeout field that is encoded as an HPACK literal, that field is not returned, and its
+        value is stored in the attribute ``timeout``. The timeout differs on every call, whereas the other fields
+        usually repeat, so the caller can cache its result for those fields. A malformed block causes the connection
+        error COMPRESSION_ERROR.
         """
         self.timeout = None
         try:
@@ -227,7 +229,10 @@ class HeaderDecoder:
         else:
             size, position = block[position] & 0x1F, position + 1
         if size > TABLE_SIZE:
-            raise HTTP2ConnectionError(ErrorCode.COMPRESSION_ERROR, "table size above SETTINGS_HEADER_TABLE_SIZE")
+            raise HTTP2ConnectionError(
+                ErrorCode.COMPRESSION_ERROR,
+                f"the HPACK dynamic table size {size} exceeds SETTINGS_HEADER_TABLE_SIZE ({TABLE_SIZE})",
+            )
         self.changes += 1
         self._max_size = size
         while self._size > size:

@@ -60,7 +60,7 @@ def send_messages(output: Output, call: Stream, bodies: Sequence[bytes]) -> None
 
 
 def _count(output: Output, call: Stream, messages: int, size: int) -> None:
-    """Update the counters for ``messages`` outgoing messages of ``size`` bytes in total.
+    """Count outgoing messages. ``messages`` is their number, and ``size`` is their total size in bytes.
 
     Also send the response headers if they have not been sent yet.
     """
@@ -154,9 +154,9 @@ def _enqueue(output: Output, call: Stream) -> None:
 def take(output: Output) -> bytes | list[Piece]:
     """Remove and return the queued frames, plus up to BURST bytes of buffered response data.
 
-    Output that includes buffered response data is normally returned as a list of byte strings. Joining several hundred
-    kilobytes into one byte string would make the kernel allocate and zero new memory each time, which costs more than
-    sending the data.
+    The result is one byte string, unless it includes buffered response data. In that case, the result is a list of up
+    to MAX_PIECES byte strings, and only a longer list is joined. Joining is avoided because the kernel would have to
+    allocate and zero several hundred kilobytes each time, which costs more than sending the data.
     """
     large = bool(output.waiting)
     if large:

@@ -94,10 +94,11 @@ class RequestResolver:
         self._services = {path[1 : path.rindex(b"/")] for path in router.methods}
 
     def resolve(self, fields: tuple[Field, ...], timeout: bytes | None = None) -> RequestHead:
-        """Validate the fields of a request's header block, and return a RequestHead with the method or the rejection.
+        """Validate a request's header fields, and return a RequestHead with either the method to call or a rejection.
 
-        A grpc-timeout header that was sent as an HPACK literal is not in ``fields``. If the value of that header is
-        malformed, the caller passes the value as ``timeout``, so that the request is rejected.
+        ``fields`` normally lacks the grpc-timeout header, because the decoder separates that header, which differs on
+        every call (``HeaderDecoder.decode``). The caller handles a valid timeout itself. The caller passes only a
+        malformed value as ``timeout``, so that the request is rejected.
         """
         head = RequestHead()
         try:

@@ -50,10 +50,10 @@ class PlainStream:
 
     @property
     def held(self) -> int:
-        """The number of bytes of the request body that have been received so far.
+        """The number of request body bytes received so far, all of which count as held in memory.
 
-        The request's Receiver limits the size of this body. The connection limits the total size of the bodies of all
-        its requests.
+        The handler of the request (its Receiver) limits the size of this body. The connection limits the total size of
+        all request bodies on the connection.
         """
         return len(self._piece) + self._given
 

@@ -149,7 +149,7 @@ class Output:
         self._granted = self.room = room if room > 0 and self.writable else 0
 
     def transport_writable(self, yes: bool) -> None:
-        """Resume sending if ``yes`` is true, or pause sending because the transport cannot accept more data."""
+        """Resume sending if ``yes`` is true. If ``yes`` is false, the transport is full, so pause sending."""
         used = self._granted - self.room
         self._window -= used
         self._burst -= used
@@ -159,7 +159,10 @@ class Output:
             self.announce()
 
     def new_burst(self) -> None:
-        """Reset the limit on DATA bytes per write (BURST), because the pending output has been passed to the socket."""
+        """Allow another BURST bytes of DATA frames, because the pending output has been passed to the socket.
+
+        BURST is the maximum number of DATA bytes per socket write.
+        """
         self._window -= self._granted - self.room
         self._burst = BURST
         self._grant()
@@ -190,8 +193,9 @@ class Output:
 
         Return the number of calls that were blocked by their stream window and may now try to send again.
 
-        This method avoids updating each open stream. If every stream had to be updated, a client could open many
-        streams and then keep the server busy with small SETTINGS frames (CVE-2026-78669).
+        Each stream stores its window relative to the initial size, so this method does not have to visit each open
+        stream. If every stream had to be updated, a client could open many streams and then keep the server busy with
+        small SETTINGS frames (CVE-2026-78669).
         """
         grown = size > self.initial_window
         self.initial_window = size
@@ -214,10 +218,10 @@ class Output:
             self._announce()
 
     def mute(self) -> None:
-        """Remove the callback that announces new output, so that the closed connection can be freed.
+        """Remove the callback that reports new data to send, so that the closed connection can be freed.
 
         The callback forms a reference cycle with the connection. The garbage collector might never free that cycle,
-        because the server does not collect long-lived objects (see process.serve).
+        because the server almost never runs a full garbage collection (see process.serve).
         """
         self._announce = _ignore
 

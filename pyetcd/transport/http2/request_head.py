@@ -1,4 +1,7 @@
-"""RequestHead, the parsed and routed form of a request header block. All calls with that block share it."""
+"""RequestHead, the parsed and routed form of a request header block.
+
+All calls with the same header block share one RequestHead.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,7 @@ class BodyReader(Protocol):
 
     @property
     def cut_off(self) -> bool:
-        """True if ending the stream now would truncate a message."""
+        """True if a message has arrived only in part, so that the client would truncate it by ending the stream now."""
         ...
 
     def feed(self, data: bytes) -> None: ...

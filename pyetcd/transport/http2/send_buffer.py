@@ -58,7 +58,7 @@ class Compressor:
         self.held += len(body)
 
     def add_rope(self, pieces: Iterator[bytes]) -> None:
-        """Add a message whose body is read lazily from the iterator ``pieces``."""
+        """Queue a message for compression. The message body is read lazily from the iterator ``pieces``."""
         self._messages.append((pieces, False))
 
     def step(self) -> None:
@@ -86,7 +86,10 @@ class Compressor:
             self.held += len(packed)
 
     def _finish(self) -> None:
-        """Finish the first queued message. As in gRPC-Go, an empty message is never compressed."""
+        """Finish compressing the first queued message, and move it to ``done``.
+
+        As in gRPC-Go, an empty message is never compressed.
+        """
         self._messages.popleft()
         if not self._empty:
             self._pack(self._engine.flush())
@@ -127,7 +130,10 @@ class SendBuffer:
         return self.compressor
 
     def compress(self) -> int:
-        """Compress up to COMPRESSION_SLICE more bytes, and return the change in the number of buffered bytes."""
+        """Compress up to COMPRESSION_SLICE more bytes.
+
+        Return the number of bytes by which the buffered data has grown. The result is negative if the data has shrunk.
+        """
         compressor = self.compressor
         assert compressor is not None
         before = compressor.held
@@ -143,8 +149,8 @@ class SendBuffer:
     def take(self, limit: int) -> list[Piece]:
         """Remove and return up to ``limit`` bytes from the front of the buffer.
 
-        Parts of large chunks are returned as views, not copies. Raises ValueError if the lazy source does not have its
-        declared length.
+        Parts of large chunks are returned as views, not copies. Raises ValueError if the iterator ``source``, which
+        supplies a large response on demand, does not have its declared length.
         """
         parts: list[Piece] = []
         chunks = self.chunks

@@ -13,6 +13,8 @@ RST_STREAM(NO_ERROR). Such a stream therefore goes directly from ``open`` to ``r
 The states ``closed`` and ``reset`` differ in how they treat frames that arrive later. In ``reset``, such frames are
 dropped, because the client may not know yet that the server has reset the stream. In ``closed``, such frames are an
 error, because the client itself has ended or reset the stream.
+
+A stream is ``skipped`` if the client never used its ID and has opened a stream with a higher ID.
 """
 
 from __future__ import annotations
@@ -45,7 +47,7 @@ class StreamInput(IntEnum):
 
 
 class Verdict(Enum):
-    """The effect of an input: a state transition, no change, or an error."""
+    """The effect of a received frame on a stream: a state transition, no change, or an error."""
 
     MOVE = "move"
     IGNORE = "ignore"

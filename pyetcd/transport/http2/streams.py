@@ -20,14 +20,17 @@ _NO_MESSAGE: Final = "cardinality violation: received no request message from no
 def charge(state: ConnectionState, cost: int = 1) -> None:
     """Count a frame against the client's rate limit, which protects the server against frame floods.
 
-    Call this function for a frame that does not help any request make progress. The client is allowed more of these
-    frames for each request that it sends and for each DATA frame that the server sends.
+    Call this function for a frame that does not help any request make progress. Each request from the client and each
+    DATA frame from the server increases the number of such frames that the client may send.
     """
     state.control.spend(state.now, state.last_stream // 2 + state.output.data_frames, cost)
 
 
 def stream_state(state: ConnectionState, stream: int) -> StreamState:
-    """Return the state of a stream ID that has no active call: idle, reset, skipped or closed."""
+    """Return the state of a stream ID that has no active call: idle, reset, skipped or closed.
+
+    An ID is skipped if the client never used the ID and has opened a stream with a higher ID.
+    """
     if not stream & 1 or stream > state.last_stream:
         return StreamState.IDLE
     if stream in state.output.recently_reset:

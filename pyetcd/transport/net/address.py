@@ -57,8 +57,8 @@ def bind(
     Args:
         reuse_port: Allows other sockets to listen on the same port.
         listen: If false, connections are refused until the caller calls ``listen`` on the socket.
-        beside: Sockets that are already bound, and whose addresses the new socket must not use. This function checks
-            for such a conflict itself, because Linux detects a conflict only with a socket that is already listening.
+        beside: Sockets that are already bound, and whose addresses the new socket must not use. Linux does not report a
+            conflict with a socket that is bound but not yet listening, so this function checks for the conflict itself.
     """
     if address.path:
         return _bind_path(address.path, listen)
@@ -121,7 +121,7 @@ def _bound(family: int, where: object, reuse_port: bool, listen: bool) -> socket
 
 
 class PathSocket(socket.socket):
-    """A listening Unix socket that remembers the file that it created."""
+    """A listening Unix socket that records the identity of its socket file, so that it removes only its own file."""
 
     file: os.stat_result
 
@@ -187,7 +187,10 @@ def tune(connected: socket.socket, user_timeout: float = 0) -> None:
 
 
 def format_peer(name: object) -> str:
-    """Return a socket address as gRPC prints a peer: ``127.0.0.1:4711``, ``[::1]:4711``, a path, or ``@``."""
+    """Return a socket address as gRPC prints a peer: ``127.0.0.1:4711``, ``[::1]:4711`` or a Unix socket path.
+
+    A Unix socket without a name is printed as ``@``.
+    """
     if isinstance(name, tuple):
         host, port = name[0], name[1]
         if host.startswith("::ffff:"):

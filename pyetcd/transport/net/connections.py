@@ -104,7 +104,10 @@ class Connections:
             connection.abort()
 
     def _abort_remaining(self) -> None:
-        """Abort the remaining connections, and wait at most LAST_TURNS seconds for them to close."""
+        """Abort the remaining connections, and wait briefly for them to close.
+
+        The constant ``LAST_TURNS`` is the maximum wait in seconds.
+        """
         self._cancel_limit = self.loop.later(LAST_TURNS, self._end)
         self.abort()
 

@@ -27,7 +27,7 @@ IDLE_SECONDS = 1.0
 
 
 class ApplicationReactor:
-    """A wrapper around a Twisted reactor whose ``seconds`` and ``callLater`` methods use a monotonic clock.
+    """Wraps a Twisted reactor, and replaces ``seconds`` and ``callLater`` with versions that use a monotonic clock.
 
     All other attributes are delegated to the wrapped reactor.
     """

@@ -22,7 +22,10 @@ Unread input would otherwise turn the close into a TCP reset, which could discar
 
 
 class ConnectionFactory(Structural):
-    """Creates the HTTP/2 state of a connection, for example ``functools.partial(Connection, router, settings)``."""
+    """A function that creates the HTTP/2 state of a connection.
+
+    ``functools.partial(Connection, router, settings)`` is such a function.
+    """
 
     def __call__(self, *, now: float, peer: str, on_output: Callable[[Connection], None]) -> Connection: ...
 

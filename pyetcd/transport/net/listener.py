@@ -29,8 +29,10 @@ def listen_on(
 
     Args:
         listening: A socket that is already bound and listening. The Port takes ownership of the socket.
+        new_connection: Creates the HTTP/2 state of each unencrypted gRPC connection, or is None if none are served.
         http_factory: An IProtocolFactory for HTTP/1.1 connections, or None if HTTP/1.1 is not served.
-        greeting: The way in which the port detects the protocol of an unencrypted connection.
+        greeting: A ProtocolDetection value, which selects how the port detects the protocol from the first bytes of an
+            unencrypted connection.
         secured: The TLS options of the port, or None if the port does not serve TLS.
     """
     name = format_peer(listening.getsockname())

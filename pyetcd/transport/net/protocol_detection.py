@@ -43,7 +43,10 @@ class ProtocolDetector(Protocol):
     transport: Any
 
     def __init__(self, port: Port, first_reserved: float = inf) -> None:
-        """Create a detector that refuses the connection if its file descriptor is ``first_reserved`` or higher."""
+        """Create a detector that refuses the connection if its file descriptor is ``first_reserved`` or higher.
+
+        Those descriptors are reserved for the WAL, the database and snapshots (fd_limit.py).
+        """
         self._port = port
         self._first_reserved = first_reserved
         self._first = b""

@@ -24,7 +24,10 @@ class ClientContexts:
         self._context: ssl.SSLContext | None = None
 
     def current(self) -> ssl.SSLContext:
-        """Return the context for a new handshake, and rebuild it if a file has changed. Raises ConnectionError."""
+        """Return the context for a new handshake. Raises ConnectionError.
+
+        The context is rebuilt if the certificate file, the key file or the trusted CA file has changed.
+        """
         from pyetcd.transport.tls.files import TLSError, read_file
 
         try:

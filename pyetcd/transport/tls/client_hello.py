@@ -31,7 +31,7 @@ def looks_like_tls(first: bytes) -> bool:
 
 
 def hello_size(first: bytes) -> int | None:
-    """Return the size of the first record in bytes, or None if its header is incomplete."""
+    """Return the size in bytes of the TLS record at the start of ``first``, or None if its header is incomplete."""
     if len(first) < RECORD_HEAD:
         return None
     length: int = struct.unpack_from(">H", first, 3)[0]
@@ -39,7 +39,10 @@ def hello_size(first: bytes) -> int | None:
 
 
 def read_hello(first: bytes) -> ClientHello:
-    """Parse the first record. Return an empty ClientHello if it is malformed, so that OpenSSL reports the error."""
+    """Parse the ClientHello in the first TLS record of a connection.
+
+    If the record is malformed, return an empty ClientHello, so that OpenSSL reports the error.
+    """
     try:
         return _read(memoryview(first)[RECORD_HEAD:])
     except (IndexError, struct.error, UnicodeDecodeError):

@@ -42,7 +42,7 @@ class ServerContexts:
     def current(self) -> ssl.SSLContext:
         """Return the context for a new handshake.
 
-        If the files have become unusable, the error is logged and TLSError is raised.
+        If the certificate file or the key file has become unusable, the error is logged and TLSError is raised.
         """
         info = self.info
         try:
@@ -128,7 +128,10 @@ def choose_suites(context: ssl.SSLContext, info: TLSInfo) -> None:
     elif info.max_version != "TLS1.2":
         context.minimum_version = ssl.TLSVersion.TLSv1_3
     else:
-        raise TLSError("tls: none of the cipher suites is available")
+        raise TLSError(
+            f"tls: none of the suites in --cipher-suites ({', '.join(info.cipher_suites)}) is available for TLS 1.2. "
+            "Add another cipher suite, or remove --tls-max-version to allow TLS 1.3"
+        )
 
 
 def check_settings(info: TLSInfo) -> None:

@@ -87,7 +87,8 @@ class Security:
     ) -> None:
         """Check the client after a completed handshake.
 
-        ``done`` receives the client's certificate, None if it presented no certificate, or a ClientRejected.
+        If the client is rejected, ``done`` receives a ClientRejected. Otherwise, ``done`` receives the client's
+        certificate, or None if the client presented no certificate.
         """
         leaf = tls.getpeercert(binary_form=True) if self._info.demands_certificate else None
         if leaf is None:

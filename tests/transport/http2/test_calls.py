@@ -31,7 +31,7 @@ from tests.transport.http2.peer import (
 OK = {b"grpc-status": b"0", b"grpc-message": b""}
 
 
-def test_unary_call_returns_headers_data_and_trailers_and_is_counted() -> None:
+def test_unary_call_returns_headers_data_and_trailers_and_updates_the_call_and_byte_counters() -> None:
     raw = Raw()
     for stream in (1, 3, 5):
         raw.feed(raw.call(stream, b"hello"))
@@ -131,7 +131,7 @@ def test_consumed_bidi_messages_replenish_the_stream_window() -> None:
     assert len(raw.answers(1)) == 101
 
 
-def test_data_after_the_trailers_of_a_bidi_call_resets_the_stream() -> None:
+def test_server_resets_a_bidi_stream_if_the_client_sends_data_after_its_own_trailers() -> None:
     """The handler has not finished, so the stream still exists and is half-closed."""
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))

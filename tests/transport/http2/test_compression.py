@@ -50,7 +50,7 @@ def test_incremental_compression_matches_one_shot_compression() -> None:
     assert raw.connection.output.held == 0 and not raw.connection.state.streams
 
 
-def test_compressed_stream_messages_stay_in_order_and_trigger_the_drain_callback() -> None:
+def test_compressed_messages_on_a_stream_stay_in_order_and_the_handler_is_told_when_they_are_sent() -> None:
     """Small and empty messages must not overtake a large message."""
     bodies = [b"first", LARGE, b"", b"small", LARGE[:100_000]]
     router = EchoRouter()

@@ -77,7 +77,7 @@ def test_observer_is_notified_once_of_a_failed_or_canceled_call(code: int) -> No
         (lambda call: call.expire(), (4, -1, None)),
     ],
 )
-def test_observer_is_notified_once_of_each_outcome_of_a_json_gateway_call(
+def test_observer_is_notified_exactly_once_however_a_json_gateway_call_ends(
     leave: Any, end: tuple[int, int, bytes | None]
 ) -> None:
     watched = Watched()

@@ -81,7 +81,7 @@ def test_client_trailers_end_the_request_of_a_server_streaming_call() -> None:
     assert [kind for kind, _ in raw.answers(1)] == ["headers", "data", "headers end"]
 
 
-def test_data_after_a_server_reset_is_ignored_but_replenishes_the_window() -> None:
+def test_data_on_a_stream_that_the_server_has_reset_is_ignored_but_replenishes_the_window() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(b"/no/Such")))
     size = f.MIN_MAX_FRAME

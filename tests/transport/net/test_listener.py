@@ -77,7 +77,7 @@ def read_until_closed(connection: socket.socket) -> bytes:
     return received
 
 
-def test_localhost_binds_to_its_first_ipv4_address(server: Server) -> None:
+def test_listener_for_localhost_binds_to_127_0_0_1(server: Server) -> None:
     assert server.name.startswith("127.0.0.1:")
 
 

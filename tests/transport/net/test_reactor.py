@@ -153,7 +153,7 @@ def test_protocol_is_notified_when_its_sending_side_has_closed(kind: Kind) -> No
     assert run(scene, kind) == b"write closed,echo"
 
 
-def test_installed_reactor_reports_unix_time_and_logs_exceptions_to_twisted() -> None:
+def test_reactor_installed_as_global_uses_the_wall_clock_and_logs_exceptions_to_twisted() -> None:
     program = """
 import time
 from twisted.logger import globalLogPublisher
@@ -238,7 +238,7 @@ def test_twisted_web_server_runs_on_the_reactor(kind: Kind) -> None:
     assert run(scene, kind) == bytes(160 * 65536)
 
 
-def test_global_twisted_reactor_is_not_installed() -> None:
+def test_running_a_loop_reactor_does_not_install_the_global_twisted_reactor() -> None:
     """An application can run its own reactor alongside any number of LoopReactor instances."""
     script = """
 import sys

@@ -82,7 +82,7 @@ def test_large_read_is_delivered_in_chunks_over_several_iterations(connection: C
     assert connection.below.said == ["pause_reading", "resume_reading"]
 
 
-def test_chunk_size_stays_within_the_maximum_for_a_fast_reader() -> None:
+def test_received_data_is_passed_to_a_fast_protocol_in_chunks_no_larger_than_the_size_limit() -> None:
     connection = Connection(Reader())
     connection.transport.data_received(SENT)
     while connection.turns:

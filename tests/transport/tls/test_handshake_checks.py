@@ -50,7 +50,7 @@ def client() -> ssl.SSLContext:
     return context
 
 
-def test_client_hello_is_parsed(client: ssl.SSLContext) -> None:
+def test_parsed_client_hello_has_the_server_name_tls_versions_and_alpn_protocols(client: ssl.SSLContext) -> None:
     client.set_alpn_protocols(["h2", "x"])
     client.minimum_version = ssl.TLSVersion.TLSv1_2
     record = hello_of(client, "etcd.example")
@@ -80,7 +80,7 @@ def test_certificate_is_valid_for_hosts_that_match_its_names(host: str) -> None:
 
 
 @pytest.mark.parametrize("host", ["", "b.example", "x.y.b.example", ".b.example", "alice", "10.0.0.2", "*.b.example2"])
-def test_certificate_is_not_valid_for_other_hosts(host: str) -> None:
+def test_certificate_is_not_valid_for_hosts_that_do_not_match_its_names(host: str) -> None:
     assert not CERTIFICATE.covers(host)
 
 

@@ -67,7 +67,7 @@ def let_in(server: TLSServer, ca: str, client: SignedPair) -> bool:
         return False
 
 
-def test_certificate_and_revocations_are_read_at_every_handshake(tmp_path: Path) -> None:
+def test_certificate_and_revocation_list_are_read_at_every_handshake(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "ca")
     pair, alice = authority.server(), authority.issue("alice", "alice")
     flags = [f"--trusted-ca-file={authority.file}", f"--client-crl-file={authority.revoke()}"]
@@ -229,7 +229,7 @@ def _raw(port: int, first: bytes) -> bytes:
         return received
 
 
-def test_separate_http_port_behaves_as_in_etcd(tmp_path: Path) -> None:
+def test_with_a_separate_http_port_each_port_serves_the_same_protocols_as_in_etcd(tmp_path: Path) -> None:
     """With --listen-client-http-urls, the other client ports serve only gRPC."""
     authority = Authority(tmp_path / "ca")
     pair = authority.server()

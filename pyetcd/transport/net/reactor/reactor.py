@@ -36,7 +36,10 @@ from pyetcd.transport.net.reactor.transport import LoopTransport
 
 
 class LoopReactor(AsyncioSelectorReactor):
-    """A reactor that uses the loop's timers and connections, and inherits everything else from Twisted."""
+    """A Twisted reactor that uses the timers and connections of an asyncio event loop directly.
+
+    Everything else is inherited from Twisted's AsyncioSelectorReactor.
+    """
 
     _registerAsIOThread = False  # only the global reactor registers its thread
 
@@ -197,8 +200,8 @@ class GlobalReactor(LoopReactor):
     def resolve_host(self, host: str) -> Deferred[list[str]]:
         """Return a Deferred that fires with the IPv4 and IPv6 addresses of ``host``.
 
-        Code that connects to another cluster member calls this method instead of passing a host name to connectTCP. If
-        the application has installed its own resolver, connectTCP would try only IPv4 addresses.
+        Code that connects to another cluster member calls this method instead of passing a host name to connectTCP. The
+        reason is that connectTCP would try only IPv4 addresses if the application has installed its own resolver.
         """
         lookup = Deferred.fromFuture(self.loop.create_task(self._names.addresses(host)))
         return lookup.addErrback(_raise_twisted_cancellation)

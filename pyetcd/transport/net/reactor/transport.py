@@ -151,8 +151,9 @@ class LoopTransport(asyncio.Protocol):
     def _regulate(self) -> None:
         """Pause or resume reading from the socket.
 
-        Reading continues only if the protocol has consumed all received data, has not paused the transport, and is not
-        closing the connection. If the peer has closed its side, report EOF after the last data is consumed.
+        Reading is paused while the Twisted protocol has not consumed all received data, while that protocol has paused
+        the transport, and while the connection is closing. If the peer has closed its side, EOF is reported after the
+        last data is consumed.
         """
         if self._unread and not self._reads_soon and self._takes_more():
             self._reads_soon = True
@@ -189,7 +190,7 @@ class LoopTransport(asyncio.Protocol):
         """Close the connection after all buffered data has been sent.
 
         If a producer is registered, the connection stays open until the producer has finished. As with Twisted's
-        transports, data that is written after this call is still sent if the send buffer has not become empty yet.
+        transports, data can still be written after this call, until the send buffer becomes empty.
         """
         if self._producer is not None:
             self._closes_behind_producer = True
