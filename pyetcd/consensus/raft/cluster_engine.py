@@ -246,7 +246,8 @@ class ClusterEngine:
     def read_index(self, context: object) -> None:
         """Request a read index for the linearizable read that ``context`` identifies.
 
-        All reads that arrive between two calls to the method ``ready`` share one ReadIndex request.
+        The request is not sent until the member collects the engine's output by calling ``ready``. All reads that
+        arrive between two such calls share one ReadIndex request.
         """
         if not self.leader:
             raise NoLeader
@@ -267,7 +268,8 @@ class ClusterEngine:
         An early election does not wait for the election timeout.
 
         The voters campaign one at a time to avoid a split vote. Voters that have not noticed the exit, including
-        upstream etcd members, reject the vote request. The cluster then falls back to a regular election.
+        upstream etcd members, reject the vote request. If no candidate wins a quorum, the cluster falls back to a
+        regular election.
         """
         if member != self.leader:
             return

@@ -45,8 +45,8 @@ class Requests:
     def attach(self, rows: list[tuple[int, int, int, bytes]]) -> list[Entry]:
         """Convert log rows, which are ``(term, index, type, data)`` tuples, to Entry objects.
 
-        For each entry that this member proposed, the original request is removed from this tracker and attached to the
-        entry.
+        If this member proposed an entry, the Entry object gets the request that was passed to ``add`` with the entry's
+        data. That request is then no longer tracked.
         """
         requests, entries = self._requests, []
         for term, index, kind, data in rows:
@@ -59,19 +59,23 @@ class Requests:
         return self._requests.pop(data, (0, None))[1] if self._requests else None
 
     def take_back(self, data: bytes) -> object:
-        """Remove and return the request of a proposal that never reached the leader and will be proposed again."""
+        """Stop tracking the entry ``data``, and return the request that proposed the entry.
+
+        Call this if the entry never reached the leader and will be proposed again.
+        """
         self.possibly_lost.discard(data)
         return self.take(data)
 
     def mark_possibly_lost(self, term: int) -> None:
-        """Mark all tracked requests as possibly lost, because the leader of ``term`` has exited."""
+        """Mark all tracked requests as possibly lost, because the process of the leader of ``term`` has exited."""
         self.possibly_lost, self._term = set(self._requests), term
 
     def lost(self, term: int) -> list[object]:
         """Remove and return the requests that are known to be lost, now that an entry of ``term`` is committed.
 
-        These are the requests that were marked as possibly lost in an earlier term. They can never be committed,
-        because no entry of an earlier term can follow a committed entry of a later term.
+        These are the requests that were still pending when the leader of an earlier term exited
+        (``mark_possibly_lost``). They can never be committed, because no entry of an earlier term can follow a
+        committed entry of a later term.
         """
         if term <= self._term:
             return []
@@ -79,7 +83,7 @@ class Requests:
         return [request for data in possibly_lost if (request := self.take(data)) is not None]
 
     def tick(self) -> None:
-        """Count a tick, and discard the requests that are older than LOST_AFTER_TICKS."""
+        """Advance the clock by one Raft tick, and stop tracking proposals that are LOST_AFTER_TICKS ticks old."""
         self._now += 1
         for data, (since, _) in list(self._requests.items()):
             if since > self._now - LOST_AFTER_TICKS:
@@ -153,9 +157,9 @@ class SharedReads:
 
     @property
     def last_read_index_id(self) -> int:
-        """The ID of the latest ReadIndex request, for log messages.
+        """A number that identifies the latest ReadIndex request in log messages.
 
-        The ID is derived from the request's unique context.
+        The number is the sum of the two 64-bit halves of the request's context (its unique byte string), modulo 2**64.
         """
         context = self._last_context
         return (int.from_bytes(context[:8]) + int.from_bytes(context[8:])) % (1 << 64)
@@ -163,7 +167,8 @@ class SharedReads:
     def answered(self, context: bytes) -> list[object]:
         """Handle the response to the ReadIndex request ``context``, and return the reads that waited for it.
 
-        A request may have been retried. Only the first response for a batch of reads has an effect.
+        Each retry of a ReadIndex request has a new context, so the same reads can get several responses. Only the first
+        response returns the reads. Later responses return an empty list.
         """
         batch = self._batches.get(context)
         if batch is None:
@@ -176,7 +181,7 @@ class SharedReads:
             del self._batches[context]
 
     def tick(self) -> list[bytes]:
-        """Advance time by one tick, and return the contexts of the ReadIndex requests to retry now."""
+        """Advance the clock by one Raft tick, and return a new context (unique ID) for each request to retry now."""
         self._now += 1
         retries: list[bytes] = []
         for batch in dict.fromkeys(self._batches.values()):
@@ -189,7 +194,7 @@ class SharedReads:
 
 
 class ForwardedProposals:
-    """A queue for proposals that followers have forwarded to this member while no leader can accept them.
+    """A queue that holds proposals from followers while there is no leader that can accept them.
 
     Without the queue, Raft would drop these proposals during a leader change. The clients that sent the requests would
     then wait for their timeout, which expires long after a new leader is elected.

@@ -18,7 +18,10 @@ class StaleExtension(ImportError):
 
 
 def check_extension() -> None:
-    """Raise ImportError if the extension is missing, or StaleExtension if the extension must be rebuilt."""
+    """Check that the native Raft extension (``raftcore``) is installed and has the required version.
+
+    Raises ImportError if the extension is missing, or StaleExtension if its version differs from REQUIRED_VERSION.
+    """
     extension = import_module("pyetcd.consensus.raft.raftcore")
     found = getattr(extension, "VERSION", 0)  # The first builds had no version.
     if found != REQUIRED_VERSION:

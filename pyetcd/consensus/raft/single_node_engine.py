@@ -88,7 +88,8 @@ class SoloEngine:
                 raise ValueError(f"the Raft log has a gap: expected entry {expected}, found entry {entry.index}")
         if self.last_index < hard_state.commit:
             raise ValueError(
-                f"the Raft log ends at entry {self.last_index}, but entry {hard_state.commit} was committed"
+                f"the Raft log ends at entry {self.last_index}, but entry {hard_state.commit} was committed. "
+                "The WAL has lost entries. Restore the member from a snapshot"
             )
 
     @classmethod
@@ -234,7 +235,7 @@ class SoloEngine:
         self._append(EntryType.NORMAL, b"", None)
 
     def _release(self) -> None:
-        """Mark the entries that are both committed and on disk as ready to be applied."""
+        """Queue entries to be applied once they are both committed and on disk."""
         waiting = self._waiting
         count = min(self.commit_index, self._persisted_index) - waiting[0].index + 1 if waiting else 0
         if count <= 0:

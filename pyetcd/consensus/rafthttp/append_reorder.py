@@ -1,9 +1,9 @@
 """Reorders append messages (MsgApp) that arrive before the append messages that precede them in the log.
 
-etcd 3.7 sends the append messages of a batch in reverse order. Raft would reject a message that arrives too early, and
-the leader would send the entries again. A backlog of 12 MB would then take 80 messages of one megabyte instead of 13
-messages (docs/protocol/peers.md#faults-of-official-peers). This module therefore holds back each early message until
-the preceding entries have arrived.
+etcd 3.7 sends the append messages of a batch in reverse order. Without this module, Raft would reject a message that
+arrives too early, and the leader would send the entries again. To transfer a backlog of 12 MB in messages of one
+megabyte, the leader would need 80 messages instead of 13 (docs/protocol/peers.md#faults-of-official-peers). This module
+therefore holds back each early message until the preceding entries have arrived.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class EarlyAppends:
         """The lowest preceding index among the held appends at the last check."""
 
     def take(self, message: bytes) -> None:
-        """Pass a message to Raft, unless it is an append that must wait for earlier appends."""
+        """Pass a message to Raft. An append that arrives too early is buffered until the preceding entries arrive."""
         if not message.startswith(_APPEND):
             self._step(message)
             return
@@ -66,9 +66,10 @@ class EarlyAppends:
             self._later(GAP_TIMEOUT, self._check_gap)
 
     def _release(self, messages: list[bytes]) -> None:
-        """Pass the held append messages ``messages`` to Raft in the reverse of their order of arrival.
+        """Pass append messages that arrived too early to Raft, starting with the message that arrived last.
 
-        This restores the order of the log, because etcd 3.7 sends the appends of a batch in reverse order.
+        This restores the order of the log, because etcd 3.7 sends the appends of a batch in reverse order
+        (docs/protocol/peers.md#faults-of-official-peers).
         """
         for message in reversed(messages):
             self._size -= len(message)

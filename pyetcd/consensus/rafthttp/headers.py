@@ -115,7 +115,7 @@ class StreamRequest(NamedTuple):
 def validate_stream_request(
     path: str, headers: Mapping[str, str], own: MemberIdentity, known: MemberRegistry
 ) -> StreamRequest | Refusal:
-    """Validate a stream request in the same order as etcd (docs/protocol/peers.md#streams).
+    """Validate a stream request, and run the checks in etcd's order (docs/protocol/peers.md#streams).
 
     Return the parsed request or a Refusal. Raises ValueError in the same cases as ``check_request``.
     """

@@ -57,8 +57,8 @@ class Peer:
     def become_member(self, urls: Sequence[str]) -> None:
         """Open the Raft message streams to this peer, because the peer has now been added to the membership.
 
-        Until now, the peer was known only from the requests that it sent. Messages that are already on their way to the
-        peer are kept, because losing a message causes a delay of several seconds.
+        Before this call, the peer is known only from the requests that it has sent. Messages that are already queued
+        for the peer are not discarded, because losing a message causes a delay of several seconds.
         """
         self.remote = False
         self.urls.replace(urls)

@@ -39,7 +39,10 @@ class PeerProcess:
         self._streams -= 1
 
     def refuses(self, url: str) -> None:
-        """Record that a connection to ``url`` was refused, which means that no process listens there."""
+        """Handle a refused connection to ``url``, which means that no process listens at that URL.
+
+        If the peer was running, has no open streams and refuses connections at all of its URLs, its exit is reported.
+        """
         self._refused.add(url)
         if self._known and not self._streams and self._refused.issuperset(self._urls.all):
             self._known = False

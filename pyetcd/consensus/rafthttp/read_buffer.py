@@ -20,7 +20,7 @@ class ReadBuffer:
         self._arrived = 0
 
     def feed(self, data: bytes) -> None:
-        """Add received bytes, and pass each requested block to the decoder as soon as the block is complete.
+        """Add received bytes. Whenever the decoder's requested number of bytes is available, pass it that block.
 
         To avoid repeated copying, the fragments of a large block are joined only after the last fragment has arrived.
         """

@@ -29,7 +29,7 @@ class SnapshotBody:
 
     @property
     def missing(self) -> str:
-        """The error text that etcd would report if the request body ended at this point.
+        """The error text that etcd would report if no more bytes of the request body arrived.
 
         The text is empty once the Raft message at the start of the body is complete.
         """

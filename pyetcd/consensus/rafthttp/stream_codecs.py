@@ -2,7 +2,8 @@
 
 The ``message`` stream carries any message. The ``msgapp`` stream carries only appends, and has a short form for an
 append that continues the previous append. pyetcd reads both forms but always writes the full form. The full form costs
-30 more bytes per append, but the sender does not have to parse the message.
+30 more bytes per append. In return, the sender does not have to parse each encoded message to find out whether it
+continues the previous append.
 """
 
 from __future__ import annotations
@@ -78,8 +79,9 @@ def _head(ends: bytes, term: int) -> bytes:
     """Encode the leading fields of an append message (MsgApp), up to and including the tag of the index field.
 
     The ``msgapp`` stream has a short form for appends that omits these fields, so the receiver has to reconstruct them.
-    ``ends`` contains the already encoded fields that precede the term, including the recipient and the sender. ``term``
-    is the term of the previous message, and is used for both the term field and the log term field.
+    ``ends`` contains the encoded message type and the two endpoints (the recipient and the sender). ``term`` is the
+    term of the previous append on the stream. The short form implies that both the term and the log term have that
+    value.
     """
     return b"%b\x20%b\x28%b\x30" % (ends, varint(term), varint(term))
 

@@ -62,7 +62,10 @@ class Transport:
     # -- membership ------------------------------------------------------------------------------------------------
 
     def add_peer(self, id: int, urls: Sequence[str]) -> None:
-        """Connect to a member of the cluster. ``add_remote`` may already have registered the member."""
+        """Connect to a member of the cluster.
+
+        If ``add_remote`` registered the peer before the peer was in the local membership, the existing Peer is reused.
+        """
         known = self.peers.get(id)
         if known is None:
             self._add(id, urls, remote=False)

@@ -41,7 +41,7 @@ def test_new_cluster_has_the_same_term_and_indexes_as_etcd() -> None:
 
 
 @pytest.mark.parametrize("at", [1, 2])
-def test_only_the_proposing_member_matches_committed_entries_to_the_original_requests(at: int) -> None:
+def test_committed_entries_carry_their_request_objects_only_on_the_member_that_proposed_them(at: int) -> None:
     """The proposing member is either the leader or a follower that forwards the proposals."""
     cluster = Cluster(3)
     cluster.elect(1)
@@ -116,7 +116,7 @@ def test_read_on_a_follower_makes_the_leader_send_its_new_commit_index() -> None
     assert {(one.to, one.commit) for one in told if one.type == raftpb.MsgApp} == {(2, 5), (3, 5)}
 
 
-def test_follower_acknowledges_an_empty_append_unless_the_append_advances_the_commit_index() -> None:
+def test_empty_append_gets_no_response_if_it_advances_the_commit_index_but_a_repeat_is_acknowledged() -> None:
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     follower.step(message(raftpb.MsgApp, term=2, logTerm=2, index=3, commit=3, entries=[raftpb.Entry(Term=2, Index=4)]))
     news = message(raftpb.MsgApp, term=2, logTerm=2, index=4, commit=4)
@@ -238,7 +238,7 @@ def test_read_index_responses_from_before_a_restart_are_ignored() -> None:
 # -- writes -----------------------------------------------------------------------------------------------------------
 
 
-def test_finishing_an_empty_wal_write_does_not_mark_earlier_writes_as_durable() -> None:
+def test_persisting_a_later_ready_without_entries_does_not_mark_an_earlier_ready_as_persisted() -> None:
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     entries = [raftpb.Entry(Term=2, Index=4)]
     follower.step(message(raftpb.MsgApp, term=2, logTerm=2, index=3, commit=4, entries=entries))
@@ -303,7 +303,7 @@ def lagging() -> tuple[Cluster, Member]:
 
 
 @pytest.mark.parametrize(("last_term", "expected"), [(2, raftpb.MsgApp), (1, raftpb.MsgSnap)])
-def test_restarted_leader_sends_a_snapshot_instead_of_old_entries_if_their_last_term_differs_from_the_applied_term(
+def test_restarted_leader_sends_a_snapshot_if_its_wal_and_database_disagree_on_the_last_applied_term(
     last_term: int, expected: int
 ) -> None:
     earlier = [Entry(last_term, index, 0, b"") for index in range(5, 10)]
@@ -395,7 +395,7 @@ def test_election_starts_immediately_when_the_leader_process_exits() -> None:
     assert {cluster.members[id].engine.leader for id in (1, 2, 4)} == {1}
 
 
-def test_proposal_lost_with_a_dead_leader_is_reported_as_lost() -> None:
+def test_proposal_that_never_reached_the_exited_leader_is_reported_as_lost_after_the_election() -> None:
     """The loss is known once the next leader commits an entry. Proposals that were replicated earlier still succeed."""
     cluster = Cluster(3)
     cluster.elect(3)
@@ -432,7 +432,7 @@ def test_follower_retries_proposals_that_were_never_sent_to_the_leader() -> None
     assert not follower.lost
 
 
-def test_next_candidate_is_elected_when_the_leader_exits_and_the_preferred_candidate_is_unreachable() -> None:
+def test_another_voter_wins_the_early_election_if_the_voter_due_to_campaign_first_is_unreachable() -> None:
     cluster = Cluster(5)
     cluster.elect(5)
     cluster.cut_off = {1, 5}
@@ -453,7 +453,7 @@ def test_candidate_retries_and_wins_the_election_when_another_follower_is_slow_t
     assert {(cluster.members[id].engine.leader, cluster.members[id].engine.term) for id in (1, 2)} == {(1, term + 1)}
 
 
-def test_leader_does_not_change_when_a_follower_wrongly_concludes_that_the_leader_process_exited() -> None:
+def test_false_report_of_a_leader_exit_on_one_follower_does_not_change_the_leader_or_term() -> None:
     cluster = Cluster(3)
     term = cluster.elect(1).engine.term
     cluster.members[2].engine.process_ended(3)
@@ -525,7 +525,7 @@ def test_remaining_members_elect_a_leader_after_the_leader_is_removed() -> None:
     assert cluster.members[2].answered == ["a"]
 
 
-def test_only_remaining_voter_becomes_leader_after_a_delayed_message_commits_the_removal_of_the_old_leader():
+def test_last_voter_becomes_leader_once_it_learns_that_the_removal_of_the_old_leader_is_committed():
     cluster = Cluster(2)
     leader, last = cluster.elect(1), cluster.members[2]
     leader.engine.propose_conf_change(encode_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 1, b"{}", 7)))

@@ -120,7 +120,7 @@ def test_batches_in_flight_commit_in_order() -> None:
     assert repr(engine.ready()) == "Ready 7 hard=(3,7,5) committed=[3/5]"
 
 
-def test_persisting_an_earlier_batch_does_not_commit_a_proposal_made_after_the_engine_returned_that_batch() -> None:
+def test_persisting_a_ready_does_not_commit_a_proposal_that_was_made_after_that_ready() -> None:
     """If a Ready without entries received the next proposal, that proposal would wrongly count as persisted."""
     engine = candidate()
     while (ready := next_ready(engine)).must_sync:
@@ -131,7 +131,7 @@ def test_persisting_an_earlier_batch_does_not_commit_a_proposal_made_after_the_e
     assert engine.commit_index == 3
 
 
-def test_an_election_waits_for_committed_entries_to_be_applied() -> None:
+def test_single_node_starts_its_campaign_only_after_its_committed_entries_are_applied() -> None:
     engine = SoloEngine(ME, HardState(2, ME, 2), [Entry(2, 2)], 1)
     engine.campaign()
     assert state_of(engine) == (Role.FOLLOWER, 2, 2, 2)

@@ -148,7 +148,7 @@ def test_header_of_a_recorded_pipeline_message_is_decoded() -> None:
     assert header == Header(HEARTBEAT, header.to, header.sender, header.term)
 
 
-def test_recorded_snapshot_body_splits_into_a_message_and_a_database() -> None:
+def test_snapshot_body_recorded_from_etcd_is_split_into_a_raft_message_and_a_bbolt_database() -> None:
     _, body = recorded("snapshot.request")
     for step in (1, 1000, len(body)):
         messages: list[bytes] = []

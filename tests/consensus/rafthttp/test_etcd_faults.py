@@ -75,7 +75,7 @@ def three(tmp_path: Path) -> Iterator[Three]:
         server.stop()
 
 
-def test_follower_misses_no_entry_while_etcd_members_are_killed_and_restarted(three: Three) -> None:
+def test_pyetcd_follower_misses_no_entry_while_etcd_members_are_killed_and_restarted(three: Three) -> None:
     async def main() -> None:
         await three.start()
         follower = await three.follow()

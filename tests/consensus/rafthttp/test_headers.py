@@ -134,7 +134,9 @@ def official(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Official]:
 
 
 @pytest.mark.parametrize("row", TABLE, ids=names)
-def test_etcd_gives_the_expected_response_to_each_peer_stream_request(row: Row, official: Official) -> None:
+def test_etcd_answers_each_peer_stream_request_with_the_same_status_and_text_as_pyetcd(
+    row: Row, official: Official
+) -> None:
     ids = official.ids
     connection = http.client.HTTPConnection("127.0.0.1", official.port, timeout=60)
     try:

@@ -65,7 +65,7 @@ def test_request_is_sent_with_host_and_content_length_headers_and_the_given_head
         (b"HTTP/1.1 500 X\r\nTransfer-Encoding: chunked\r\n\r\n1\r\no\r\n1\r\nk\r\n0\r\nA: b\r\n\r\n", 500, b"ok"),
     ],
 )
-def test_response_is_read_byte_by_byte_and_the_connection_is_reused(
+def test_response_that_arrives_byte_by_byte_is_parsed_and_the_connection_is_reused(
     peer: Peer, response: bytes, status: int, body: bytes
 ) -> None:
     for _ in range(2):

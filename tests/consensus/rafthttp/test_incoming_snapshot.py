@@ -101,7 +101,7 @@ def test_malformed_snapshot_is_rejected(name: str, tmp_path: Path) -> None:
     assert not arrival.raft.worker.jobs
 
 
-def test_etcd_rejects_malformed_snapshots_with_the_same_messages(tmp_path: Path) -> None:
+def test_etcd_rejects_malformed_snapshots_with_the_same_messages_as_pyetcd(tmp_path: Path) -> None:
     server = Server((str(require_tool("etcd")),), tmp_path)
     server.start()
     try:

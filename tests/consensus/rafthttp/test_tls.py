@@ -60,7 +60,7 @@ def test_members_exchange_messages_over_mutual_tls(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_allowed_cn_is_also_checked_on_the_server_certificate(tmp_path: Path) -> None:
+def test_allowed_cn_is_checked_for_both_incoming_and_outgoing_peer_connections(tmp_path: Path) -> None:
     certificates = Certificates(tmp_path)
     choosy = certificates.info("member", allowed_cns=("member",))
 
@@ -104,7 +104,7 @@ def test_changed_certificate_files_take_effect_on_the_next_handshake(tmp_path: P
         contexts.current()
 
 
-def test_self_signed_peer_certificates_are_not_verified(tmp_path: Path) -> None:
+def test_peer_certificates_are_verified_unless_verification_is_off_as_with_peer_auto_tls(tmp_path: Path) -> None:
     info = Certificates(tmp_path).info("a")
     assert ClientContexts(info, verify=False).current().verify_mode == ssl.CERT_NONE
     assert ClientContexts(info).current().verify_mode == ssl.CERT_REQUIRED

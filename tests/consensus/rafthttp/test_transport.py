@@ -86,7 +86,7 @@ def test_many_queued_heartbeat_responses_do_not_cause_other_messages_to_be_dropp
     run(main())
 
 
-def test_messages_queued_for_a_member_are_still_delivered_after_that_member_is_added_as_a_full_peer(run: Run) -> None:
+def test_messages_queued_for_a_peer_before_it_joins_the_local_membership_are_still_delivered(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             urls = two.transport.own.peer_urls
@@ -311,7 +311,7 @@ def test_number_of_tracked_non_member_senders_is_limited(run: Run) -> None:
     run(main())
 
 
-def test_transport_decides_from_the_latest_request_headers_of_a_peer_whether_the_peer_accepts_rocksdb_snapshots(
+def test_latest_request_headers_from_a_peer_determine_whether_it_accepts_rocksdb_snapshots(
     run: Run,
 ) -> None:
     """The peer may restart as etcd, or as a pyetcd version with another table format."""
