@@ -90,7 +90,8 @@ class Applier:
         header: Builds response headers from the last applied entry.
         term: The term of the last entry that this process has applied completely, or 0 before the first entry.
         replaying: True from startup until there is a leader. During that time, the entries in the WAL are replayed
-            without pauses, because no other work is waiting. A backend failure during the replay aborts startup.
+            without yielding to the event loop, because no other work is waiting. A backend failure during the replay
+            aborts startup.
     """
 
     def __init__(
@@ -178,9 +179,10 @@ class Applier:
     # -- one batch ----------------------------------------------------------------------------------------------
 
     def _apply(self, entries: list[Entry]) -> None:
-        """Apply ``entries`` in order, and leave any work that would block the event loop for later iterations.
+        """Apply ``entries`` in order, but stop early instead of blocking the event loop for long.
 
-        The method stops early at an entry that is too large to apply in one step, or after it has run for TURN seconds.
+        The method stops at an entry that is too large to apply in one step, or after it has run for TURN seconds. The
+        remaining work runs in later event loop iterations.
         """
         self._applied_at = self._now()
         until = inf if self.replaying else self._applied_at + TURN
@@ -273,8 +275,8 @@ class Applier:
     def _commit(self, last: Entry, may_wait: bool = False) -> None:
         """Write the changes up to the entry ``last`` to the backend.
 
-        If ``may_wait`` is true, the backend may postpone the changes and combine them with a later write. If the write
-        fails, the entries remain valid because they are in the WAL, but the member accepts no more writes.
+        If ``may_wait`` is true, the backend may postpone the write and combine it with a later write. If the write
+        fails, the member accepts no more writes. The entries are not lost in that case, because they are in the WAL.
         """
         self._backend.put(_META, CONSISTENT_INDEX, last.index.to_bytes(8, "big"))
         if last.term != self._stored_term:
@@ -334,7 +336,7 @@ class Applier:
             self._availability.on(Event.FELL_BEHIND)
 
     def _apply_queued(self) -> None:
-        """Apply the queued entries, up to the next entry that is too large to apply in one step."""
+        """Apply the queued entries. Stop after starting an entry that is too large to apply in one step."""
         while self._queued and self._slices is None:
             entries, self._queued = self._queued, []
             self._apply(entries)
@@ -364,10 +366,10 @@ class Applier:
         return False
 
     def _apply_in_slices(self, entry: Entry, work: SlicedWork) -> Iterator[None]:
-        """Apply one large entry incrementally, and yield between time slices.
+        """Apply one large entry incrementally, yielding periodically so that other work can run.
 
-        The new state becomes visible in the same event loop iteration in which the state and the entry's index are
-        written to the backend.
+        The new state becomes visible to reads in the last step that changes the store. That step also commits the new
+        state and the entry's index to the backend, without yielding in between.
         """
         proposal: Any = entry.request
         start_time = self._now()

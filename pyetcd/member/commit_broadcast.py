@@ -1,8 +1,9 @@
 """Decides when the leader notifies its followers of a new commit index.
 
 Normally, the leader's next append message carries the commit index. If there is nothing more to append, the leader
-first responds to its clients and then sends the commit index in a separate message. When only one client writes, these
-separate messages account for a third of the CPU time of a three-member cluster.
+first responds to its clients and then sends the commit index in a separate message. Sending that message after every
+commit is expensive. When only one client writes, such messages account for a third of the CPU time of a three-member
+cluster. If another write is likely to follow, the leader therefore waits briefly for the next append message.
 
 For any request other than a put, a delete or a transaction, the leader notifies the followers before it responds to the
 client, as etcd does. The order matters because the client may immediately rely on the result at another member. For
@@ -31,13 +32,13 @@ _FEW: Final = 8
 
 
 class CommitBroadcaster:
-    """Decides after each commit whether to notify the followers now or with the next append."""
+    """Decides after each commit whether to send the commit index to the followers now or with the next append."""
 
     def __init__(self, loop: EventLoop, notify_now: Callable[[], object], notify: Callable[[], object]) -> None:
-        """Create the broadcaster with two callbacks, each of which sends the commit index to the followers.
+        """Create the broadcaster. The callbacks ``notify_now`` and ``notify`` send the commit index to the followers.
 
-        ``notify_now`` sends the commit index immediately. ``notify`` sends the commit index after the pending responses
-        have been sent to clients.
+        ``notify_now`` sends the commit index immediately. ``notify`` sends the commit index after this member has
+        responded to the clients whose writes were committed.
         """
         self._loop = loop
         self._notify_now = notify_now
@@ -47,7 +48,11 @@ class CommitBroadcaster:
         self._waits = False
 
     def proposed(self) -> None:
-        """Record that this member has submitted more proposals, whose append message will carry the commit index."""
+        """Record that this member has submitted more proposals.
+
+        If the proposals closely follow the last commit, more proposals will probably follow the next commit. The
+        broadcaster then waits briefly, so that the next append message can carry the commit index.
+        """
         self._is_followed = self._loop.now() < self._committed_at + WAIT
 
     def committed(self, entries: list[Entry]) -> None:

@@ -18,7 +18,7 @@ EAGER_STEPS: Final = 3  # steps that run immediately; each takes at most 1 to 2 
 
 
 class Pass(Protocol):
-    """The interface of the background work that removes the revisions of one compaction.
+    """The interface of the background work that removes the revisions that one compaction has made obsolete.
 
     mvcc.Compaction implements this interface.
     """
@@ -50,8 +50,8 @@ class Compactor:
     def add(self, compaction: Pass) -> None:
         """Queue the removal of a compaction's old revisions.
 
-        If there is little to remove, the removal finishes before this method returns. As with etcd, the next request
-        then already sees the effect.
+        If there is little to remove, the removal finishes before this method returns. As with etcd, the old revisions
+        are then already gone from the backend when the next request is served.
         """
         for _ in range(0 if self._queue else EAGER_STEPS):
             if self._is_over(compaction):

@@ -65,8 +65,8 @@ class Events:
     """The callbacks through which a member reports to its server.
 
     Attributes:
-        crash: Receives an unexpected exception. The state may be inconsistent.
-        committed: Receives the index and term of each batch after the batch is written to the backend.
+        crash: Called with an unexpected exception, after which the member's in-memory state may be inconsistent.
+        committed: Called with the index and term of each batch after the batch is written to the backend.
         disk_failed: Called once with the error that stopped all writes.
         no_space: Called when an entry has exceeded the quota, just before the alarm is raised.
         log: Receives log messages about slow responses from other members.
@@ -82,15 +82,15 @@ class Events:
 
 
 class Loop(EventLoop, Protocol):
-    """An event loop that logs exceptions from scheduled work."""
+    """The interface of the member's event loop, which logs exceptions from the callbacks that it runs."""
 
     @property
     def failed(self) -> Callable[[Exception, WaitingCall | None], object]:
-        """The callback that handles an exception raised while serving a request.
+        """The function to call with an exception that was raised while serving a request.
 
-        The callback logs the exception and responds to the request with an error.
+        The function logs the exception and responds to the request with an error.
 
-        Code that serves several requests at once calls this callback for each request that fails, so that the other
-        requests are still served. Work that is scheduled for a single request reports its exceptions automatically (see
-        event_loop.for_call).
+        Code that serves several requests at once must call the function for each request that fails, so that the other
+        requests are still served. A callback that is scheduled for a single request does not have to, because the event
+        loop handles its exceptions (see event_loop.for_call).
         """

@@ -1,8 +1,8 @@
 """Measures the durations of applied entries, requests, reads and watch responses.
 
 The measurements are on the hot path. Most entries are applied quickly enough to fall into the first histogram bucket,
-so recording such an entry only updates a count and a sum. The complete histograms are built from those numbers each
-time /metrics is scraped.
+so recording such an entry only updates a count and a sum. Slower entries are recorded in ordinary histograms. Both
+kinds of measurement are merged each time /metrics is scraped.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class LabeledHistogram:
 
 
 class QuickReads:
-    """Counts the reads of a single key at the current revision.
+    """Counts the reads of a single key at the current revision, and estimates their total duration from samples.
 
     To keep these reads fast, the server normally times only every 64th read (the constant SAMPLE).
     """
@@ -66,7 +66,7 @@ class QuickReads:
 
     @property
     def seconds(self) -> float:
-        """The total duration of these reads in seconds, estimated from the mean of the samples."""
+        """The total duration of all counted reads in seconds, estimated from the mean of the timed reads."""
         return self._seconds / self._sampled * self.count if self._sampled else 0.0
 
 
@@ -77,8 +77,9 @@ class RequestTimings:
     gRPC services measure the other durations, such as those of reads and snapshots.
 
     Attributes:
-        warning: Seconds after which applying an entry is reported as slow (--warning-apply-duration).
-        patience: Seconds after which a request counts as slow and is passed to the callback ``on_slow_answer``.
+        warning: Seconds after which applying an entry or serving a read is logged as slow (--warning-apply-duration).
+        patience: The threshold in seconds for the whole duration of a proposal, from its arrival to its response. A
+            slower proposal is passed to the callback ``on_slow_answer``.
     """
 
     def __init__(self, warning: float = 0.1) -> None:
@@ -222,4 +223,4 @@ def _ignore(field: str, message: Any, outcome: Result, seconds: float) -> None:
 
 
 def _ignore_answer(proposal: Proposal, seconds: float) -> None:
-    """Do nothing. This is the default callback for slow responses."""
+    """Do nothing. This is the default for ``RequestTimings.on_slow_answer``, which reports slow proposals."""

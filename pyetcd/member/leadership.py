@@ -6,13 +6,17 @@ the member's event loop, so the server and the simulation can run the same code.
     following ──Raft elects──▶ elected ──own entry applied──▶ primary
         ▲─────────Raft steps down─┴──────────────────────────────┘
 
-The following argument shows that a lease always lasts for its full TTL after a renewal. If a quorum confirms a
-ReadIndex request that was made at time t, every later leader is elected after t. A new leader gives each lease its full
-TTL plus one election timeout. The current leader acknowledges renewals only until half an election timeout after t. A
-new leader therefore cannot expire a lease within one TTL of an acknowledged renewal. This guarantee does not depend on
-how long an election takes, or on how long the quorum's responses waited in a socket. If a renewal arrives more than
-half an election timeout after t, the current leader confirms its leadership with a new ReadIndex request before it
-responds. The same reasoning then applies to the new request.
+An elected leader becomes the primary lessor (``primary``) once it has applied an entry of its own term. Only the
+primary lessor renews and expires leases.
+
+A lease always lasts for its full TTL after a renewal, for the following reason. Suppose that a quorum confirms a
+ReadIndex request that was made at time t. Every later leader is then elected after t, and gives each lease its full TTL
+plus one election timeout. The current leader acknowledges renewals only until half an election timeout after t. A new
+leader therefore cannot expire a lease within one TTL of an acknowledged renewal.
+
+This guarantee does not depend on how long an election takes, or on how long the quorum's responses waited in a socket.
+If a renewal arrives more than half an election timeout after t, the current leader confirms its leadership with a new
+ReadIndex request before it responds. The same reasoning then applies to the new request.
 """
 
 from __future__ import annotations
@@ -81,8 +85,8 @@ class Leadership:
         is_primary: True once this member has applied an entry of that term. The member is then the primary lessor,
             which is the member that renews and expires leases.
         confirmed_until: The loop time until which renewals may be acknowledged without asking a quorum.
-        awaits_applier: True while work is waiting for entries to be applied. The member must then call the method
-            ``applied`` after each event loop iteration.
+        awaits_applier: True while a lease request, or the promotion to primary lessor, is waiting for entries to be
+            applied. During that time, the member must call ``Leadership.applied`` after each event loop iteration.
         on_promoted: Called once per term, when this member becomes the primary lessor.
     """
 
@@ -136,7 +140,11 @@ class Leadership:
         return leader
 
     def applied(self, term: int) -> None:
-        """Resume the work that waits for entries to be applied. ``term`` is the term of the last applied entry."""
+        """Handle newly applied entries. ``term`` is the term of the last applied entry.
+
+        A new leader may now become the primary lessor. A primary lessor serves the lease requests that waited for the
+        entries.
+        """
         if not self.is_primary:
             if self._is_ready_to_lead(term):
                 self._promote()
@@ -148,6 +156,8 @@ class Leadership:
         """Record that the leader refuses connections, which starts an early election (fast failover).
 
         A refused connection does not prove that the leader has exited, because a firewall can also refuse connections.
+        The old leader may therefore still renew leases. This method records when a regular election would have started,
+        so that ``_lease_extension`` can allow for those renewals.
         """
         self._regular_election_at = self._loop.now() + self._limits.election_timeout
 
@@ -176,9 +186,9 @@ class Leadership:
         """Return the number of seconds that a new leader adds to every lease.
 
         The extension covers renewals that the previous leader may still acknowledge. An upstream etcd leader that is
-        cut off from the cluster keeps renewing leases for two election timeouts. The first timeout has passed by the
-        time a regular election ends, so the extension is normally one election timeout. An early election (fast
-        failover) ends sooner, so the extension then also includes the time that remains of the first timeout.
+        cut off from the cluster keeps renewing leases for two election timeouts. A regular election starts only after
+        one election timeout, so the extension is normally the one remaining timeout. An early election (fast failover)
+        skips that wait, so the part of the wait that was skipped is added to the extension.
         """
         return self._limits.election_timeout + max(self._regular_election_at - self._loop.now(), 0.0)
 
@@ -210,11 +220,14 @@ class Leadership:
         self._revoker.stop()
 
     def _lease_time_limit(self) -> float:
-        """Return a cutoff in event loop time. A lease whose deadline is after the cutoff must not be revoked yet.
+        """Return the latest lease deadline, in event loop time, for which this leader may revoke a lease now.
 
-        The cutoff is normally ``confirmed_until``, the time at which the quorum's last confirmation of this leader
-        expires. If a lease request arrived before that time and is still waiting, the cutoff is the request's arrival
-        time.
+        The limit is normally ``confirmed_until``, because after that time another member may be the leader and may have
+        renewed the lease.
+
+        A lease request, such as a renewal, may be waiting for a quorum or for entries to be applied. The limit is then
+        no later than the arrival of the oldest waiting request. Otherwise, a lease could be revoked although its
+        renewal arrived in time.
         """
         waiters = self._waiters
         return min(self.confirmed_until, waiters[0].since) if waiters else self.confirmed_until
@@ -222,9 +235,9 @@ class Leadership:
     # -- confirmation by a quorum -----------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Ask a quorum to confirm the leadership before the last confirmation expires.
+        """Ask a quorum to confirm this leader again before ``confirmed_until`` is reached.
 
-        Lease renewals then do not have to wait. Call this at every heartbeat.
+        Clients that renew their leases then do not have to wait for a quorum. Call this at every heartbeat.
         """
         now = self._loop.now()
         if self.is_primary and now >= self._next_refresh and len(self._lessor):
@@ -232,25 +245,26 @@ class Leadership:
             self._ask_quorum(None)
 
     def when_confirmed(self, action: Action, call: WaitingCall | None) -> None:
-        """Call ``action`` once a quorum has confirmed that this member was the leader when the request arrived.
+        """Call ``action`` once a quorum has confirmed that this member was the leader at the time of this call.
 
         ``action`` never runs before this method returns. On success, ``action`` receives None. It receives
         NotPrimaryLessor if this member steps down first, and Timeout if no quorum responds within the request timeout.
-        Raises NotPrimaryLessor if this member is not the primary lessor (the leader that manages leases).
+        If this member is not the primary lessor (the leader that manages leases) to begin with, this method raises
+        NotPrimaryLessor and never calls ``action``.
         """
         self._wait(Waiter(action, call, self._loop.now(), False))
 
     def when_current(self, action: Action, call: WaitingCall | None) -> None:
         """Call ``action`` once a quorum has confirmed this leader and every entry committed so far is applied.
 
-        In all other respects, this method behaves like ``when_confirmed``.
+        ``when_confirmed`` does not wait for the entries. Both methods report errors in the same way.
         """
         self._wait(Waiter(action, call, self._loop.now(), True))
 
     def is_current(self) -> bool:
         """Return True if this member is certain that it has applied every committed entry.
 
-        Only a single node can be certain without asking a quorum.
+        Only the member of a single-node cluster can be certain without asking a quorum.
         """
         engine = self._consensus.engine
         return engine.is_alone and engine.applied_index >= engine.commit_index
@@ -281,9 +295,9 @@ class Leadership:
             waiter.index = index if waiter.needs_state else 0
 
     def _extend_confirmation(self, requested_at: float) -> None:
-        """Extend the period during which this member may rely on being the leader, because a quorum has confirmed it.
+        """Extend ``confirmed_until``, because a quorum has confirmed that this member is still the leader.
 
-        The period is counted from ``requested_at``, the time at which the confirmation (a ReadIndex request) was
+        The extension is counted from ``requested_at``, the time at which the confirmation (a ReadIndex request) was
         requested. It is not counted from the arrival of the responses, because the responses may have been delayed.
         """
         self.confirmed_until = max(self.confirmed_until, requested_at + self._span)

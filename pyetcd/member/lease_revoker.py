@@ -35,8 +35,9 @@ class LeaseRevoker:
     def __init__(self, lessor: Lessor, propose: Propose, loop: Loop, limit: Callable[[], float] = _no_limit) -> None:
         """Create a revoker for the leases in ``lessor``.
 
-        The function ``limit`` returns a cutoff in event loop time. Leases with a deadline after the cutoff are not
-        revoked yet.
+        The function ``limit`` returns a cutoff in event loop time. A lease whose deadline is after the cutoff is not
+        revoked yet, even if the deadline has passed, because a renewal of that lease may still succeed (see
+        ``Leadership._lease_time_limit``).
         """
         self._limit = limit
         self.lessor = lessor
@@ -65,10 +66,10 @@ class LeaseRevoker:
         self._cancel = self.loop.later(CLOCK_INTERVAL, self._update_clock)
 
     def _update_clock(self) -> None:
-        """Note the current time, and tell the lessor once all requests that arrived by that time have been read.
+        """Schedule an update of ``Lessor.read_until`` to the current time, so that leases due by now can expire.
 
-        The lessor is told at the end of the next event loop iteration. Only then is the event loop certain to have read
-        the sockets again.
+        A renewal that has already arrived may still be waiting in a socket. The update therefore runs at the end of the
+        next event loop iteration, when the event loop is certain to have read the sockets again.
         """
         self._schedule_clock_update()
         self.loop.soon(partial(self.loop.soon, partial(self._all_read, self.loop.now())))
@@ -102,4 +103,4 @@ def _forget(in_flight: set[int], lease_id: int, result: object) -> None:
 
 
 def _ignore(result: object) -> None:
-    """Ignore the result, because no caller waits for these proposals."""
+    """Ignore the result of a lease checkpoint proposal, because no client waits for that result."""

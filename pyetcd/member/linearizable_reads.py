@@ -86,7 +86,9 @@ class Reads:
             """The read fails when a leader is elected, or else at its deadline."""
 
     def answered(self, states: Iterable[ReadState]) -> None:
-        """Record the read indexes that the leader has returned for pending reads and for leadership checks.
+        """Record the read indexes that the leader has returned for pending reads and for QuorumChecks.
+
+        A QuorumCheck is a ReadIndex request by which a leader confirms its own leadership.
 
         The read indexes arrive in nondecreasing order.
         """

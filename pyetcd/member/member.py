@@ -248,7 +248,7 @@ class Member:
             self._begin_turn()
 
     def tick(self) -> None:
-        """Advance time by one heartbeat interval."""
+        """Advance Raft's logical clock by one tick, which is one heartbeat interval, and run the periodic work."""
         self._call_engine(self.engine.tick)
         self._follow_immediately()  # also notices a new term under the same leader
         self.leadership.tick()
@@ -271,8 +271,8 @@ class Member:
     def transfer_leader(self, target: int) -> None:
         """Try to transfer leadership to the voter ``target``.
 
-        The transfer can start only if this member is the leader. Its Raft engine accepts no proposals during the
-        transfer.
+        The transfer can start only if this member is the leader. This member's Raft engine accepts no proposals during
+        the transfer.
         """
         self._call_engine(self.engine.transfer_leader, target)
 
@@ -419,7 +419,9 @@ class Member:
             self._notify_idle()
 
     def _submit_in_cluster(self, engine: Engine, has_own: bool) -> None:
-        """Submit this member's proposals, and the proposals that other members have forwarded, to Raft.
+        """Submit the waiting proposals to Raft, including those that other members have forwarded.
+
+        ``has_own`` tells whether this member has waiting proposals of its own.
 
         While the previous batch is being replicated, the proposals may be held for the next batch (proposal_pacing.py).
         """
@@ -429,7 +431,10 @@ class Member:
             self._commit_broadcaster.proposed()
 
     def _handle_ready(self, ready: Ready) -> None:
-        """Process one Ready. The WAL write starts first, so that it overlaps with applying the committed entries."""
+        """Process one batch of output from the Raft engine (a Ready).
+
+        The WAL write starts first, so that it overlaps with applying the committed entries.
+        """
         if ready.messages:
             self.peers.send(ready.messages)
         if ready.reads and self.reads is not None:
@@ -458,7 +463,7 @@ class Member:
             self._has_answers = True
 
     def _installed(self, ready: Ready, error: BaseException | None) -> None:
-        """Continue after the leader's snapshot has replaced the local state."""
+        """Finish processing ``ready`` after its snapshot from the leader has replaced the local state."""
         if error is not None:
             self._events.crash(error)
             return

@@ -79,7 +79,7 @@ class Pending:
             self._returned.append((data, proposal))
 
     def retry_returned(self) -> None:
-        """Queue the undelivered proposals again, except for proposals that have timed out in the meantime."""
+        """Retry the proposals that did not reach a leader, unless they have timed out in the meantime."""
         if self._returned:
             waiting = [each for each in (*self._returned, *self.requests) if each[1].done is not None]
             self.requests = sorted(waiting, key=lambda gathered: gathered[1].deadline)

@@ -15,10 +15,11 @@ Done = Callable[[Result], object]
 
 
 class Proposal:
-    """A request that this member has proposed, until it is applied or fails.
+    """A request that this member has proposed and that has not been applied or failed yet.
 
     Attributes:
-        field, message: The request to apply when the entry is committed.
+        field, message: The request to apply when the entry is committed. ``field`` is the name of the request's field
+            in InternalRaftRequest, such as "put".
         done: Called once with the result or the error.
         caller: The client's identity, or None if it is unknown.
         call: The client's RPC that waits for the result, if any.

@@ -22,9 +22,10 @@ class ProposalPacer:
     The member asks for a decision by calling ``admits``. If the proposals have to wait, the pacer later calls ``wake``
     to make the member ask again.
 
-    Proposals wait only while the attribute ``is_near`` is True, which indicates a low network delay between the
-    members. ``is_near`` becomes True when a batch is replicated within MAX_WAIT seconds, and is reset when the leader
-    changes.
+    Proposals wait for the previous batch to be replicated, so that they can share the next batch. They wait only while
+    the attribute ``is_near`` is True, which indicates a low network delay between the members. With a high network
+    delay, waiting would only add latency. ``is_near`` becomes True when a batch is replicated within MAX_WAIT seconds,
+    and is reset when the leader changes.
     """
 
     def __init__(self, loop: EventLoop, wake: Callable[[], object]) -> None:
@@ -54,7 +55,7 @@ class ProposalPacer:
         self.is_near = self.is_near or self._loop.now() < self._submitted_at + MAX_WAIT
 
     def leader_changed(self) -> None:
-        """Forget the replication time, because the new leader may be farther away."""
+        """Stop assuming a low network delay (``is_near``), because the new leader may be farther away."""
         self.is_near = False
         self._submitted_at = -MAX_WAIT
 

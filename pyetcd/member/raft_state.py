@@ -19,7 +19,7 @@ class Successor(NamedTuple):
 
 
 class Consensus:
-    """The Raft engine and the leader of one member.
+    """Holds a member's Raft engine and the ID of the leader that the member currently knows.
 
     The parts of the member refer to this object instead of the engine, because the engine can be replaced.
 
@@ -27,8 +27,8 @@ class Consensus:
         engine: The current engine. It is replaced when a single node becomes a multi-node cluster.
         leader: The ID of the current leader, or 0 if there is no leader.
         vote: The ID of the member that this member voted for in the current term, if known.
-        successor: The pending replacement of the engine, or None. The engine is replaced once all earlier proposals
-            have been applied.
+        successor: The pending replacement of the engine, or None. The engine is replaced once all proposals that were
+            made before the replacement was requested have been applied.
     """
 
     __slots__ = ("engine", "leader", "successor", "vote")
@@ -40,6 +40,6 @@ class Consensus:
         self.successor: Successor | None = None
 
     def succeed(self, successor: Successor) -> None:
-        """Replace the current Raft engine with the engine that ``successor`` builds."""
+        """Replace the current Raft engine with a new engine, which the factory ``successor.make`` builds."""
         self.successor = None
         self.engine = successor.make(self.engine)

@@ -1,4 +1,7 @@
-"""Counts rejected requests by reason. etcd exports the metric for a reason only after its first occurrence."""
+"""Counts rejected requests by reason.
+
+As in etcd, the counter for each reason exists only after the first rejection with that reason.
+"""
 
 from __future__ import annotations
 

@@ -31,9 +31,10 @@ class TimeoutErrors:
     ) -> EtcdError:
         """Return the error for a proposal that was made at ``start_time`` and times out at ``now``.
 
-        The error is LeaderFailed if the proposal was made shortly before this member was elected. It is ConnectionLost
-        if this member lost its connection to the leader or, as the leader, to a quorum. Otherwise, it is Timeout.
-        ``active_for`` returns the seconds for which a member has been reachable.
+        The error is LeaderFailed if the proposal was made shortly before this member was elected. The error is
+        ConnectionLost if this member is a follower that lost its connection to the leader, or a leader that lost its
+        connections to a quorum. In all other cases, the error is Timeout. The function ``active_for`` returns the
+        seconds for which a member has been reachable.
         """
         if self._elected_at is not None and self._elected_at - self._window < start_time < self._elected_at:
             return LeaderFailed()

@@ -67,7 +67,9 @@ def test_cluster_version_changes_are_logged() -> None:
         ("remove", "started", NOT_CONNECTED.format("all")),
     ],
 )
-def test_change_that_would_break_the_quorum_is_logged(action: str, name: str, reason: str) -> None:
+def test_rejection_of_a_membership_change_that_would_break_the_quorum_is_logged(
+    action: str, name: str, reason: str
+) -> None:
     _, member, log = elected()
     for id in (2, 3):
         member.membership.add(MemberInfo(id, (f"http://m{id}:1",), name))

@@ -38,7 +38,7 @@ def test_commit_index_is_sent_to_followers_immediately_when_writes_are_infrequen
     assert [world.put(after=1.0) for _ in range(3)] == [0.0] * 3
 
 
-def test_commit_notification_waits_for_the_next_append_during_continuous_writes() -> None:
+def test_during_continuous_writes_the_leader_sends_the_commit_index_with_the_next_append() -> None:
     world = World()
     for _ in range(5):
         world.news.committed(OWN)

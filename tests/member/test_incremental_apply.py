@@ -80,7 +80,7 @@ LONG: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("field", LONG)
-def test_renewals_reads_and_proposals_continue_during_a_large_entry(field: str) -> None:
+def test_renewals_reads_and_proposals_continue_while_a_large_entry_is_being_applied(field: str) -> None:
     busy = Busy()
     session, renewals = busy.keep_alive()
     watching, watch = busy.watch()
@@ -150,7 +150,7 @@ def test_stop_waits_until_a_large_entry_is_applied() -> None:
     assert stopped == [0] and isinstance(results[0], ApplyResult)
 
 
-def test_crash_during_a_large_entry_keeps_the_old_state_and_replays_the_entry() -> None:
+def test_after_a_crash_while_applying_a_large_entry_the_old_state_is_intact_and_the_entry_is_replayed() -> None:
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     behind = busy.propose("put", rpc.PutRequest(key=b"behind"))
@@ -181,7 +181,7 @@ def test_new_proposals_are_rejected_when_too_many_proposals_are_queued_behind_a_
     assert all(waiting) and busy.propose("put", rpc.PutRequest(key=b"behind")) == []
 
 
-def test_compaction_and_hash_during_a_large_entry_leave_the_store_consistent() -> None:
+def test_compaction_and_hash_while_a_large_entry_is_being_applied_leave_the_store_consistent() -> None:
     busy = Busy()
     for at in range(10):
         busy.put(b"k%02d" % at, b"again")
@@ -200,7 +200,7 @@ def test_compaction_and_hash_during_a_large_entry_leave_the_store_consistent() -
     store.check()
 
 
-def test_mirrored_revision_is_applied_only_after_the_large_entry_before_it_has_been_applied() -> None:
+def test_mirrored_revision_that_follows_a_large_entry_waits_until_that_entry_is_applied() -> None:
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     revision = busy.member.store.revision + 2
@@ -234,7 +234,7 @@ def test_large_mirrored_revision_is_applied_incrementally_and_atomically() -> No
     busy.member.store.check()
 
 
-def test_error_during_a_large_entry_crashes_the_member(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_error_while_applying_a_large_entry_crashes_the_member(monkeypatch: pytest.MonkeyPatch) -> None:
     """The entry's changes are already in the revision history, and the entry can be replayed from the WAL."""
     busy = Busy()
 
@@ -272,7 +272,7 @@ def test_snapshot_from_the_leader_aborts_a_partly_applied_entry() -> None:
     assert busy.count() == KEYS
 
 
-def test_member_that_is_overloaded_by_a_large_entry_accepts_requests_again_after_installing_a_snapshot(
+def test_member_accepts_requests_again_when_an_installed_snapshot_clears_its_apply_backlog(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(applier, "MAX_APPLY_BACKLOG", 0)

@@ -86,7 +86,7 @@ def turns(served: WatchMember) -> list[float]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("name", REQUESTS)
-def test_no_event_loop_iteration_takes_more_than_a_small_fraction_of_the_time_of_a_large_request(
+def test_longest_event_loop_iteration_of_a_large_request_takes_under_an_eighth_of_the_total_time(
     served: WatchMember, name: str
 ) -> None:
     field, request = REQUESTS[name]

@@ -37,7 +37,7 @@ def test_writes_wait_until_a_leader_is_elected() -> None:
     assert isinstance(results[0], ApplyResult)
 
 
-def test_writes_fail_at_their_deadline_without_a_leader() -> None:
+def test_write_fails_at_its_deadline_if_there_is_no_leader() -> None:
     world = World()
     world.member.pending.watch_deadlines()
     results = world.put(b"k")

@@ -45,7 +45,7 @@ def test_unsent_proposal_is_not_retried_after_it_times_out() -> None:
     assert member.pending.requests == []
 
 
-def test_proposals_that_are_queued_for_a_retry_in_reverse_order_still_time_out_at_their_deadline() -> None:
+def test_retried_proposals_time_out_at_their_deadline_even_if_raft_returned_them_out_of_order() -> None:
     member = Leaderless()
     first, second = member.sent(), member.sent()
     member.pending.take_back([second, first])

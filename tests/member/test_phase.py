@@ -81,7 +81,7 @@ def test_each_lifecycle_phase_accepts_only_the_expected_reads_and_writes(phase: 
     assert type(reads[0]) is (unread or type(None))
 
 
-def test_member_is_serving_only_while_it_has_a_leader() -> None:
+def test_phase_is_serving_while_the_member_knows_a_leader_and_electing_otherwise() -> None:
     """The member does not have to be the leader itself."""
     world = World()
     world.elect()
@@ -92,7 +92,7 @@ def test_member_is_serving_only_while_it_has_a_leader() -> None:
         assert (world.member.leader, world.member.availability.phase) == (leader, phase)
 
 
-def test_disk_error_is_still_reported_after_the_member_stops() -> None:
+def test_stopped_member_rejects_requests_as_stopped_but_keeps_its_earlier_disk_failure() -> None:
     assert bring(Availability(ignore), Phase.READ_ONLY).refusal is FULL
     stopping = bring(Availability(ignore), Phase.READ_ONLY)
     stopping.on(Event.STOPPED)
