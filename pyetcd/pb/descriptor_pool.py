@@ -17,8 +17,9 @@ POOL: Final = DescriptorPool()
 def define_types(file: FileDescriptor, module: dict[str, Any]) -> None:
     """Define the enums and message classes of a file in the namespace of its generated module.
 
-    protoc's own code also registers each class globally. In pure-Python protobuf, that registration adds the class to
-    the default pool, where it conflicts with the classes of other etcd clients.
+    Unlike the code that protoc normally generates, this function does not register the classes globally. In pure-Python
+    protobuf, that registration would add each class to the default pool, where the class would conflict with the
+    classes of other etcd clients.
     """
     for name, descriptor in (*file.enum_types_by_name.items(), *file.services_by_name.items()):
         module[f"_{name.upper()}"] = descriptor  # with pure-Python protobuf, the rest of the module uses these names

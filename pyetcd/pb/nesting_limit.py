@@ -1,7 +1,8 @@
 """Parses transactions that exceed the default nesting limit of protobuf's C parser (100 messages, or 50 transactions).
 
 etcd accepts 10,000 nested messages. The C parser's limit can be disabled, but a deeply nested request could then
-overflow the stack and crash the process. This module therefore measures the depth first, without recursion.
+overflow the stack and crash the process. This module therefore measures the nesting depth without recursion, and
+disables the limit only if the depth is at most MAX_DEPTH.
 """
 
 from __future__ import annotations
@@ -31,7 +32,8 @@ _NESTED: Final = 4  # RequestOp.request_txn
 def parse_deep(parse: Callable[[bytes], T], body: bytes, transaction: bytes) -> T:
     """Run ``parse(body)`` without protobuf's nesting limit.
 
-    ``transaction`` is the encoded TxnRequest in ``body``. Raises DecodeError.
+    ``transaction`` is the encoded TxnRequest in ``body``, and its nesting depth is checked before parsing. Raises
+    DecodeError if the transaction is nested too deeply or ``body`` is malformed.
     """
     if _allow_deep is None or depth(transaction) > MAX_DEPTH:
         raise DecodeError("the transaction is nested too deeply")
@@ -60,7 +62,7 @@ def depth(transaction: bytes) -> int:
 
 
 def submessages(message: memoryview, *numbers: int) -> list[memoryview]:
-    """Return the values of the length-delimited fields that have the given field numbers, without copying.
+    """Return the values of the length-delimited fields whose field number is in ``numbers``, without copying.
 
     Raises DecodeError.
     """

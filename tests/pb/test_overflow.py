@@ -30,7 +30,9 @@ def test_varint_overflow_is_detected_after_thousands_of_fields() -> None:
     assert not overflows(many + b"\x20" + LARGEST, rpc.TxnRequest)
 
 
-def test_overflow_check_skips_the_bytes_of_a_large_value(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_varint_overflow_check_does_not_scan_the_contents_of_a_large_bytes_field(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Scanning the value would take 11 ms per megabyte."""
     read = 0
     number = varint_overflow._number
