@@ -78,9 +78,10 @@ def _scatter(data: list[Pair], a: int, b: int) -> None:
 
 
 def _choose_pivot(data: list[Pair], a: int, b: int) -> tuple[int, int]:
-    """Return the pivot's index and the number of swaps that were needed to find the medians.
+    """Choose a pivot as the median of three candidates. Return its index and the number of swaps that were needed.
 
-    0 swaps suggest an ascending range, and 12 swaps suggest a descending range.
+    In a long range, each candidate is itself the median of three neighboring entries. A count of 0 suggests that the
+    range is ascending, and the maximum count of 12 suggests that the range is descending.
     """
     quarter, swaps = (b - a) // 4, 0
     positions = [a + quarter, a + quarter * 2, a + quarter * 3]
@@ -106,7 +107,7 @@ def _median(data: list[Pair], a: int, b: int, c: int) -> tuple[int, int]:
 def _nearly_sorted(data: list[Pair], a: int, b: int) -> bool:
     """Try to sort a nearly sorted range by moving up to five misplaced entries. Return whether the range is sorted.
 
-    If the range has fewer than _NINTHER entries, the function only checks the order and moves nothing.
+    If the range has fewer than 50 entries (``_NINTHER``), the function only checks the order and moves nothing.
     """
     i = a + 1
     for _ in range(_SHIFTS):
@@ -157,7 +158,7 @@ def _partition(data: list[Pair], a: int, b: int, pivot: int) -> tuple[int, bool]
 
 
 def _partition_equal(data: list[Pair], a: int, b: int, pivot: int) -> int:
-    """Move entries equal to the pivot, which is the minimum, to the front.
+    """Move the entries that equal the pivot to the front of ``data[a:b]``. The pivot is the smallest entry there.
 
     Return the index of the first greater entry.
     """

@@ -19,7 +19,7 @@ class BadTarget(ValueError):
 def split_target(target: str) -> tuple[str, str]:
     """Split an HTTP request target into its escaped path and its raw query.
 
-    Each character represents one byte. Raises BadTarget.
+    ``target`` must be decoded as Latin-1, so that each character stands for one byte of the request. Raises BadTarget.
     """
     absolute = re.match(r"[A-Za-z][A-Za-z0-9+.-]*://[^/?]*", target)
     if absolute:

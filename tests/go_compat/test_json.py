@@ -22,7 +22,7 @@ from pyetcd.state.cluster.membership import MemberInfo
         ("", '{"id":7,"peerURLs":["http://h:1"]}'),
     ],
 )
-def test_member_names_are_escaped_as_in_go(name: str, text: str) -> None:
+def test_special_characters_in_a_cluster_member_name_are_escaped_as_in_go(name: str, text: str) -> None:
     assert MemberInfo(7, ("http://h:1",), name).to_json().decode() == text
 
 

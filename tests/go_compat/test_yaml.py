@@ -40,7 +40,7 @@ def test_scalar_that_is_not_a_go_number_stays_a_string(word: str) -> None:
 
 
 @pytest.mark.parametrize("value", ["\U0001f600", "a/b", "\t", "\x7f", "12:30", "yes", "", 1e5, -0.5, 1 << 63])
-def test_json_input_is_parsed_to_the_same_value(value: Any) -> None:
+def test_json_document_parsed_as_yaml_yields_the_value_that_was_encoded(value: Any) -> None:
     assert parse_yaml(json.dumps({"a": value}, indent="\t").replace("/", "\\/").encode()) == {"a": value}
 
 
