@@ -28,7 +28,7 @@ def read_key(path: str) -> bytes:
     if _BASE64.fullmatch(text):
         return b64decode(text.replace("-", "+").replace("_", "/"))
     raise KeyFileError(
-        f"invalid encryption key file {path}: expected only 32 bytes in hex or base64. "
+        f"invalid encryption key file {path}: the file must contain exactly 32 bytes in hex or base64. "
         "Generate a key with 'openssl rand -hex 32'"
     )
 

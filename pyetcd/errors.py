@@ -26,7 +26,10 @@ class EmptyKey(BadRequest):
 
 
 class KeyNotFound(BadRequest):
-    """A put uses ``ignore_value`` or ``ignore_lease`` for a missing key, or a transaction operation is empty."""
+    """A put uses ``ignore_value`` or ``ignore_lease`` for a missing key.
+
+    As in etcd, a transaction that contains an empty operation also fails with this error.
+    """
 
 
 class ValueProvided(BadRequest):
@@ -196,7 +199,7 @@ class NotLeader(StateConflict):
 
 
 class BadLeaderTransferee(StateConflict):
-    """Leadership cannot be transferred to this member."""
+    """Leadership cannot be transferred to the requested member."""
 
 
 class NotPrimaryLessor(StateConflict):
@@ -339,9 +342,10 @@ class DiskFailure(Unavailable):
 
 
 class DamagedState(DiskFailure):
-    """The member cannot read its own database. It continues to serve the latest values, which are in memory.
+    """The member cannot read its own database. Restore the member from a snapshot.
 
-    Restore the member from a snapshot. Compare ``Corrupt``, which reports the cluster-wide CORRUPT alarm.
+    The member continues to serve the latest values, which are in memory. This error differs from ``Corrupt``, which
+    reports the cluster-wide CORRUPT alarm.
     """
 
 

@@ -12,8 +12,9 @@ from math import inf
 class EndedLeases:
     """The IDs of the leases that have expired because a test advanced the server's clock.
 
-    Clients in this process check the set ``ids`` every ``look_seconds`` seconds. By default, ``look_seconds`` is
-    infinite, which disables the checks. pyetcd.testing sets a finite interval when it runs a server in this process.
+    A client in this process that keeps a lease alive checks the set ``ids`` every ``look_seconds`` seconds, so that it
+    notices the expiration before its next renewal is due. By default, ``look_seconds`` is infinite, which disables the
+    checks. pyetcd.testing sets a finite interval when it runs a server in this process.
     """
 
     def __init__(self) -> None:

@@ -1,7 +1,7 @@
 """The pytest fixtures (docs/guides/testing/pytest.md). The server is not imported until a test uses a fixture.
 
-pytest loads this plugin into every project that has pyetcd installed. The plugin therefore has no private fixtures,
-which a project could override by accident.
+pytest loads this plugin into every project that has pyetcd installed. A project's fixture overrides a plugin's fixture
+of the same name, possibly by accident. This plugin therefore defines no fixtures for internal use.
 """
 
 from __future__ import annotations
@@ -46,8 +46,9 @@ class PluginOptions:
     test defines an option with that name.
 
     pytest rejects two options with the same name, so this class adds the ``--etcd-NAME`` options only after the
-    project's initial conftest.py files are loaded. It withdraws those options again before pytest loads the remaining
-    conftest.py files. Both steps use pytest internals, because pytest has no public API to list or remove options.
+    project's initial conftest.py files are loaded. After pytest has parsed the command line, this class unregisters
+    those options, so that conftest.py files that are loaded later can still define the same names. The parsed values
+    stay in effect. Both steps use pytest internals, because pytest has no public API to list or remove options.
     """
 
     def __init__(self, parser: pytest.Parser) -> None:
@@ -90,10 +91,10 @@ class PluginOptions:
             self._parser.optparser._option_string_actions.pop(flag, None)
 
     def pytest_plugin_registered(self) -> None:
-        """Give up an ``--etcd-NAME`` option if a conftest.py file defines the same name during test collection.
+        """Stop using an ``--etcd-NAME`` option if a conftest.py file defines the same name during test collection.
 
-        The option then belongs to the project under test. If the user did not pass the option, its value becomes the
-        default that the conftest.py file defines.
+        The option then belongs to the project under test. If the user did not pass the option, the option gets the
+        default value from the conftest.py file.
         """
         for name in list(self._short_names):
             if self._config is not None and (option := self._option_of_project(name)) is not None:
@@ -143,7 +144,7 @@ def etcd_factory(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[
 
     The function accepts the arguments of ``pyetcd.testing.Etcd`` and returns the running server. Its additional
     ``load`` argument names a seed file, as in ``etcd_factory(tls=True, load="seed.yaml")``. With ``--etcd-endpoint``,
-    the test is skipped.
+    tests must use the existing server, so every test that uses this fixture is skipped.
     """
     _skip_with_existing_server(request)
     _bypass_proxy(request)
@@ -188,7 +189,8 @@ def _existing(url: str) -> Iterator[Any]:
     with ExistingEtcd(
         url,
         lambda name: pytest.skip(
-            f"cannot run with --etcd-endpoint: etcd.{name} needs an etcd of the test's own, not a shared server"
+            f"cannot run with --etcd-endpoint: etcd.{name} needs an etcd of the test's own "
+            "(a server that is started for this test), not a shared server. To run this test, omit --etcd-endpoint"
         ),
     ) as etcd:
         yield etcd
@@ -206,9 +208,9 @@ def etcd_cluster(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[
 
 
 def _shared_process(release: str, request: pytest.FixtureRequest) -> EtcdProcess:
-    """Return the server process that all tests share for the etcd version ``release``, creating the object if needed.
+    """Return the EtcdProcess that all tests share for the etcd version ``release``.
 
-    The process is closed when the pytest session ends.
+    The EtcdProcess is created on first use, and is closed when the pytest session ends.
     """
     from pyetcd.launch.etcd_process import PYETCD, EtcdProcess
 
