@@ -115,15 +115,14 @@ def _copy(module: Path, target: Path) -> None:
 def _go(folder: Path, verb: str, *arguments: str) -> None:
     """Run a Go command at low priority and with at most two parallel compilations, to keep the machine responsive."""
     flags = {"GOFLAGS": "-p=2 -trimpath -buildvcs=false", "CGO_ENABLED": "0"}
-    try:
-        done = subprocess.run(
-            ["nice", "-n", "15", "go", verb, *arguments],
-            cwd=folder,
-            env={**os.environ, **flags} if verb != "mod" else None,
-            capture_output=True,
-            text=True,
-        )
-    except FileNotFoundError:
-        raise NotRun("go is not installed") from None
+    if not shutil.which("go"):
+        raise NotRun("go is not installed. Install Go, because Kubernetes is built from source")
+    done = subprocess.run(
+        ["nice", "-n", "15", "go", verb, *arguments],
+        cwd=folder,
+        env={**os.environ, **flags} if verb != "mod" else None,
+        capture_output=True,
+        text=True,
+    )
     if done.returncode:
         raise NotRun(f"go {verb} failed: {' | '.join(done.stderr.strip().splitlines()[-3:])[:500]}")

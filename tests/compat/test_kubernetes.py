@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import json
+import shutil
 from dataclasses import asdict
 from pathlib import Path
 
 import pytest
-from pyetcd.compat.kubernetes import report, storage_suite
+from pyetcd.compat.kubernetes import build, report, storage_suite
 from pyetcd.compat.kubernetes.error_log import ErrorLogReader, kinds
 from pyetcd.compat.kubernetes.etcd_backend import Store
-from pyetcd.compat.result_types import Cell, Row
+from pyetcd.compat.result_types import Cell, NotRun, Row
 
 from tests.upstream_tools import require_tool
 
@@ -92,3 +93,11 @@ def test_etcd_cluster_for_the_kubernetes_suite_becomes_healthy_again_after_its_l
         store.kill_leader()
     finally:
         store.stop()
+
+
+def test_build_without_go_says_that_go_is_missing(monkeypatch, tmp_path):
+    (tmp_path / "nice").symlink_to(shutil.which("nice"))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("PYETCD_COMPAT_CACHE", str(tmp_path))
+    with pytest.raises(NotRun, match="go is not installed"):
+        build.programs()
