@@ -120,11 +120,7 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
             "revision": revision,
             "reason": "the source was copied with range requests, so the revision histories differ",
         }
-    result: dict[str, Any] = {
-        "equal": None,
-        "revision": revision,
-        "reason": "the source compacts too often for a comparison",
-    }
+    result: dict[str, Any] = {"equal": None, "revision": revision}
     for _ in range(MAX_ATTEMPTS):
         try:
             result = _compare_once(source, replica, revision)
