@@ -14,6 +14,7 @@ from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..errors import MigrateError
 from ..replication_direction import Replication
+from ..stall_labels import MIRROR
 from ..states import State
 from .fences import Fence
 from .forced_cutover import promote
@@ -97,6 +98,9 @@ def _catch_up(replication: Replication, deadline: float) -> int:
     while replication.member.revision < wanted:
         replication.lock.go_on()
         if time.monotonic() > deadline:
-            raise MigrateError(f"the mirror did not reach revision {wanted} in time; retry, or raise --max-pause")
+            late = f"the mirror did not reach revision {wanted} in time"
+            if why := replication.follower.troubles.why(MIRROR):
+                raise MigrateError(f"{late}, because replication is stalled: {why}. Fix that problem, and retry")
+            raise MigrateError(f"{late}; retry, or raise --max-pause")
         time.sleep(POLL_SECONDS)
     return wanted
