@@ -42,17 +42,13 @@ from .journal import Journal
 from .mirror_interface import Builder, FencedMember
 from .options import Options
 from .replication_direction import Replication
-from .stall_labels import FENCE
+from .stall_labels import FENCE, HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY
 from .states import PRIMARY_STATES, State
 
 LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0
 AUTH_SECONDS = 5.0
 REFRESH_SECONDS = 60.0  # interval for refreshing the source's identity
-# The names of two periodic tasks: the health check of both clusters, and the renewal of the primary's lease in the old
-# cluster. The names appear in the JSON status and as values of a metric label.
-HEALTH, PRESENCE = "the look at how both clusters are", "the sign of life at the old cluster"
-BEGINNING = "the beginning of the mirror"
 BEGIN_SECONDS = 120.0  # how long a command waits for replication to start after the state file says it should
 FENCE_SECONDS = 1.0  # interval for lowering the fence of an aborted cutover
 SYNC_SAVE_SECONDS = 30.0  # interval for saving when the mirror was last in sync
@@ -84,7 +80,7 @@ class Migration:
         self.options = options
         self.journal = journal
         self.log = log
-        self.troubles = ErrorTracker(log)
+        self.troubles = ErrorTracker(log, identifiers=IDENTIFIERS)
         self.source = ClusterClient(options.endpoints, options.access)
         self.identity = ClusterIdentity(self.source, journal, "cluster", self._shares_history, self._advice)
         self.preparation = Preparation(options, journal, builder, self.identity, self.troubles)
@@ -138,7 +134,7 @@ class Migration:
 
     def begin(self, member: FencedMember) -> None:
         """Start replicating to the member, which is now serving. This method runs on the member's event loop thread."""
-        work = BEGINNING, partial(self._run, member), self.troubles
+        work = MIRROR_STARTUP, partial(self._run, member), self.troubles
         threading.Thread(target=until_done, args=work, name="migration", daemon=True).start()
 
     def end(self) -> None:
@@ -206,14 +202,14 @@ class Migration:
                 partial(self._refresh_users, follower.users),
                 WHILE_FOLLOWING,
             ),
-            ("what is known of the source", REFRESH_SECONDS, self.identity.refresh, WHILE_FOLLOWING),
+            (SOURCE_IDENTITY, REFRESH_SECONDS, self.identity.refresh, WHILE_FOLLOWING),
             (FENCE, FENCE_SECONDS, self.fence.lower_unless_needed, frozenset(State)),
         ]
         for name, period, task, states in tasks:
             self._tasks.append(Supervised(name, partial(self._run_task, task, states), self.troubles, every=period))
         # These tasks also run during a cutover or rollback. They change no data, and they can be slow if a cluster is
         # down.
-        for name, work in ((HEALTH, self._poll_health), (PRESENCE, self.fence.presence.renew)):
+        for name, work in ((HEALTH_CHECK, self._poll_health), (PRIMARY_LEASE, self.fence.presence.renew)):
             self._tasks.append(Supervised(name, work, self.troubles, every=RENEW_SECONDS))
         for each in self._tasks:
             each.start()
@@ -248,7 +244,7 @@ class Migration:
         """
         serves_soon = self.journal.state in (State.FOLLOWING, State.CUTTING_OVER, State.REVERSING)
         if serves_soon and not self._has_begun.wait(BEGIN_SECONDS):
-            why = self.troubles.why(BEGINNING) or "it is still starting"
+            why = self.troubles.why(MIRROR_STARTUP) or "it is still starting"
             raise MigrateError(f"this member is not ready yet: {why}")
 
     def verify(self, request: dict[str, Any]) -> dict[str, Any]:

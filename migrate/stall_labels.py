@@ -1,6 +1,35 @@
-"""The names of the components that can stall, as they appear in the log, the status output and the web UI."""
+"""The names of the tasks that can stall, as they appear in the log, the status output and the web UI."""
 
 MIRROR = "the mirror"
-JOURNAL = "the journal"
-FENCE = "the fence of the source"
-SWITCH = "the end of the last switch"
+MIRROR_STARTUP = "starting the mirror"
+REPEATED_COPY = "copying the source again"
+SOURCE_IDENTITY = "recording the identity of the source"
+HEALTH_CHECK = "checking the health of both clusters"
+JOURNAL = "saving the state file"
+VERIFICATION_FILE = "saving the verification result"
+FENCE = "unblocking writes to the source"
+SWITCH = "finishing the last cutover or rollback"
+REVERSE_REPLICATION = "replicating to the old cluster"
+REVERSE_LEASES = "replicating leases to the other cluster"
+PRIMARY_LEASE = "renewing the migration's lease in the old cluster"
+WEB_UI = "serving the web UI"
+WEB_UI_DATA = "collecting the data of the web UI"
+
+IDENTIFIERS = {
+    MIRROR_STARTUP: "the beginning of the mirror",
+    REPEATED_COPY: "the new copy of the source",
+    SOURCE_IDENTITY: "what is known of the source",
+    HEALTH_CHECK: "the look at how both clusters are",
+    JOURNAL: "the journal",
+    VERIFICATION_FILE: "the notes of the verification",
+    FENCE: "the fence of the source",
+    SWITCH: "the end of the last switch",
+    REVERSE_REPLICATION: "the reverse mirror",
+    REVERSE_LEASES: "leases of the other cluster",
+    PRIMARY_LEASE: "the sign of life at the old cluster",
+    WEB_UI: "the web page",
+    WEB_UI_DATA: "what the page shows",
+}
+"""The text that identifies each task in the JSON status and in metrics. Programs match these texts, so never reword
+them. A task that is not listed is identified by its name.
+"""

@@ -20,6 +20,7 @@ from ..errors import MigrateError
 from ..follow.leases import Leases
 from ..follow.users import Users, comparable
 from ..journal import VERIFIED, Journal
+from ..stall_labels import VERIFICATION_FILE
 from .diff import Diff, run_diff
 from .hashes import compare_hashes
 
@@ -28,7 +29,6 @@ LEASE_ATTEMPTS = 3
 SETTLE_SECONDS = 0.3
 NO_PROGRESS_TIMEOUT_SECONDS = 60.0  # after this long without progress, the command fails with the last error
 NO_USERS = (False, 1)  # the authentication status of a cluster that has never had a user or a role
-RESULT_FILE_COMPONENT = "the notes of the verification"
 
 
 class Verification:
@@ -151,13 +151,13 @@ class Verification:
         if time.monotonic() - self._saved_at > SAVE_INTERVAL_SECONDS:
             self._saved_at = time.monotonic()
             progress = json.dumps({"progress": diff.as_dict()})
-            self.troubles.attempt(RESULT_FILE_COMPONENT, partial(write_atomically, self.path, progress))
+            self.troubles.attempt(VERIFICATION_FILE, partial(write_atomically, self.path, progress))
 
     def _save(self, found: dict[str, Any]) -> None:
         """Save a verification's result or progress in verify.json. If the write fails, retry it in the background."""
         self._last = found
         until_done(
-            RESULT_FILE_COMPONENT, lambda: write_atomically(self.path, json.dumps(self._last, indent=1)), self.troubles
+            VERIFICATION_FILE, lambda: write_atomically(self.path, json.dumps(self._last, indent=1)), self.troubles
         )
 
     def _leases(self) -> dict[str, Any]:

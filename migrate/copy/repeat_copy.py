@@ -8,6 +8,7 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ..errors import MigrateError
+from ..stall_labels import REPEATED_COPY
 
 RETRY_INTERVAL_SECONDS = 10.0  # retry delay, which is long because a copy puts load on the source
 
@@ -29,7 +30,7 @@ class Recopy:
         """Start copying the source again, unless a copy is already in progress."""
         self._errors.record("copying the source again", reason)
         if self._work is None or self._work.has_ended():
-            work = "the new copy of the source", self._renew, self._errors
+            work = REPEATED_COPY, self._renew, self._errors
             self._work = Supervised(*work, on_failure=lambda _: RETRY_INTERVAL_SECONDS)
             self._work.start()
 

@@ -156,6 +156,6 @@ def _stall_conditions(troubles: ErrorTracker) -> list[Condition]:
     clients would be unable to write in the meantime.
     """
     stalled = [
-        Condition(False, f"stalled: {each['what']}: {each['why']}", passing=True) for each in troubles.standing()
+        Condition(False, f"stalled: {each['name']}: {each['why']}", passing=True) for each in troubles.standing()
     ]
     return stalled or [Condition(True, "no part of the migration is stalled")]

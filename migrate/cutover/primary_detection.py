@@ -90,7 +90,7 @@ class PrimaryLease:
     def end(self, seconds: float) -> None:
         """Revoke the lease. If the old cluster does not respond within ``seconds``, the lease expires instead."""
         if self.lease:
-            work = threading.Thread(target=self._end, name="sign of life", daemon=True)
+            work = threading.Thread(target=self._end, name="revoking the primary lease", daemon=True)
             work.start()
             work.join(seconds)
 

@@ -31,7 +31,7 @@ from ..follow.compaction import follow_compaction
 from ..follow.lag import Lag
 from ..follow.watch_session import FollowSession
 from ..journal import Journal
-from ..stall_labels import JOURNAL
+from ..stall_labels import IDENTIFIERS, JOURNAL
 from .export_source import SourceMember, check_same_prefix, prefix_range
 from .leases import ReverseLeases
 from .reconcile import reconcile
@@ -80,7 +80,7 @@ class Export:
         self.target = target
         self.journal = journal
         self.log = log
-        self.troubles = ErrorTracker(log)
+        self.troubles = ErrorTracker(log, identifiers=IDENTIFIERS)
         self.overwrite = overwrite
         self.truth = SourceMember(source)
         self.position: int = journal.get("position", 0)

@@ -19,6 +19,7 @@ from pyetcd.remote_cluster.leases import GRANT, KEEP_ALIVE, REVOKE, describe_lea
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..mirror_interface import ReplicationSource
+from ..stall_labels import REVERSE_LEASES
 
 ROUND_SECONDS = 0.5
 RENEWALS_PER_TTL = 3  # number of renewals per TTL
@@ -60,7 +61,7 @@ class ReverseLeases:
         self._renewed: dict[int, float] = {}
         self._ttl: dict[int, int] = {}  # granted TTLs, including those of leases that have ended here
         self._lock = threading.Lock()
-        work = "leases of the other cluster", self._sync_once, troubles
+        work = REVERSE_LEASES, self._sync_once, troubles
         self._work = Supervised(*work, every=ROUND_SECONDS, on_failure=self._handle_failure)
 
     def start(self) -> None:

@@ -29,7 +29,7 @@ from ..compare.hashes import compare_hashes, same_history
 from ..errors import MigrateError
 from ..journal import Journal
 from ..mirror_interface import FencedMember
-from ..stall_labels import JOURNAL
+from ..stall_labels import JOURNAL, REVERSE_REPLICATION
 from .leases import ReverseLeases, primary_lease_id
 from .reconcile import reconcile
 from .target_writer import IN_DOUBT_SECONDS, Changes, write_merged
@@ -64,7 +64,7 @@ class ReverseReplicator:
         spared = primary_lease_id(journal.get("claim"))
         self.leases = ReverseLeases(source, member, lambda revision: self.position >= revision, troubles, spared)
         self._writer = LockstepWriter(source, self.leases)
-        self._work = Supervised("the reverse mirror", self._step, troubles, on_failure=self._handle_failure)
+        self._work = Supervised(REVERSE_REPLICATION, self._step, troubles, on_failure=self._handle_failure)
         self._has_begun = False
         self._saved_at = 0.0
         self._trend = 0.0, 0  # the time of the last lag measurement, and the lag in revisions

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 BLOCKS = "▁▂▃▄▅▆▇█"
 
@@ -73,3 +73,8 @@ def format_verification(verify: dict[str, float]) -> str:
         return f"no differences, {when}"
     found = ", ".join(f"{verify[kind]:,} {kind}" for kind in ("missing", "extra", "different"))
     return f"DIFFERENCES FOUND, {when}: {found}"
+
+
+def stall_name(stall: Mapping[str, object]) -> str:
+    """Return the readable name of a stalled task. An older migration process reports only the task's identifier."""
+    return str(stall.get("name", stall["what"]))

@@ -66,7 +66,7 @@ function mark(met) {
 }
 function drawStanding(parts) {
   show('standing', parts.length);
-  const lines = parts.map(({what, since, why}) => `Stalled since ${clock(since)}, retrying: ${what}: ${why}`);
+  const lines = parts.map(({name, since, why}) => `Stalled since ${clock(since)}, retrying: ${name}: ${why}`);
   if ($('standing').dataset.shown === String(lines)) return;  // screen readers announce an alert whenever it changes
   $('standing').dataset.shown = lines;
   $('standing').replaceChildren(...lines.map(line => make('p', line)));

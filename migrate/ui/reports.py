@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from .formatting import count, duration, format_copy, format_past, format_time, format_verification, size
+from .formatting import count, duration, format_copy, format_past, format_time, format_verification, size, stall_name
 
 Result = dict[str, Any]
 Fields = Mapping[str, tuple[str, Callable[[Any], str]]]
@@ -90,7 +90,7 @@ def _switch(report: Result) -> str:
 
 
 def _stalls(stalls: list[Result]) -> str:
-    return "\n".join(f"{each['what']}, since {format_past(each['since'])}: {each['why']}" for each in stalls)
+    return "\n".join(f"{stall_name(each)}, since {format_past(each['since'])}: {each['why']}" for each in stalls)
 
 
 STATUS: Fields = {

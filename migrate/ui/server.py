@@ -30,6 +30,7 @@ from pyetcd.webui.page import Page
 from pyetcd.webui.server import JSON, PageHandler, PageServer
 
 from ..errors import MigrateError
+from ..stall_labels import WEB_UI
 from .access_token import load_or_create_token
 from .actions import Actions
 from .status_feed import Feed
@@ -74,7 +75,7 @@ class WebServer:
             raise MigrateError(str(error)) from None
         self._access = create_access_check(self._server.host, key)
         self.feed = Feed(model.picture, troubles)
-        self._work = Supervised("the web page", self._server.handle_request, troubles)
+        self._work = Supervised(WEB_UI, self._server.handle_request, troubles)
         self._work.start()
         self.url = page_url(self._server.host, self._server.port, key)
         troubles.log.info("mirror: serving the web UI; the URL contains the access token", url=self.url)

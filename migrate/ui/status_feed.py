@@ -11,6 +11,8 @@ from typing import Any
 from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
+from ..stall_labels import WEB_UI_DATA
+
 SECONDS = 0.5  # interval between updates
 STOP_SECONDS = 2.0  # how long ``stop`` waits for an update in progress
 MAX_POINTS = 600  # five minutes of points
@@ -31,7 +33,7 @@ class Feed:
         self._number = 0
         self._view: dict[str, Any] = {}
         self._stopped = False
-        work = "what the page shows", self._update, troubles
+        work = WEB_UI_DATA, self._update, troubles
         self._work = Supervised(*work, every=SECONDS, on_failure=self._publish_error)
         self._work.start()
 

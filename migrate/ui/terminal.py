@@ -16,7 +16,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from .formatting import duration
+from .formatting import duration, stall_name
 
 SECONDS = 0.5  # interval between updates
 StatusSource = Callable[[], dict[str, Any]]
@@ -80,7 +80,7 @@ def state(status: dict[str, Any]) -> str:
 
 def stall_lines(status: dict[str, Any]) -> list[str]:
     """Return one line for each stalled component, with the reason."""
-    return [f"stalled: {each['what']}: {each['why']}" for each in status.get("stands_still", ())]
+    return [f"stalled: {stall_name(each)}: {each['why']}" for each in status.get("stands_still", ())]
 
 
 def grid() -> Table:
@@ -94,4 +94,4 @@ def grid() -> Table:
 def add_stall_rows(rows: Table, status: dict[str, Any]) -> None:
     for each in status.get("stands_still", ()):
         since = duration(time.time() - each["since"])
-        rows.add_row("stalled", Text(f"{each['what']}, for {since}: {each['why']}", style="bold red"))
+        rows.add_row("stalled", Text(f"{stall_name(each)}, for {since}: {each['why']}", style="bold red"))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from threading import Lock
 from typing import Any, Protocol
 
@@ -35,13 +35,15 @@ class ErrorTracker:
     """Tracks the most recent errors and the components that are currently stalled.
 
     ``count`` is the number of errors since the process started. ``work`` is the name of the running operation, such as
-    "mirror". Each log message starts with that name.
+    "mirror". Each log message starts with that name. ``identifiers`` maps the name of a component to the text that
+    identifies the component for programs. By default, that text is the name itself.
     """
 
-    def __init__(self, log: Log, work: str = "mirror") -> None:
+    def __init__(self, log: Log, work: str = "mirror", identifiers: Mapping[str, str] | None = None) -> None:
         self.count = 0
         self.log = log
         self._work = work
+        self._identifiers = identifiers or {}
         self._lock = Lock()
         self._recent: dict[str, dict[str, Any]] = {}  # by message, with the most recent last
         self._stalled: dict[str, dict[str, Any]] = {}  # by component, with the longest stall first
@@ -93,8 +95,9 @@ class ErrorTracker:
         If the component is already stalled, the reason is updated and the start time of the stall is kept.
         """
         why = describe_error(problem)
+        stall = {"what": self._identifiers.get(what, what), "name": what, "since": time.time()}
         with self._lock:
-            self._stalled.setdefault(what, {"what": what, "since": time.time()})["why"] = why
+            self._stalled.setdefault(what, stall)["why"] = why
         if not self._remember(f"{what}: {why}"):
             return
         if isinstance(problem, EXPECTED_ERRORS):
@@ -130,7 +133,8 @@ class ErrorTracker:
     def standing(self) -> list[dict[str, Any]]:
         """Return the stalled components, longest stall first.
 
-        Each entry has the keys "what" (the component's name), "why" (the reason) and "since" (a Unix time).
+        Each entry has the keys "what" (the component's identifier), "name" (its name for people), "why" (the reason)
+        and "since" (a Unix time).
         """
         with self._lock:
             return [dict(each) for each in self._stalled.values()]

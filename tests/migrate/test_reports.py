@@ -45,6 +45,14 @@ def test_status_output_contains_no_raw_dicts_lists_timestamps_or_hex_keys(
     assert text in printed and not RAW.search(printed)
 
 
+@pytest.mark.parametrize(
+    ("fields", "shown"), [({"name": "saving the state file"}, "saving the state file"), ({}, "the journal")]
+)
+def test_stall_is_shown_by_its_name_or_by_its_identifier_if_an_older_process_reports_no_name(fields, shown):
+    status = RUNNING | {"stands_still": [{"what": "the journal", "why": "disk full", "since": AT, **fields}]}
+    assert f"{shown}, since" in reports.format_status(status, terminal=True)
+
+
 def test_piped_status_output_prints_simple_fields_as_name_and_value_lines() -> None:
     assert {"state: reversing", "leases: 1200"} <= set(reports.format_status(RUNNING, terminal=False).splitlines())
 

@@ -95,6 +95,7 @@ def test_migration_recovers_from_a_full_disk_before_and_after_the_cutover(
     disk.fill()  # state reversing: the position can be recovered from the old cluster
     here.put(b"k", b"switched")
     assert until(lambda: "state.json" in standing(mirror).get("the journal", ""))
+    assert "saving the state file" in [each["name"] for each in mirror.status()["stands_still"]]
     here.put(b"k", b"switched, again")
     assert until(lambda: mirror.status()["reverse"]["lag_revisions"] == 0)
     assert mirror.status()["reverse"]["lockstep"]

@@ -151,6 +151,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     from pyetcd.migrate.replace.launch import Launcher
     from pyetcd.migrate.replace.replacement import Replacement
     from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement
+    from pyetcd.migrate.stall_labels import IDENTIFIERS
     from pyetcd.migrate.ui.progress_bar import bar
     from pyetcd.remote_cluster.error_tracker import ErrorTracker
     from pyetcd.server.datadir.classify import REPLACED
@@ -162,7 +163,8 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     settings = _settings(given, rest, record, towards)
     if not (prepare or _prepare_replacement)(record, membership, towards, settings, given):
         return FAILED
-    program, errors = _program(settings, towards, record.exchanges), ErrorTracker(_StderrLogger())
+    program = _program(settings, towards, record.exchanges)
+    errors = ErrorTracker(_StderrLogger(), identifiers=IDENTIFIERS)
     launcher = Launcher(data_dir, settings["run"], _print_line)
     replacement = Replacement(record, membership, program, launcher, errors, _print_line)
     for number in (signal.SIGINT, signal.SIGTERM):
