@@ -58,7 +58,7 @@ def build_parser() -> CommandParser:
     )
     run = parser.add_command(
         "run",
-        "Run the clients against both servers and compare the results",
+        "Compare how third-party clients behave on etcd and on pyetcd",
         """Run each client against upstream etcd and pyetcd, and print a table of the results by client and feature.
 
         The exit status is 0 if the results match, 1 if they differ, and 2 if nothing could be tested.""",
@@ -72,16 +72,18 @@ def build_parser() -> CommandParser:
     add(
         "--official",
         metavar="COMMAND",
-        help="Command that starts upstream etcd "
-        "(default: $PYETCD_COMPAT_OFFICIAL, the binary from 'make peers', or etcd in PATH).",
+        help="Command that starts upstream etcd. If not set, the first of the following that exists is used: "
+        "$PYETCD_COMPAT_OFFICIAL, the etcd binary that 'make peers' builds in a pyetcd source checkout, or 'etcd' in "
+        "PATH.",
     )
     add("--ours", metavar="COMMAND", help="Command that starts the server under test (default: the installed pyetcd).")
     add("--json", metavar="FILE", help="Write the results to FILE as JSON. Use - for standard output.")
     add("--html", metavar="FILE", help="Write a self-contained HTML report to FILE.")
     listing = parser.add_command(
         "list",
-        "List the clients and the features that they test",
-        "List the clients that 'pyetcd compat run' supports, and the features that each client tests.",
+        "List the third-party clients and the features tested with each",
+        "List the third-party clients that 'pyetcd compat run' can run, and the etcd features that are tested with "
+        "each client.",
         "pyetcd compat list --fast",
         allow_abbrev=True,
     )
@@ -111,7 +113,7 @@ def _add_selection(parser: argparse.ArgumentParser) -> None:
     add(
         "--fast",
         action="store_true",
-        help="Include only the clients whose tests finish quickly. 'make test' runs the same clients.",
+        help="Include only the clients whose tests finish quickly. pyetcd's own test suite uses the same selection.",
     )
 
 

@@ -132,7 +132,7 @@ def _add_record(group: CommandParser) -> None:
     add(
         "--missing",
         action="store_true",
-        help="Record only the test cases whose expected responses are not yet recorded.",
+        help="Record only the test cases whose files do not yet contain the expected responses from etcd.",
     )
     _add_selection(parser)
 
@@ -142,8 +142,9 @@ def _add_duel(group: CommandParser) -> None:
         group,
         "duel",
         "Compare two servers with random requests (differential testing)",
-        f"""Send the same random requests to two servers, and compare the responses. At the first difference, the
-        command searches for the shortest sequence of requests that still reproduces the difference. {EXIT_STATUS}
+        f"""Send the same random requests to a reference server and to the server under test, and compare the responses.
+        At the first difference, the command searches for the shortest sequence of requests that still reproduces the
+        difference. The exit status is 0 if the responses match, 1 if they differ, and 2 if the test could not run.
 
         {RUNNING_SERVER_WARNING}""",
         """
@@ -180,9 +181,9 @@ def _add_duel(group: CommandParser) -> None:
         type=int,
         default=1,
         metavar="N",
-        help="Number of members in each of the two clusters (default: %(default)s). If N is greater than 1, "
-        "--reference and "
-        "--endpoint must be server commands, not URLs.",
+        help="Number of members in each of the two clusters (default: %(default)s). If N is greater than 1, this "
+        "command starts both clusters itself. In that case, the values of --reference and --endpoint must be server "
+        "commands, not URLs.",
     )
     add(
         "--cases",
@@ -287,8 +288,9 @@ def _add_hunt(group: CommandParser) -> None:
         "--members",
         type=int,
         metavar="N",
-        help="Number of cluster members (default: the number of --server options). N must be 1, or a number from 3 to "
-        "7.",
+        help="Number of cluster members (default: one member for each --server option). N must be 1 or a number from 3 "
+        "to 7, so you must set this option if you pass --server twice. N must also be at least the number of --server "
+        "options. The server commands are assigned to the members in round-robin order.",
     )
     add(
         "--seconds",
@@ -364,16 +366,17 @@ def _add_hunt_traffic(parser: argparse.ArgumentParser) -> None:
         "--load",
         choices=loads,
         default=loads[0],
-        help="Whether to send additional writes as background load while faults are injected (default: sometimes). "
-        "'sometimes' adds the load in about half of the test rounds. The results of these writes are not checked.",
+        help="When to send additional writes as background load while faults are injected (default: sometimes). "
+        "'always' adds the load in every test round, 'sometimes' in about half of the rounds, and 'never' in no round. "
+        "The results of these writes are not checked.",
     )
     add("--kubernetes", action="store_true", help="Send only the types of key-value requests that Kubernetes uses.")
     add(
         "--strict-leases",
         action="store_true",
-        help="Also check the lease renewals that a member acknowledges right after its process was paused and "
-        "resumed. By default, these renewals are not checked, because even upstream etcd 3.7.1 sometimes fails this "
-        "check.",
+        help="Also apply the lease guarantees to the renewals that a paused member acknowledges right after it "
+        "resumes. By default, these renewals are not checked, because even upstream etcd 3.7.1 sometimes renews a "
+        "revoked lease after a pause.",
     )
 
 

@@ -24,11 +24,11 @@ def add_command(parent: CommandParser) -> None:
         "record",
         "Record the traffic of your clients through a proxy",
         """Take a snapshot of a cluster, and then run a proxy that forwards client traffic to the cluster and records
-        the requests and responses. Point your clients at the LISTEN addresses.
+        the requests and responses. Point your clients at the proxy's listen addresses, which you set with --route.
 
-        If the recording reaches a limit or fails, the proxy continues to forward. Stopping the proxy with Ctrl-C or
-        SIGTERM completes the recording and closes all client connections, so point the clients back at the cluster
-        first. A recording contains no passwords or tokens, but it contains all keys and values.
+        If the recording reaches a limit or fails, the proxy continues to forward traffic. Before you stop the proxy,
+        point the clients back at the cluster. Stopping the proxy with Ctrl-C or SIGTERM completes the recording and
+        closes all client connections. A recording contains no passwords or tokens, but it contains all keys and values.
 
         The exit status is 0 if the recording is complete, 1 if a failure ended the recording early, and 2 if the
         recording could not start.""",
@@ -63,8 +63,9 @@ def add_command(parent: CommandParser) -> None:
         "--max-size",
         type=_bytes,
         metavar="SIZE",
-        help="End the recording before its files, including the snapshot, exceed this size (default: no limit). The "
-        "proxy continues to forward traffic. SIZE is in bytes or has a unit, such as 500M or 2GiB.",
+        help="Maximum total size of the recording's files, including the snapshot (default: no limit). The recording "
+        "ends before it would exceed this size, and the proxy continues to forward traffic. SIZE is in bytes or has a "
+        "unit, such as 500M or 2GiB.",
     )
     add(
         "--encryption-key-file",
@@ -84,8 +85,10 @@ def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
         "--trusted-ca-file",
         default="",
         metavar="FILE",
-        help="Require a client certificate that is signed by a CA in FILE. Without this option, the proxy cannot "
-        "verify its clients, and therefore forwards their traffic without a client certificate.",
+        help="Require each client to present a certificate that is signed by a CA in FILE. The proxy uses that "
+        "certificate to choose which of its own certificates to present to etcd (see --client-identity). If this "
+        "option is not set, the proxy cannot identify its clients, so it presents no certificate to etcd when it "
+        "forwards their traffic.",
     )
     add(
         "--client-crl-file",
@@ -98,10 +101,10 @@ def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="CERT,KEY",
-        help="Client certificate and key with which the proxy connects to etcd on behalf of a client. The "
-        "certificate must have the same common name and issuer as that client's certificate. Repeat the option for "
-        "each client identity other than the one in --cert and --key. The proxy rejects a client if it has no "
-        "matching certificate.",
+        help="Client certificate and key with which the proxy connects to etcd on behalf of a client. The certificate "
+        "must have the same common name and issuer as that client's certificate. Repeat the option for each client "
+        "identity other than the one in --cert and --key. If none of these certificates matches a client's "
+        "certificate, the proxy rejects that client.",
     )
 
 

@@ -152,15 +152,14 @@ def _add_restore(group: CommandParser) -> None:
         type=_number,
         default=0,
         metavar="N",
-        help="Increase the revision by N, so that clients do not see the revision go backward after the restore "
-        "(default: %(default)s). "
-        "Requires --mark-compacted.",
+        help="Increase the revision of the restored data by N, so that clients do not see the revision go backward "
+        "after the restore (default: %(default)s). Requires --mark-compacted.",
     )
     add(
         "--mark-compacted",
         action="store_true",
-        help="After the revision has been increased, mark all earlier revisions as compacted. Clients that watch keys "
-        "then receive a compaction error and reload their caches. Requires --bump-revision.",
+        help="After --bump-revision has increased the revision, mark all earlier revisions as compacted. Clients that "
+        "watch keys then receive a compaction error and reload their caches. Requires --bump-revision.",
     )
     parser.set_defaults(run=_restore)
 

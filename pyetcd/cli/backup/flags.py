@@ -130,8 +130,8 @@ def _add_restore(group: CommandParser) -> None:
     parser.add_argument(
         "--mark-compacted",
         action="store_true",
-        help="After the revision has been increased, mark all earlier revisions as compacted. Clients that watch keys "
-        "then receive a compaction error and reload their caches. Requires --bump-revision.",
+        help="After --bump-revision has increased the revision, mark all earlier revisions as compacted. Clients that "
+        "watch keys then receive a compaction error and reload their caches. Requires --bump-revision.",
     )
     _archive_flags(parser)
 
@@ -200,9 +200,10 @@ def _add_history(group: CommandParser) -> None:
         """Print every archived change to a key, even if the key was deleted. For JSON values and Kubernetes objects,
         the command shows only the fields that changed. The exit status is 1 if no change matches.
 
-        If you pass --deleted, the command lists only deletions. Next to each deletion, the command prints options that
-        select the data as it was just before that deletion. You can pass those options to 'pyetcd backup serve' or
-        'pyetcd backup restore'.""",
+        If you pass --deleted, the command lists only deletions. Next to each deletion, the command prints the preceding
+        revision as a command-line option, such as '--revision 41', and adds --timeline if the archive has several
+        timelines. To get the data as it was just before the deletion, pass the printed options to 'pyetcd backup serve'
+        or 'pyetcd backup restore'.""",
         """
         pyetcd backup history etcd-backup /shop/apples
         pyetcd backup history etcd-backup /shop/ --prefix --since "2 hours ago"
@@ -243,9 +244,9 @@ def _add_check(group: CommandParser) -> None:
         revisions in memory. It compares the hash of each restored revision with the hash that the cluster reported
         during the backup. You can also pass a snapshot file as ARCHIVE.
 
-        If the backup is intact, the last line of output is the word "whole". The exit status is 1 if a file is corrupt
-        or missing, or if the latest revision cannot be restored. An earlier period that the backup never recorded (a
-        gap) does not make the check fail.""",
+        The last line of output is the result: "whole" if the backup is intact, or "NOT whole" otherwise. The exit
+        status is 1 if a file is corrupt or missing, or if the latest revision cannot be restored. A gap (a period that
+        the backup never recorded) before the latest revision does not make the check fail.""",
         """
         pyetcd backup check etcd-backup
         pyetcd backup check snapshot.db --kube-apiserver ./kube-apiserver

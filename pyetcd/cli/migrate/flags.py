@@ -19,7 +19,7 @@ def build_migrate_parser() -> CommandParser:
 
         The 'start' command runs a new pyetcd member, called the mirror, that copies the source cluster and replicates
         its changes. The 'cutover' command switches writes from the source cluster to the mirror, and the 'rollback'
-        command switches them back. If you pass options without a command, 'start' runs.
+        command switches them back. If you omit the command, as in 'pyetcd migrate --from URL', the default is 'start'.
 
         The 'replace' command is a different way to migrate. It uses no mirror, and replaces the members of the existing
         cluster with pyetcd members one at a time.""",
@@ -92,10 +92,10 @@ def _add_start(group: CommandParser) -> None:
     add(
         "--overwrite",
         action="store_true",
-        help="Resume the migration even if a different cluster now runs at the source URLs. This option discards "
-        "data. If you have not cut over yet, the command replaces the data of the new pyetcd member with a copy of "
-        "the cluster at the source URLs. If you have already cut over, the command instead replaces the keys of that "
-        "cluster with the keys of the new pyetcd member.",
+        help="Resume the migration even if a different cluster now runs at the --from URLs. Warning: This option "
+        "discards data on the side that receives the replicated changes. Before the cutover, the new pyetcd member "
+        "loses its data and gets a copy of the cluster at --from. After the cutover, the cluster at --from loses its "
+        "keys and gets the keys of the new pyetcd member.",
     )
     add("--ui", default="", metavar="[HOST]:PORT", help=UI_HELP)
     add(
@@ -193,7 +193,7 @@ def _add_cutover(group: CommandParser) -> None:
         help="Shell command that allows writes to the source cluster again. It must undo the command that you pass "
         "with --fence-command.",
     )
-    _switch_limits(parser)
+    _switch_limits(parser, "cutover")
     _limit(
         parser,
         "--max-lag-seconds",
@@ -222,13 +222,13 @@ def _add_rollback(group: CommandParser) -> None:
     )
     _control_flags(parser)
     _dry_run_flags(parser, "Check the preconditions")
-    _switch_limits(parser)
+    _switch_limits(parser, "rollback")
 
 
 def _add_stop(group: CommandParser) -> None:
     parser = group.add_command(
         "stop",
-        "Pause a migration, or complete a migration after its cutover",
+        "Pause a migration, or end it with --complete after the cutover",
         """Stop the migration process and the new pyetcd member. To resume, run 'pyetcd migrate start' again.
 
         After the cutover, you can pass --complete to end the migration permanently. In that case, the pyetcd member
@@ -303,8 +303,8 @@ def _source_flags(parser: argparse.ArgumentParser) -> None:
     mode(
         "--once",
         action="store_true",
-        help="Copy the source, verify the copy, and exit. The result is an ordinary data directory, and the source is "
-        "not modified.",
+        help="Migrate with a one-time copy: 'pyetcd migrate start' copies the source, verifies the copy, and exits. "
+        "The result is an ordinary data directory, and the source is not modified.",
     )
     mode(
         "--forward-writes",
@@ -357,20 +357,20 @@ def _dry_run_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
     )
 
 
-def _switch_limits(parser: argparse.ArgumentParser) -> None:
+def _switch_limits(parser: argparse.ArgumentParser, operation: str) -> None:
     _limit(
         parser,
         "--max-pause",
         10.0,
         "SECONDS",
-        "Undo the cutover or rollback if it blocks writes for longer than this many seconds",
+        f"Undo the {operation} if writes are blocked for longer than this many seconds",
     )
     _limit(
         parser,
         "--max-lag",
         1000,
         "REVISIONS",
-        "Do not begin the cutover or rollback if the replication lag exceeds this many revisions",
+        f"Do not begin the {operation} if the replication lag exceeds this many revisions",
     )
 
 

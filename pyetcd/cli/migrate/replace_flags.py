@@ -84,10 +84,10 @@ def _add_rollback(group: CommandParser) -> None:
         "rollback",
         "Replace the pyetcd members with etcd members",
         """Replace the pyetcd members with etcd members, one at a time. You can roll back at any time until you run the
-        'complete' command, even while the 'start' command is running. By default, the etcd members reuse their old
-        names and URLs.
+        'complete' command, even while the 'start' command is running. By default, the new etcd members get the names
+        and URLs of the original etcd members.
 
-        The command also accepts server flags for the etcd members.""",
+        The 'rollback' command also accepts server flags for the new etcd members.""",
         "pyetcd migrate replace rollback --data-dir replaced --program /usr/bin/etcd",
     )
     _replacement_flags(parser)
@@ -98,9 +98,9 @@ def _add_complete(group: CommandParser) -> None:
         "complete",
         "Finalize the migration and raise the cluster version to 3.7",
         """Finalize the migration. During the replacement, the pyetcd members run with the --compat-release flag, which
-        makes them emulate the cluster's older etcd version. This command restarts the members one at a time without
-        that flag. The cluster version then rises to 3.7, so older etcd versions can no longer join. The command fails
-        if an etcd member is still in the cluster or if a member is down.""",
+        makes them emulate the etcd version that the cluster ran before the migration. This command restarts the members
+        one at a time without that flag. The cluster version then rises to 3.7, so older etcd versions can no longer
+        join. The command fails unless all etcd members have been replaced and all members are running.""",
         """
         pyetcd migrate replace complete --data-dir replaced
 
@@ -174,22 +174,24 @@ def _member_flags(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="NAME=CLIENT_URL,PEER_URL",
-        help="Name and URLs of a new member. Specify this option once for each member to replace. For a rollback, you "
-        "can omit this option to reuse the names and URLs of the original etcd members.",
+        help="Name and URLs of a new member. Specify this option once for each member to replace. The 'rollback' "
+        "command does not need this option, because by default it reuses the names and URLs of the original etcd "
+        "members.",
     )
     add(
         "--program",
         default="",
         metavar="COMMAND",
-        help="Server executable or command to run for each new member (default: pyetcd, or etcd for a rollback).",
+        help="Server program that each new member runs, as an executable or a command (default: 'pyetcd', or 'etcd' "
+        "for a rollback). This program and the member's flags form the server command line, which --run can use as "
+        "{command}.",
     )
     add(
         "--run",
         default="",
         metavar="COMMAND",
-        help="Shell command that starts a new member, such as 'ssh {host} {command}' or 'ssh {host} systemctl "
-        "start {name}'. The placeholders {host}, {name} and {command} expand to the member's host, name "
-        "and server command line. If you omit this option, pyetcd starts the members that belong on this "
-        "machine. For each member on another machine, pyetcd prints a command line that you must run on "
-        "that machine.",
+        help="Shell command that starts a new member, such as 'ssh {host} {command}' or 'ssh {host} systemctl start "
+        "{name}'. The placeholders {host}, {name} and {command} expand to the member's host, name and server command "
+        "line. If you omit this option, pyetcd starts each member whose peer URL points to this machine. For each "
+        "member on another machine, pyetcd prints a command line that you must run on that machine.",
     )

@@ -148,7 +148,7 @@ _group(
         STRING,
         "",
         S,
-        "Separate directory for the write-ahead log (WAL). If empty, the WAL is in the data directory.",
+        "Separate directory for the write-ahead log (WAL). If not set, the WAL is stored in the data directory.",
     ),
     ("snapshot-count", UINT, 10_000, S, "Number of applied Raft entries between snapshots."),
     (
@@ -193,13 +193,19 @@ _group(
         "Database size at which writes are rejected, in bytes. 0 means 2 GiB, and a negative value means no limit.",
     ),
     ("backend-bbolt-freelist-type", STRING, "map", A, "How etcd's bbolt database tracks free pages."),
-    ("backend-batch-interval", DURATION, 0.0, A, "Maximum time before etcd commits to its database. 0 means 100ms."),
+    (
+        "backend-batch-interval",
+        DURATION,
+        0.0,
+        A,
+        "In upstream etcd, the maximum time before a database commit, where 0 means 100ms.",
+    ),
     (
         "backend-batch-limit",
         INT,
         0,
         A,
-        "Maximum number of operations before etcd commits to its database. 0 means 10000.",
+        "In upstream etcd, the maximum number of operations in one database commit, where 0 means 10000.",
     ),
     ("max-txn-ops", UINT, 128, S, "Maximum number of operations in one transaction."),
     ("max-request-bytes", UINT, 1_572_864, S, "Maximum size of a client request, in bytes."),
@@ -216,15 +222,16 @@ _group(
         DURATION,
         7200.0,
         S,
-        "Time between keepalive pings to an idle client. 0 selects gRPC's defaults for the interval and the timeout.",
+        "Time between keepalive pings to an idle client. 0 resets this flag to 2h and --grpc-keepalive-timeout to 20s, "
+        "which are gRPC's defaults.",
     ),
     (
         "grpc-keepalive-timeout",
         DURATION,
         20.0,
         S,
-        "Time that a client has to respond to a keepalive ping. 0 selects gRPC's defaults for the interval and the "
-        "timeout.",
+        "Time that a client has to respond to a keepalive ping. 0 resets this flag to 20s and "
+        "--grpc-keepalive-interval to 2h, which are gRPC's defaults.",
     ),
     ("socket-reuse-port", BOOL, False, S, "Allow several processes to listen on the same port (SO_REUSEPORT)."),
     (
@@ -232,7 +239,8 @@ _group(
         BOOL,
         False,
         A,
-        "Allow listening on an address in the TIME_WAIT state (SO_REUSEADDR). pyetcd always allows this.",
+        "In upstream etcd, allow listening on an address in the TIME_WAIT state (SO_REUSEADDR). pyetcd always sets "
+        "SO_REUSEADDR.",
     ),
     ("enable-grpc-gateway", BOOL, True, S, "Serve the API as JSON over HTTP under /v3/."),
     ("raft-read-timeout", DURATION, 5.0, A, "Read timeout for connections between members. The minimum is 5s."),
@@ -267,7 +275,7 @@ _group(
         _choice("new", "existing"),
         "new",
         S,
-        "Initial cluster state: new to bootstrap a cluster, or existing to join a running cluster.",
+        "Initial cluster state. Use 'new' to bootstrap a cluster, or 'existing' to join a running cluster.",
     ),
     (
         "initial-cluster-token",
@@ -301,10 +309,17 @@ _group(
         _choice("exit", "proxy"),
         "exit",
         A,
-        "Action to take if discovery fails. Only exit is supported.",
+        "Action to take if discovery fails. The only allowed value is 'exit'.",
     ),
     ("discovery-srv", STRING, "", S, "DNS domain whose SRV records list the members."),
-    ("discovery-srv-name", STRING, "", S, "Suffix for the service name in the SRV records of --discovery-srv."),
+    (
+        "discovery-srv-name",
+        STRING,
+        "",
+        S,
+        "Suffix for the DNS service names that --discovery-srv looks up. For example, 'prod' selects the SRV records "
+        "for _etcd-server-ssl-prod and _etcd-server-prod.",
+    ),
     (
         "strict-reconfig-check",
         BOOL,
@@ -324,15 +339,16 @@ _group(
         STRING,
         "0",
         S,
-        "Amount of history that automatic compaction keeps. In periodic mode, this is a duration or a number of "
-        "hours. In revision mode, this is a number of revisions. 0 disables automatic compaction.",
+        "Amount of history that automatic compaction keeps. In 'periodic' mode, the value is a duration or a number of "
+        "hours. In 'revision' mode, the value is a number of revisions. 0 disables automatic compaction.",
     ),
     (
         "auto-compaction-mode",
         STRING,
         "periodic",
         S,
-        "How to interpret --auto-compaction-retention: periodic for a duration, or revision for a number of revisions.",
+        "How to interpret --auto-compaction-retention. With 'periodic', the retention is a duration. With 'revision', "
+        "the retention is a number of revisions.",
     ),
     (
         "v2-deprecation",
@@ -353,7 +369,8 @@ _group(
         STRING,
         "",
         S,
-        "Certificate file that the server presents when it connects to a client port. If empty, --cert-file is used.",
+        "Certificate file that upstream etcd presents when it acts as a client of its own API. If not set, etcd uses "
+        "--cert-file. pyetcd only checks that the certificate and its key are valid.",
     ),
     ("client-key-file", STRING, "", S, "Private key file for --client-cert-file."),
     ("client-crl-file", STRING, "", S, "Certificate revocation list (CRL) file for client certificates."),
@@ -365,7 +382,7 @@ _group(
         "Accept only client certificates that are valid for one of these host names.",
     ),
     ("trusted-ca-file", STRING, "", S, "File with the CA certificates that are used to verify client certificates."),
-    ("auto-tls", BOOL, False, S, "Generate a self-signed certificate for client connections at startup."),
+    ("auto-tls", BOOL, False, S, "At startup, generate a self-signed certificate for client connections."),
     ("peer-cert-file", STRING, "", S, "TLS certificate file that the server presents to other members."),
     ("peer-key-file", STRING, "", S, "Private key file for --peer-cert-file."),
     (
@@ -380,8 +397,8 @@ _group(
         STRING,
         "",
         S,
-        "Certificate file that the server presents when it connects to another member. If empty, --peer-cert-file "
-        "is used.",
+        "Certificate file that the server presents when it connects to another member. If not set, --peer-cert-file is "
+        "used.",
     ),
     ("peer-client-key-file", STRING, "", S, "Private key file for --peer-client-cert-file."),
     ("peer-trusted-ca-file", STRING, "", S, "File with the CA certificates that are used to verify other members."),
@@ -393,7 +410,13 @@ _group(
         S,
         "Accept only member certificates that are valid for one of these host names.",
     ),
-    ("peer-auto-tls", BOOL, False, S, "Generate a self-signed certificate for connections between members at startup."),
+    (
+        "peer-auto-tls",
+        BOOL,
+        False,
+        S,
+        "At startup, generate a self-signed certificate for connections between members.",
+    ),
     (
         "peer-skip-client-san-verification",
         BOOL,
@@ -415,17 +438,23 @@ _group(
         ORIGINS,
         ("*",),
         S,
-        "Web origins that may send cross-origin (CORS) requests. * or an empty list allows all origins.",
+        "Web origins that may send cross-origin (CORS) requests. The value '*' allows all origins.",
     ),
     (
         "host-whitelist",
         SET,
         ("*",),
         S,
-        "Host names that HTTP requests may use in the Host header. * or an empty list allows all names.",
+        "Host names that HTTP requests may use in the Host header. The value '*' allows all host names.",
     ),
-    ("tls-min-version", STRING, "TLS1.2", S, "Minimum TLS version, either TLS1.2 or TLS1.3."),
-    ("tls-max-version", STRING, "", S, "Maximum TLS version, either TLS1.2 or TLS1.3. If empty, there is no maximum."),
+    ("tls-min-version", STRING, "TLS1.2", S, "Minimum TLS version, either 'TLS1.2' or 'TLS1.3'."),
+    (
+        "tls-max-version",
+        STRING,
+        "",
+        S,
+        "Maximum TLS version, either 'TLS1.2' or 'TLS1.3'. If not set, there is no maximum.",
+    ),
 )
 _group(
     "Auth",
@@ -434,37 +463,43 @@ _group(
         STRING,
         "simple",
         S,
-        "Type of auth token, either simple or jwt. Append jwt options as jwt,NAME=VALUE,NAME=VALUE.",
+        "Type of auth token, either 'simple' or 'jwt'. Append JWT options as 'jwt,NAME=VALUE,NAME=VALUE'.",
     ),
     ("bcrypt-cost", UINT, 10, S, "Cost factor for bcrypt password hashes. Each increment doubles the hashing time."),
-    ("auth-token-ttl", UINT, 300, S, "Time to live of a simple auth token, in seconds."),
+    ("auth-token-ttl", UINT, 300, S, "Time to live of a 'simple' auth token, in seconds."),
 )
 _group(
     "Profiling and Monitoring",
     ("enable-pprof", BOOL, False, S, "Serve profiling data under /debug/pprof/ on the client URLs."),
-    ("metrics", STRING, "basic", S, "Level of detail of the Prometheus metrics, either basic or extensive."),
+    ("metrics", STRING, "basic", S, "Level of detail of the Prometheus metrics, either 'basic' or 'extensive'."),
     ("listen-metrics-urls", URLS, (), S, "Additional URLs that serve only metrics and health checks."),
 )
 _group(
     "Logging",
-    ("logger", STRING, "zap", S, "Logger type. Only zap is supported."),
+    ("logger", STRING, "zap", S, "Logger type. Only 'zap' is supported."),
     (
         "log-outputs",
         SET,
         ("default",),
         S,
-        "Destinations for the server log, which can be default, stderr, stdout, systemd/journal or file paths.",
+        "Destinations for the server log, which can be 'default', 'stderr', 'stdout', 'systemd/journal' or file paths.",
     ),
-    ("log-level", STRING, "info", S, "Minimum level to log, which can be debug, info, warn, error, panic or fatal."),
-    ("log-format", STRING, "json", S, "Format of the server log, either json or console."),
+    (
+        "log-level",
+        STRING,
+        "info",
+        S,
+        "Minimum level to log, which can be 'debug', 'info', 'warn', 'error', 'panic' or 'fatal'.",
+    ),
+    ("log-format", STRING, "json", S, "Format of the server log, either 'json' or 'console'."),
     ("enable-log-rotation", BOOL, False, S, "Rotate the log file that --log-outputs names."),
     (
         "log-rotation-config-json",
         STRING,
         '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
         S,
-        "Log rotation settings as JSON. maxsize is in megabytes, maxage is in days, and maxbackups is a number of "
-        "files.",
+        "Log rotation settings as JSON. 'maxsize' is in megabytes, 'maxage' is in days, and 'maxbackups' is a number "
+        "of files.",
     ),
     (
         "warning-unary-request-duration",
@@ -492,11 +527,24 @@ _group(
     ),
     ("distributed-tracing-service-name", STRING, "etcd", S, "Service name that is recorded in traces."),
     ("distributed-tracing-instance-id", STRING, "", S, "Instance ID that is recorded in traces."),
-    ("distributed-tracing-sampling-rate", INT, 0, S, "Number of traces to sample out of every million."),
+    (
+        "distributed-tracing-sampling-rate",
+        INT,
+        0,
+        S,
+        "Number of requests to trace out of every million. If a request has a 'traceparent' header, that header "
+        "determines whether the request is traced.",
+    ),
 )
 _group(
     "Access log and traffic recording (specific to pyetcd)",
-    ("access-log", STRING, "", S, "File that gets one JSON line for each request. If empty, there is no access log."),
+    (
+        "access-log",
+        STRING,
+        "",
+        S,
+        "File to which the server writes one JSON line for each request. If not set, there is no access log.",
+    ),
     (
         "access-log-max-size",
         SIZE,
@@ -511,8 +559,8 @@ _group(
         STRING,
         "",
         S,
-        "Empty or new directory in which to record client traffic for 'pyetcd compat report' and 'pyetcd compat "
-        "replay'. If empty, nothing is recorded.",
+        "Directory in which to record client traffic for 'pyetcd compat report' and 'pyetcd compat replay'. The "
+        "directory must be new or empty. If this flag is not set, nothing is recorded.",
     ),
     ("record-duration", DURATION, 0.0, S, "Time after which the recording ends. 0 means no limit."),
     (
@@ -527,7 +575,7 @@ _group(
         STRING,
         "",
         S,
-        "File with the key that encrypts the recording, as 32 bytes in hex or base64. If empty, the recording is not "
+        "File with the key that encrypts the recording, as 32 bytes in hex or base64. If not set, the recording is not "
         "encrypted.",
     ),
 )
@@ -604,7 +652,7 @@ _group(
         _choice("3.5", "3.6", "3.7"),
         "3.7",
         S,
-        "etcd version to emulate, which can be 3.5, 3.6 or 3.7. Specific to pyetcd.",
+        "etcd version to emulate, which can be '3.5', '3.6' or '3.7'. Specific to pyetcd.",
     ),
     (
         "inherited-client-urls",
@@ -614,7 +662,14 @@ _group(
         "Additional client URLs to listen on after the replaced member (see --inherited-from) has left the cluster. "
         "Specific to pyetcd.",
     ),
-    ("inherited-from", URLS, (), S, "Peer URLs of the member that this member replaces. Specific to pyetcd."),
+    (
+        "inherited-from",
+        URLS,
+        (),
+        S,
+        "Peer URLs of the member that this member replaces. This member listens on --inherited-client-urls only while "
+        "no member of the cluster has any of these peer URLs. Specific to pyetcd.",
+    ),
     (
         "config-file",
         STRING,
