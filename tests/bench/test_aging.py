@@ -43,7 +43,7 @@ NAMES = {"memory": "Memory", "disk": "Disk", "descriptors": "File descriptors", 
 
 @pytest.mark.parametrize("quantity", NAMES)
 @pytest.mark.parametrize("factor", [0.87, 1.13])
-def test_run_fails_if_a_measurement_changes_by_more_than_ten_percent_by_the_end_of_the_run(
+def test_aging_benchmark_fails_if_resource_usage_or_latency_drifts_more_than_ten_percent(
     quantity: str, factor: float
 ) -> None:
     (failure,) = failures(run_with(10, FULL_RUN, **{quantity: factor}))
@@ -51,7 +51,7 @@ def test_run_fails_if_a_measurement_changes_by_more_than_ten_percent_by_the_end_
 
 
 @pytest.mark.parametrize("factor", [0.92, 1.08])
-def test_run_passes_if_measurements_change_by_less_than_ten_percent(factor: float) -> None:
+def test_aging_benchmark_passes_if_resource_usage_and_latency_drift_less_than_ten_percent(factor: float) -> None:
     assert failures(run_with(10, FULL_RUN, **dict.fromkeys(NAMES, factor))) == []
 
 
@@ -60,26 +60,26 @@ def test_baseline_is_measured_in_the_second_tenth_of_the_run_to_exclude_warm_up(
     assert failures(run_with(2, memory=0.5)) == ["Memory (MiB) changed by +100.0%, from 100.0 to 200.0"]
 
 
-def test_run_passes_if_disk_usage_rises_and_falls_periodically_without_growing() -> None:
+def test_aging_benchmark_passes_if_disk_usage_oscillates_around_a_constant_level() -> None:
     run = run_with()
     run["steps"] = [step(disk=1 + n % 3) for n in range(len(run["steps"]))]
     assert failures(run) == []
 
 
-def test_p99_latency_is_computed_from_all_writes_and_not_from_per_step_percentiles() -> None:
+def test_p99_latency_is_computed_from_all_writes_and_not_from_the_p99_of_each_batch_of_writes() -> None:
     slow = step(latency=20)
     assert p99([slow, *[step()] * 99]) == pytest.approx(50, rel=0.01)
     assert p99([slow, *[step()] * 98]) == pytest.approx(1000, rel=0.01)
 
 
-def test_run_with_stable_measurements_fails_if_a_write_was_lost_or_the_hashes_differ() -> None:
+def test_aging_benchmark_fails_if_a_data_check_reports_a_problem_such_as_a_lost_write() -> None:
     run = run_with()
     run["steps"][7]["problems"].append("a write was lost")
     run["problems"].append("the hashes differ")
     assert failures(run) == ["a write was lost", "the hashes differ"]
 
 
-def test_unfinished_run_fails() -> None:
+def test_aging_benchmark_fails_if_its_workload_or_its_final_data_check_did_not_finish() -> None:
     run = run_with()
     run["verified"] = False
     assert failures(run) == ["the final check of the data did not finish"]
@@ -95,7 +95,7 @@ def docs(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_full_length_benchmark_run_publishes_its_table_and_plots_in_the_docs_even_if_the_run_failed(docs: Path) -> None:
+def test_aging_run_of_ten_million_writes_is_published_in_the_docs_even_if_memory_grew_too_much(docs: Path) -> None:
     publish(run_with(10, memory=1.5), docs / "plot.svg", docs)
     page = (docs / PAGE).read_text()
     assert "| Memory (MiB) | 200 | 300 | +50.0% | **No** |" in page and f"](../{IMAGE})" in page

@@ -299,7 +299,7 @@ FAST_PATHS = [
 
 @pytest.mark.parametrize("variant", [0, 1], ids=["fast", "plain"])
 @pytest.mark.parametrize("fast_path", FAST_PATHS, ids=lambda each: each.__name__)
-def test_fast_path_matches_plain_implementation(
+def test_each_fast_path_returns_the_same_result_as_its_unoptimized_implementation(
     benchmark: Any, fast_path: Callable[[], tuple[Implementation, Implementation]], variant: int
 ) -> None:
     benchmark.group = fast_path.__name__

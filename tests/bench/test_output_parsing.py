@@ -79,7 +79,7 @@ def test_cpu_time_includes_descendant_processes() -> None:
     process.communicate(b"\n")
 
 
-def test_waiting_for_a_process_to_become_idle_ends_before_the_time_limit_if_the_process_uses_no_cpu() -> None:
+def test_settle_returns_before_its_time_limit_if_the_process_is_idle() -> None:
     process = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
     started_at = time.monotonic()
     measure.settle(process.pid, limit=600)

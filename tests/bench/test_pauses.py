@@ -13,7 +13,9 @@ import pytest
 
 
 @pytest.mark.parametrize(("kind", "size"), [(dict, 2_730), (dict, 699_050), (set, 629_144)])
-def test_duration_of_pause_when_a_full_set_or_dict_is_resized(benchmark: Any, kind: Any, size: int) -> None:
+def test_duration_of_the_insert_that_makes_a_set_or_dict_resize_its_hash_table(
+    benchmark: Any, kind: Any, size: int
+) -> None:
     """Adding one element to ``size`` elements triggers the resize."""
     benchmark.group = "container_resize"
     numbers = dict.fromkeys(range(size))

@@ -97,7 +97,9 @@ def test_cluster_bootstraps_through_discovery_service_with_tls_and_auth(checked:
 
 
 @pytest.mark.parametrize("command", [UPSTREAM_ETCD, command_under_test()], ids=["etcd", "pyetcd"])
-def test_discovery_fails_on_missing_or_invalid_size_or_full_cluster(command: Sequence[str], tmp_path: Path) -> None:
+def test_discovery_fails_if_the_size_key_is_missing_or_invalid_or_if_the_cluster_is_full(
+    command: Sequence[str], tmp_path: Path
+) -> None:
     with Cluster("o", tmp_path / "service") as meeting:
         endpoint = meeting.members["a"].endpoint
         flags = ["--discovery-token=secret", f"--discovery-endpoints={endpoint}", *LONG_TIMEOUTS]

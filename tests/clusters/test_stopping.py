@@ -70,7 +70,7 @@ def test_no_write_fails_during_leadership_transfer(tmp_path: Path) -> None:
 
 
 @pytest.mark.all
-def test_no_write_to_followers_fails_while_the_leader_stops(tmp_path: Path) -> None:
+def test_all_writes_sent_to_followers_succeed_while_the_leader_shuts_down(tmp_path: Path) -> None:
     with Cluster("ppp", tmp_path) as cluster:
         leader = cluster.leader()
         rest = [name for name in cluster.members if name != leader]

@@ -33,7 +33,9 @@ sys.exit(main())
 
 @pytest.mark.all
 @pytest.mark.parametrize("new", ["p", "o"])
-def test_snapshot_is_sent_again_after_read_error(new: str, tmp_path: Path) -> None:
+def test_leader_sends_the_snapshot_again_after_it_fails_to_read_the_snapshot_from_disk(
+    new: str, tmp_path: Path
+) -> None:
     """Raft must be told about the failure. Otherwise Raft and the new member would wait forever."""
     cluster = Cluster("p", tmp_path)
     program = tmp_path / "fails_once.py"

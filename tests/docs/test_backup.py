@@ -56,7 +56,9 @@ def wait_for_restorable_second(archive: Path) -> str:
     return time.strftime("%H:%M:%S", time.localtime(second))
 
 
-def test_deleted_keys_are_recovered_and_the_whole_cluster_is_restored(tmp_path: Path) -> None:
+def test_backup_guide_commands_recover_deleted_keys_and_restore_the_cluster_to_before_the_deletion(
+    tmp_path: Path,
+) -> None:
     with EtcdProcess(str(require_tool("etcd"))) as etcd:
         run, serve, copy, restore, unpack = lines(etcd.endpoint, f"127.0.0.1:{free_port()}")
         client = Client(etcd.endpoint)

@@ -24,12 +24,14 @@ def shell(script: str, directory: Path) -> tuple[int, str]:
     return done.returncode, done.stdout + done.stderr
 
 
-def test_migration_plan_links_to_the_guide() -> None:
+def test_migration_plan_links_to_the_check_applications_guide() -> None:
     assert f"docs/{PAGE}" in Plan([], "").text() and (DOCS / PAGE).exists()
 
 
 @pytest.mark.all
-def test_requests_of_etcdctl_are_recorded_reported_and_replayed(tmp_path: Path) -> None:
+def test_recorded_etcdctl_request_appears_in_the_usage_report_and_replays_with_the_same_response(
+    tmp_path: Path,
+) -> None:
     record = commands(PAGE, "Record the traffic").strip()
     script = f"""{record} 2>proxy.log &
         until grep -qs "recording to traffic" proxy.log; do sleep 0.1; done

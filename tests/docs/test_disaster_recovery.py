@@ -26,7 +26,7 @@ def test_restored_snapshot_has_the_keys_and_a_bumped_revision(tmp_path: Path) ->
     assert response["header"]["revision"] > 1_000_000_000
 
 
-def test_cluster_restored_with_a_new_token_has_new_ids(tmp_path: Path) -> None:
+def test_restore_with_a_new_initial_cluster_token_changes_the_member_id_and_the_cluster_id(tmp_path: Path) -> None:
     require_tool("etcdctl")
     run_on_free_ports(START_WITH_KEY + commands(PAGE, "Save a snapshot"), tmp_path)
     restore = commands(PAGE, "Recover from quorum loss")

@@ -38,5 +38,5 @@ def test_regenerating_a_page_without_markers_fails_and_leaves_the_page_unchanged
     assert page.read_text() == "by hand"
 
 
-def test_performance_goals_are_removed_from_published_tables() -> None:
+def test_formatting_a_benchmark_table_for_the_docs_removes_the_performance_goals() -> None:
     assert table.without_goals("| **0.41** ≤ 0.6 ✓ | 1.0 / 2.0, **2.00** ≤ 1.1 ✗ |") == "| 0.41 | 1.0 / 2.0 |"

@@ -48,7 +48,7 @@ def test_server_accepts_writes_on_a_data_directory_created_by_the_one_time_copy_
 
 
 @pytest.mark.all
-def test_promoted_standby_accepts_writes(tmp_path: Path) -> None:
+def test_mirror_accepts_writes_when_it_is_promoted_after_the_source_cluster_is_lost(tmp_path: Path) -> None:
     require_tool("etcd")
     start, preview, promote = blocks("guides/disaster-recovery.md", "sh", "Promote a standby")
     with EtcdProcess(UPSTREAM_ETCD, tmp_path / "old") as old:
@@ -83,7 +83,7 @@ def kill_members(data_dir: Path) -> None:
 
 
 @pytest.mark.all  # tests/migrate/replace covers the same commands.
-def test_rolling_replacement_and_rollback_restore_the_original_members(tmp_path: Path) -> None:
+def test_rolling_replacement_replaces_all_members_and_rollback_brings_back_the_original_members(tmp_path: Path) -> None:
     require_tool("etcd")
     require_raft_extension()
     page = "guides/migration/rolling-replacement.md"

@@ -46,6 +46,6 @@ def test_every_message_quoted_in_the_troubleshooting_guide_exists_in_the_source_
     assert [message for message in messages if not is_in_source(message)] == []
 
 
-def test_source_code_search_finds_an_exact_message_but_not_the_same_words_in_another_order() -> None:
+def test_is_in_source_helper_accepts_a_real_error_message_and_rejects_its_words_in_another_order() -> None:
     assert is_in_source("etcdserver: no leader")
     assert not is_in_source("etcdserver: leader no")

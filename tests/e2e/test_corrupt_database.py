@@ -114,13 +114,15 @@ def test_watch_from_a_past_revision_in_a_corrupt_table_is_canceled_while_a_watch
     answers.cancel()
 
 
-def test_writes_and_reads_of_the_latest_revision_succeed_while_a_table_is_corrupt(channel: grpc.Channel) -> None:
+def test_reading_the_latest_value_and_writing_a_key_succeed_while_a_rocksdb_table_is_corrupt(
+    channel: grpc.Channel,
+) -> None:
     found = rpc.RangeResponse.FromString(call(channel, KV + "Range", rpc.RangeRequest(key=b"k")))
     assert found.kvs[0].value == bytes((KEYS - 1,)) * VALUE
     call(channel, KV + "Put", rpc.PutRequest(key=b"new", value=b"v"))
 
 
-def test_compact_request_that_reads_a_corrupt_table_returns_an_error_only_if_the_physical_option_is_set(
+def test_compaction_with_a_corrupt_rocksdb_table_returns_an_error_only_if_the_physical_option_is_set(
     channel: grpc.Channel,
 ) -> None:
     call(channel, KV + "Compact", rpc.CompactionRequest(revision=KEYS - 1))

@@ -51,7 +51,7 @@ def test_pprof_cpu_profile_endpoint_returns_function_call_statistics(server: Ser
     assert status == 200 and "function calls" in text
 
 
-def test_concurrent_cpu_profile_is_rejected() -> None:
+def test_second_cpu_profile_request_is_rejected_while_the_first_profile_is_running() -> None:
     """The second request gets Go's error message. A new profile can start after the first has finished."""
     answers: list[Response] = []
     ends: list[tuple[float, Callable[[], object]]] = []

@@ -84,7 +84,7 @@ def test_put_errors_match_etcd(pair: Pair) -> None:
     pair.same("put", "", "value", status=1)
 
 
-def test_del_matches_etcd(pair: Pair) -> None:
+def test_deleting_a_key_or_a_prefix_prints_the_same_output_as_on_etcd(pair: Pair) -> None:
     for key in ("del/a", "del/b", "del/c"):
         pair.same("put", key, "x")
     assert pair.same("del", "del/a") == "1\n"
@@ -125,7 +125,7 @@ def watched(pair: Pair, lines: int, *arguments: str, then: list[str] | None = No
     return expected
 
 
-def test_watch_with_history_matches_etcd(new_pair: Pair) -> None:
+def test_watch_from_a_past_revision_prints_the_same_events_as_on_etcd(new_pair: Pair) -> None:
     """The watch starts at revision 1, so this test needs servers that no other test has compacted."""
     pair = new_pair
     pair.same("put", "hist/a", "1")

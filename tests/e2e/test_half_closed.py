@@ -45,7 +45,7 @@ def test_write_gets_response_after_half_close(server: Server, count: int) -> Non
     assert len(answers) == count and all(answer.startswith(b"200 OK") and b'"revision"' in answer for answer in answers)
 
 
-def test_lock_and_watch_are_canceled_after_half_close(server: Server) -> None:
+def test_pending_lock_request_and_watch_are_canceled_when_the_client_half_closes_the_connection(server: Server) -> None:
     """The server cannot distinguish a half-closed connection from a client that has disconnected."""
     hold = request("/v3/lock/lock", {"name": "bA=="})
     with socket.create_connection(("127.0.0.1", server.client_port)) as holder:

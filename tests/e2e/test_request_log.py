@@ -109,7 +109,7 @@ def test_slow_apply_warnings_match_etcd(slow: tuple[Lines, Lines]) -> None:
     assert [row for row in ours if "cluster_" not in row[4]] == own
 
 
-def test_failed_apply_warnings_match_etcd(slow: tuple[Lines, Lines]) -> None:
+def test_request_that_fails_to_apply_logs_the_same_warning_as_on_etcd(slow: tuple[Lines, Lines]) -> None:
     official, ours = (applied(lines, "failed to apply request") for lines in slow)
     assert len(official) == 1
     assert ours == official

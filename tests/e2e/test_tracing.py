@@ -109,7 +109,7 @@ def described(span: Any) -> tuple[str, str]:
     return span.name, str(sorted(shown.items()))
 
 
-def test_operation_spans_match_etcd(collectors: tuple[Collector, Collector]) -> None:
+def test_spans_of_kv_and_lease_operations_match_etcd(collectors: tuple[Collector, Collector]) -> None:
     official, ours = (
         Counter(described(span) for span in collector.spans() if span.name in OF_OPERATIONS) for collector in collectors
     )
@@ -141,7 +141,7 @@ def test_spans_carry_service_name_and_instance_id(collectors: tuple[Collector, C
         assert (named["service.name"], named["service.instance.id"]) == ("etcd", "one")
 
 
-def test_spans_are_exported_only_for_client_traced_requests_when_no_sampling_rate_is_set(tmp_path: Path) -> None:
+def test_without_a_sampling_rate_spans_are_exported_only_for_traces_that_the_client_started(tmp_path: Path) -> None:
     collector = run(tmp_path, command_under_test())
     assert {span.trace_id.hex() for span in collector.spans()} == {TRACE}
 

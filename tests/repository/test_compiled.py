@@ -99,7 +99,7 @@ def test_generator_expressions_compiled_by_mypyc_are_consumed_immediately(compil
     assert wrong == []
 
 
-def test_compiled_module_constants_are_final(compiled: set[str]) -> None:
+def test_constants_in_compiled_modules_are_annotated_with_typing_final(compiled: set[str]) -> None:
     """Other module-level names need a dictionary lookup on each use: 86 lookups per put, or a tenth of its time.
 
     Type aliases such as ``Done = Callable[…]`` are exempt because the running server does not use them.

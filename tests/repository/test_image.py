@@ -101,7 +101,7 @@ def test_entry_point_runs_the_requested_program_and_adds_default_flags_only_when
     assert start(volume, *DEFAULTS, *command).stdout.splitlines() == expected
 
 
-def test_entry_point_unsets_an_empty_environment_variable_and_keeps_the_default_flag(volume):
+def test_entry_point_keeps_the_default_data_dir_flag_if_the_etcd_data_dir_variable_is_an_empty_string(volume):
     assert start(volume, *DEFAULTS, "etcd", ETCD_DATA_DIR="").stdout.splitlines() == ["etcd", *DEFAULTS]
 
 
@@ -163,7 +163,9 @@ def test_editable_installation_includes_the_twistd_plugin_file(context, tmp_path
         assert "twisted/plugins/pyetcd_plugin.py" in packed.namelist()
 
 
-def test_every_installed_subcommand_works_when_it_is_run_from_a_source_checkout(installed, tmp_path):
+def test_every_subcommand_of_the_installed_wheel_works_if_the_current_directory_is_a_source_checkout(
+    installed, tmp_path
+):
     """The commands run in the clone, whose own `pyetcd` directory must not be imported by any child process."""
     tested = set()
 

@@ -67,7 +67,7 @@ def test_leak_check_passes_for_a_module_that_closes_all_resources(suite):
         ("hang", "Timeout"),
     ],
 )
-def test_module_that_leaks_or_hangs_is_reported_once_with_the_cause(suite, module, expected):
+def test_plugins_report_the_cause_once_if_a_test_module_fails_hangs_or_leaks_a_resource(suite, module, expected):
     (problem,) = problems(suite, module)
     assert expected in problem
 

@@ -34,5 +34,7 @@ def test_tracked_files_contain_no_machine_path_or_registry_host() -> None:
     "planted",
     ["cd /" + "root/project", "see /" + "work/main/x.py", "https://pypi" + ".org/simple/", "open('/" + "home/me/x')"],
 )
-def test_machine_path_or_registry_host_is_detected(planted: str) -> None:
+def test_scan_of_tracked_files_reports_a_line_with_a_developers_local_path_or_a_package_registry_host(
+    planted: str,
+) -> None:
     assert findings(f"fine\n{planted}\nfine") == [planted]

@@ -23,7 +23,9 @@ def test_missing_upstream_tool_skips_the_test(monkeypatch: pytest.MonkeyPatch) -
 
 
 @pytest.mark.usefixtures("no_peers")
-def test_missing_upstream_tool_fails_when_tools_are_required(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_upstream_tool_fails_the_test_if_the_pyetcd_require_tools_variable_is_set(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setenv("PYETCD_REQUIRE_TOOLS", "1")
     with pytest.raises(pytest.fail.Exception, match="make peers"):
         upstream_tools.require_tool("etcd")

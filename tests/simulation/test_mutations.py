@@ -17,7 +17,7 @@ COMMON = {
 
 
 @pytest.mark.parametrize("name", MUTATIONS)
-def test_bug_injection_patches_existing_methods_and_restores_them_afterward(name: str) -> None:
+def test_each_injected_bug_targets_existing_methods_and_the_original_methods_are_restored_afterward(name: str) -> None:
     originals = [getattr(owner, method) for owner, method, _ in MUTATIONS[name]()]
     with planted(name):
         pass
@@ -25,5 +25,5 @@ def test_bug_injection_patches_existing_methods_and_restores_them_afterward(name
 
 
 @pytest.mark.parametrize("name", COMMON)
-def test_simulation_detects_each_common_injected_bug_within_20_seeds(name: str) -> None:
+def test_simulation_detects_each_easily_triggered_injected_bug_within_20_seeds(name: str) -> None:
     assert COMMON[name] in str(first_detection(name, range(1, 21)))

@@ -79,7 +79,7 @@ def test_joining_member_does_not_elect_itself_before_it_has_received_the_member_
     run_script("members 5; isolate 6; add 6 learner on=3; wait 3; cut-power on=6 seed=27 at=4", tmp_path / "five")
 
 
-def test_remaining_member_accepts_writes_after_the_leader_of_two_members_is_removed_on_a_lossy_network(
+def test_two_member_cluster_accepts_writes_after_its_leader_is_removed_on_a_lossy_network(
     tmp_path: Path,
 ) -> None:
     """The removed leader keeps announcing the commit until the other member can continue alone."""
@@ -91,7 +91,9 @@ def test_remaining_member_accepts_writes_after_the_leader_of_two_members_is_remo
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_removal_of_the_only_other_member_survives_power_loss(seed: int, tmp_path: Path) -> None:
+def test_member_that_loses_power_right_after_removing_its_only_peer_becomes_leader_after_a_restart(
+    seed: int, tmp_path: Path
+) -> None:
     """Otherwise it would wait forever for the vote of the removed member."""
     require_raft_extension()
     removal = "lead 1 on=2; wait 1; remove 2 on=1; wait 0.05"

@@ -31,5 +31,5 @@ def test_state_file_of_earlier_version_is_read_and_preserved(recorded: Path, tmp
     assert Journal(tmp_path).all() == {**told, "endpoint": "127.0.0.1:2379"}
 
 
-def test_every_state_file_format_version_has_a_recorded_sample() -> None:
+def test_sample_state_files_exist_for_each_version_that_changed_the_file_format() -> None:
     assert {path.parent.name for path in JOURNALS} == {"0b724d7", "52f3cd6"}
