@@ -10,10 +10,10 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 
 from .archive import Archive
+from .change_file_sequence import Segment, list_segments
 from .change_files import timestamped_changes
 from .file_names import BaseSnapshot, ChangeFile
 from .key_index import DELETED, KeyIndex, KeySelector, Rows, read_index
-from .read_order import Segment, list_segments
 
 FOREVER = sys.maxsize
 

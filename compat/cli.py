@@ -17,7 +17,7 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
 from pyetcd.launch.proxies import exceptions
 from pyetcd.launch.python_command import python_module
-from pyetcd.launch.split_command import words_of
+from pyetcd.launch.shell_words import words_of
 
 from .record import command as record
 from .result_types import NotRun

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
-from pyetcd.launch.split_command import words_of
+from pyetcd.launch.shell_words import words_of
 
 from .result_types import NotRun, Target
 

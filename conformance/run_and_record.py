@@ -17,11 +17,11 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from .case_format.case import Case
 from .case_format.case_files import CASES, load_all, matches
 from .case_format.parse import CaseError
-from .duel.command import duel
+from .differential.command import duel
 from .execution.record_expected import RELEASE
 from .execution.record_expected import record as record_case
 from .execution.runner import CaseResult, run_case
-from .hunt.command import hunt
+from .fault_injection.command import hunt
 from .report import Report, write_html, write_json, write_junit
 from .report.write_reports import check_reports_writable, write_reports
 from .stress.command import stress

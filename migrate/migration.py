@@ -42,8 +42,8 @@ from .journal import Journal
 from .mirror_interface import Builder, FencedMember
 from .options import Options
 from .replication_direction import Replication
-from .stall_labels import FENCE, HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY
 from .states import PRIMARY_STATES, State
+from .task_names import FENCE, HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY
 
 LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0

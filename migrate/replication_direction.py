@@ -14,8 +14,8 @@ from .cutover.health import Health
 from .cutover.operation_lock import OperationLock
 from .follow.source_replicator import Follower
 from .reverse.reverse_replication import ReverseReplicator
-from .stall_labels import JOURNAL
 from .states import State
+from .task_names import JOURNAL
 
 
 class Replication:

@@ -2,7 +2,7 @@
 
 import os
 
-from pyetcd.conformance.hunt.sandbox import namespaces
+from pyetcd.conformance.fault_injection.sandbox import namespaces
 
 from tests.upstream_tools import ROOT
 

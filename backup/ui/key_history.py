@@ -15,11 +15,11 @@ from typing import NamedTuple
 
 from pyetcd.pb.kv_pb2 import KeyValue
 
+from ..change_file_sequence import Segment
 from ..change_files import iter_changes
 from ..errors import BackupError, CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
 from ..key_index import DELETED, KeyIndex, KeySelector
-from ..read_order import Segment
 from .view import ArchiveView, Step
 
 QUERY_SECONDS = 5.0

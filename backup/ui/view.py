@@ -16,11 +16,11 @@ from functools import cached_property
 from typing import NamedTuple
 
 from ..archive import Archive
+from ..change_file_sequence import Segment, list_segments
 from ..errors import BackupError, CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
 from ..gaps import find_gaps
 from ..key_index import DELETED, KeyIndex, Rows, build_index, read_index
-from ..read_order import Segment, list_segments
 from ..restorable_ranges import RestorableRange, RestorePlan
 from ..storage.storage import Storage
 

@@ -11,7 +11,7 @@ import sys
 from dataclasses import asdict
 from pathlib import Path
 
-from pyetcd.launch.split_command import words_of
+from pyetcd.launch.shell_words import words_of
 
 from ..client_config import DirectoryClient
 from ..result_types import Row, Verdict

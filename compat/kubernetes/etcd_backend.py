@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.ports import free_port
-from pyetcd.launch.split_command import words_of
+from pyetcd.launch.shell_words import words_of
 
 from .processes import Process, ScenarioFailed, wait_until
 

@@ -20,7 +20,7 @@ from ..errors import MigrateError
 from ..follow.leases import Leases
 from ..follow.users import Users, comparable
 from ..journal import VERIFIED, Journal
-from ..stall_labels import VERIFICATION_FILE
+from ..task_names import VERIFICATION_FILE
 from .diff import Diff, run_diff
 from .hashes import compare_hashes
 

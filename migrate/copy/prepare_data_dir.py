@@ -17,8 +17,8 @@ from ..errors import MigrateError
 from ..journal import Journal
 from ..mirror_interface import Builder
 from ..options import Options
-from ..stall_labels import JOURNAL
 from ..states import PRIMARY_STATES, State
+from ..task_names import JOURNAL
 from ..v2_usage import refuse_v2_loss
 from .initial_copy import copy, discard_copy, install_copy, retry_while_unreachable
 

@@ -8,7 +8,7 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ..errors import MigrateError
-from ..stall_labels import REPEATED_COPY
+from ..task_names import REPEATED_COPY
 
 RETRY_INTERVAL_SECONDS = 10.0  # retry delay, which is long because a copy puts load on the source
 

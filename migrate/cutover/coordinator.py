@@ -16,8 +16,8 @@ from ..journal import Journal
 from ..plan import KINE_STEPS, KINE_WARNING, cutover_steps
 from ..replication_direction import Replication
 from ..source_clients import observe_usage
-from ..stall_labels import JOURNAL
 from ..states import State
+from ..task_names import JOURNAL
 from .cutover import Cutover
 from .fence_removal import ActiveFence
 from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, make_fence

@@ -22,8 +22,8 @@ from ..errors import MigrateError
 from ..follow.compaction import follow_compaction
 from ..replication_direction import Replication
 from ..reverse.leases import renew
-from ..stall_labels import FENCE, MIRROR
 from ..states import State
+from ..task_names import FENCE, MIRROR
 from .fences import Fence, HoldFence
 from .options import CutoverOptions
 

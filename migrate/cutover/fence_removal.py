@@ -19,8 +19,8 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
 from ..journal import Journal
 from ..options import Options
-from ..stall_labels import FENCE
 from ..states import PRIMARY_STATES, State
+from ..task_names import FENCE
 from .fences import PASSWORD, RESPONSE_TIMEOUT_SECONDS, ROOT, CommandFence, Fence, make_fence
 from .migration_lock import Claim
 from .primary_detection import PrimaryLease

@@ -14,8 +14,8 @@ from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..errors import MigrateError
 from ..replication_direction import Replication
-from ..stall_labels import MIRROR
 from ..states import State
+from ..task_names import MIRROR
 from .fences import Fence
 from .forced_cutover import promote
 from .options import CutoverOptions

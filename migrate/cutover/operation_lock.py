@@ -11,7 +11,7 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import until_done
 
 from ..errors import MigrateError
-from ..stall_labels import SWITCH
+from ..task_names import SWITCH
 
 SHUTDOWN_TIMEOUT_SECONDS = 2.0
 

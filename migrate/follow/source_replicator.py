@@ -16,7 +16,7 @@ from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supe
 from ..copy.repeat_copy import Recopy
 from ..errors import MigrateError
 from ..journal import Journal
-from ..stall_labels import MIRROR
+from ..task_names import MIRROR
 from .lag import Lag
 from .leases import Leases
 from .users import Users

@@ -31,7 +31,7 @@ from ..follow.compaction import follow_compaction
 from ..follow.lag import Lag
 from ..follow.watch_session import FollowSession
 from ..journal import Journal
-from ..stall_labels import IDENTIFIERS, JOURNAL
+from ..task_names import IDENTIFIERS, JOURNAL
 from .export_source import SourceMember, check_same_prefix, prefix_range
 from .leases import ReverseLeases
 from .reconcile import reconcile

@@ -19,7 +19,7 @@ from pyetcd.remote_cluster.leases import GRANT, KEEP_ALIVE, REVOKE, describe_lea
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..mirror_interface import ReplicationSource
-from ..stall_labels import REVERSE_LEASES
+from ..task_names import REVERSE_LEASES
 
 ROUND_SECONDS = 0.5
 RENEWALS_PER_TTL = 3  # number of renewals per TTL

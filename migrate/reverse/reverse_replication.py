@@ -29,7 +29,7 @@ from ..compare.hashes import compare_hashes, same_history
 from ..errors import MigrateError
 from ..journal import Journal
 from ..mirror_interface import FencedMember
-from ..stall_labels import JOURNAL, REVERSE_REPLICATION
+from ..task_names import JOURNAL, REVERSE_REPLICATION
 from .leases import ReverseLeases, primary_lease_id
 from .reconcile import reconcile
 from .target_writer import IN_DOUBT_SECONDS, Changes, write_merged

@@ -30,7 +30,7 @@ from pyetcd.webui.page import Page
 from pyetcd.webui.server import JSON, PageHandler, PageServer
 
 from ..errors import MigrateError
-from ..stall_labels import WEB_UI
+from ..task_names import WEB_UI
 from .access_token import load_or_create_token
 from .actions import Actions
 from .status_feed import Feed

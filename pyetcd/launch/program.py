@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Self
 
 from pyetcd.launch.proxies import exceptions
-from pyetcd.launch.split_command import words_of
+from pyetcd.launch.shell_words import words_of
 from pyetcd.launch.temp_directory import TemporaryFolder
 
 READY_SECONDS = 30.0

@@ -32,9 +32,9 @@ from pyetcd.histogram import Histogram
 from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, scan_columns, take_batch
 from pyetcd.storage.bbolt_size import COUNTED, SHARES, SMALL, PageAccount, share, shares
 from pyetcd.storage.directory_handle import readable
-from pyetcd.storage.rocks_links import LinkedDirectory, link_tables
 from pyetcd.storage.rocks_options import options
 from pyetcd.storage.rocks_reader import RocksReader, Row
+from pyetcd.storage.rocksdb_file_links import LinkedDirectory, link_tables
 from pyetcd.storage.staged_batch import RocksEarlyBatch
 
 _PREFIX: Final = {bucket: bytes((n,)) for n, bucket in enumerate(Bucket, start=1)}

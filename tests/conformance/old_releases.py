@@ -15,10 +15,10 @@ import time
 from contextlib import closing
 from typing import NamedTuple
 
-from pyetcd.conformance.hunt.fault_round import Round
-from pyetcd.conformance.hunt.plan import Plan
-from pyetcd.conformance.hunt.round_executor import RoundExecutor
-from pyetcd.conformance.hunt.sandbox.provisioning import Sandbox
+from pyetcd.conformance.fault_injection.fault_round import Round
+from pyetcd.conformance.fault_injection.plan import Plan
+from pyetcd.conformance.fault_injection.round_executor import RoundExecutor
+from pyetcd.conformance.fault_injection.sandbox.provisioning import Sandbox
 
 from tests.namespaces import enter
 from tests.upstream_tools import TOOLS_DIRECTORY

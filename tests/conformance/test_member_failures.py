@@ -6,7 +6,7 @@ from random import Random
 
 from pyetcd.conformance.case_format.case import Case, Step, StepKind
 from pyetcd.conformance.case_format.case_files import load_all
-from pyetcd.conformance.duel.member_failures import distribute_steps
+from pyetcd.conformance.differential.member_failures import distribute_steps
 
 
 def test_kill_schedule_restarts_each_killed_member_and_never_kills_a_member_with_open_streams() -> None:

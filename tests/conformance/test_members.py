@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.duel.compare_servers import parse_lines
+from pyetcd.conformance.differential.compare_servers import parse_lines
 from pyetcd.conformance.targets.members import is_served_locally
 
 from tests.conformance.server_commands import pyetcd_command

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hypothesis import given
 from hypothesis import strategies as st
-from pyetcd.conformance.duel.shrink import Blocks, shrink, split
+from pyetcd.conformance.differential.shrink import Blocks, shrink, split
 
 
 @given(st.integers(1, 200), st.data())

@@ -23,7 +23,7 @@ from pathlib import Path
 
 from pyetcd.compat.kubernetes.processes import ScenarioFailed
 from pyetcd.compat.result_types import BROKEN
-from pyetcd.launch.split_command import words_of
+from pyetcd.launch.shell_words import words_of
 
 from .cluster import Cluster, MigratingCluster
 from .locks import is_kept, read_lock

@@ -16,7 +16,7 @@ from pyetcd.conformance.wire.client import call_unary, connect
 from pyetcd.conformance.wire.endpoint_info import CannotTest
 from pyetcd.launch.etcd_process import ANSWER_SECONDS, NAME, PYETCD
 from pyetcd.launch.python_command import python_module
-from pyetcd.launch.split_command import words_of
+from pyetcd.launch.shell_words import words_of
 
 from ...result_types import NotRun
 from ..comparison import EXTRA_TTL

@@ -17,7 +17,7 @@ from pyetcd.cli.migrate.replace_flags import build_replace_parser
 from pyetcd.cli.migrate.replace_restart import restart
 from pyetcd.cli.migrate.replace_status import connect_membership, show_status
 from pyetcd.launch.python_command import python_module
-from pyetcd.launch.split_command import words_of
+from pyetcd.launch.shell_words import words_of
 
 if TYPE_CHECKING:
     from pyetcd.migrate.replace.cluster_view import MemberPair
@@ -151,7 +151,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     from pyetcd.migrate.replace.launch import Launcher
     from pyetcd.migrate.replace.replacement import Replacement
     from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement
-    from pyetcd.migrate.stall_labels import IDENTIFIERS
+    from pyetcd.migrate.task_names import IDENTIFIERS
     from pyetcd.migrate.ui.progress_bar import bar
     from pyetcd.remote_cluster.error_tracker import ErrorTracker
     from pyetcd.server.datadir.classify import REPLACED

@@ -26,11 +26,11 @@ import tempfile
 import time
 from pathlib import Path
 
-from pyetcd.conformance.hunt.sandbox.cluster import Cluster
-from pyetcd.conformance.hunt.sandbox.disk import Disk
-from pyetcd.conformance.hunt.sandbox.network import make_machines
-from pyetcd.conformance.hunt.sandbox.node import SHORT_LOG, Node
-from pyetcd.conformance.hunt.sandbox.provisioning import NAMES, MemberSandbox
+from pyetcd.conformance.fault_injection.sandbox.cluster import Cluster
+from pyetcd.conformance.fault_injection.sandbox.disk import Disk
+from pyetcd.conformance.fault_injection.sandbox.network import make_machines
+from pyetcd.conformance.fault_injection.sandbox.node import SHORT_LOG, Node
+from pyetcd.conformance.fault_injection.sandbox.provisioning import NAMES, MemberSandbox
 from pyetcd.migrate.replace.state_file import NAME
 
 from tests.clusters.cluster import eventually

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from pyetcd.conformance.hunt.sandbox.namespaces import possible
+from pyetcd.conformance.fault_injection.sandbox.namespaces import possible
 
 from tests.clusters.conftest import programs
 from tests.migrate.replace.faults import MODULE

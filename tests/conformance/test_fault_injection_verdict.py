@@ -12,20 +12,20 @@ from types import SimpleNamespace
 from xml.etree import ElementTree
 
 import pytest
-from pyetcd.conformance.hunt.fault_round import Round
-from pyetcd.conformance.hunt.faults.registry import FAULTS
-from pyetcd.conformance.hunt.guarantees import MEANINGS, BrokenGuarantee
-from pyetcd.conformance.hunt.known_violations import KnownViolations
-from pyetcd.conformance.hunt.plan import Plan
-from pyetcd.conformance.hunt.reports import as_html, as_json, as_json_summary, as_junit
-from pyetcd.conformance.hunt.round_executor import RoundExecutor
-from pyetcd.conformance.hunt.runner import HuntRunner
-from pyetcd.conformance.hunt.sandbox import cluster
-from pyetcd.conformance.hunt.sandbox.cluster import Cluster
-from pyetcd.conformance.hunt.sandbox.exit_reason import extract_exit_reason
-from pyetcd.conformance.hunt.shrink import minimize_plan
-from pyetcd.conformance.hunt.verdict import HuntResult
-from pyetcd.conformance.hunt.write_downtime import InjectedFault
+from pyetcd.conformance.fault_injection.fault_round import Round
+from pyetcd.conformance.fault_injection.faults.registry import FAULTS
+from pyetcd.conformance.fault_injection.guarantees import MEANINGS, BrokenGuarantee
+from pyetcd.conformance.fault_injection.known_violations import KnownViolations
+from pyetcd.conformance.fault_injection.plan import Plan
+from pyetcd.conformance.fault_injection.reports import as_html, as_json, as_json_summary, as_junit
+from pyetcd.conformance.fault_injection.round_executor import RoundExecutor
+from pyetcd.conformance.fault_injection.runner import HuntRunner
+from pyetcd.conformance.fault_injection.sandbox import cluster
+from pyetcd.conformance.fault_injection.sandbox.cluster import Cluster
+from pyetcd.conformance.fault_injection.sandbox.exit_reason import extract_exit_reason
+from pyetcd.conformance.fault_injection.shrink import minimize_plan
+from pyetcd.conformance.fault_injection.verdict import HuntResult
+from pyetcd.conformance.fault_injection.write_downtime import InjectedFault
 from pyetcd.conformance.wire.endpoint_info import CannotTest
 
 from pyetcd.launch.program import NotReady

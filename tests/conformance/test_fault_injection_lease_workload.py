@@ -8,10 +8,10 @@ from typing import Any
 
 import grpc
 import pytest
-from pyetcd.conformance.hunt.leases import workload
-from pyetcd.conformance.hunt.leases.checker import overdue
-from pyetcd.conformance.hunt.leases.workload import LeaseWorkload
-from pyetcd.conformance.hunt.sandbox.cluster import Cluster
+from pyetcd.conformance.fault_injection.leases import workload
+from pyetcd.conformance.fault_injection.leases.checker import overdue
+from pyetcd.conformance.fault_injection.leases.workload import LeaseWorkload
+from pyetcd.conformance.fault_injection.sandbox.cluster import Cluster
 
 from pyetcd.pb import rpc_pb2 as rpc
 

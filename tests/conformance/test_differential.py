@@ -11,9 +11,9 @@ from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.case_format.schema import rpc_for
 from pyetcd.conformance.case_format.text_format import parse
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.duel.compare_servers import parse_lines
-from pyetcd.conformance.duel.shrink import split
-from pyetcd.conformance.duel.step_generator import GROUPS, ScriptGenerator
+from pyetcd.conformance.differential.compare_servers import parse_lines
+from pyetcd.conformance.differential.shrink import split
+from pyetcd.conformance.differential.step_generator import GROUPS, ScriptGenerator
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2

@@ -7,8 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from pyetcd.conformance.hunt.leases.checker import violations
-from pyetcd.conformance.hunt.leases.history import Action, LeaseCall, LeaseHistory, Pause
+from pyetcd.conformance.fault_injection.leases.checker import violations
+from pyetcd.conformance.fault_injection.leases.history import Action, LeaseCall, LeaseHistory, Pause
 
 RECORDINGS = Path(__file__).parent / "testdata" / "lease_histories"
 GRANT = LeaseCall(1, Action.GRANT, "a", 0.0, 0.1, True, ttl=4, term=2, revision=1)

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 from pyetcd.conformance.cli import main
-from pyetcd.conformance.hunt.sandbox.disk import PoweredDisk
-from pyetcd.conformance.hunt.sandbox.namespaces import MARK, has_private_namespace
-from pyetcd.conformance.hunt.sandbox.system_commands import UnsupportedHost
+from pyetcd.conformance.fault_injection.sandbox.disk import PoweredDisk
+from pyetcd.conformance.fault_injection.sandbox.namespaces import MARK, has_private_namespace
+from pyetcd.conformance.fault_injection.sandbox.system_commands import UnsupportedHost
 
 from tests.conformance.server_commands import placeholder_command
 from tests.servers import command_under_test

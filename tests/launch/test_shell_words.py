@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.launch.split_command import words_of
+from pyetcd.launch.shell_words import words_of
 
 
 @pytest.mark.parametrize("folder", ["plain", "my  programs", "o'brien"])

@@ -10,9 +10,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from pyetcd.conformance.hunt.sandbox.disk_stall import check_stalls, stalled_syncs
-from pyetcd.conformance.hunt.sandbox.namespaces import enter, possible
-from pyetcd.conformance.hunt.sandbox.system_commands import UnsupportedHost
+from pyetcd.conformance.fault_injection.sandbox.disk_stall import check_stalls, stalled_syncs
+from pyetcd.conformance.fault_injection.sandbox.namespaces import enter, possible
+from pyetcd.conformance.fault_injection.sandbox.system_commands import UnsupportedHost
 
 from tests.upstream_tools import ROOT
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from ..duel.shrink import Blocks, shrink
+from ..differential.shrink import Blocks, shrink
 from .faults.registry import FAULTS, NONE
 from .plan import Plan
 from .sandbox.provisioning import Requirement

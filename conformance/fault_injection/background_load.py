@@ -3,7 +3,7 @@
 ``flood`` sends a batch of writes from the calling process. ``BackgroundLoad`` starts a separate process that writes
 continuously.
 
-usage: python -m pyetcd.conformance.hunt.background_load HOST:PORT puts|transactions
+usage: python -m pyetcd.conformance.fault_injection.background_load HOST:PORT puts|transactions
 """
 
 from __future__ import annotations
