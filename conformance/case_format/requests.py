@@ -77,8 +77,8 @@ def _request(text: str, known: Rpc) -> Message | None:
 def _over_http(step: Step) -> tuple[Rpc | None, Message | None]:
     """Return the RPC and the request of an HTTP step.
 
-    Only the URL path determines the RPC. The HTTP method and headers are ignored, because they cannot rule out a call.
-    Even a GET request can call an RPC, by opening a WebSocket.
+    Only the URL path determines the RPC. The HTTP method and headers are ignored, because even a GET request can call
+    an RPC by opening a WebSocket.
     """
     path = normpath(unquote(step.method.lower()))
     found = next((RPCS[name] for part, name in GATEWAY_PATHS.items() if part in path), None)

@@ -94,7 +94,10 @@ def pieces(message: Message) -> list[str]:
 
 
 def _names(text: str) -> str:
-    """Replace the recorded cluster ID with ``$cluster``, the member ID with ``$member``, and the pair with ``$ids``."""
+    """Replace the cluster ID and the member ID that the recorded cases use with ``$cluster`` and ``$member``.
+
+    If the two ID fields are adjacent, as in a response header, both fields together become ``$ids``.
+    """
     text = text.replace(IDS, "$ids")
     return text.replace(f": {CLUSTER_ID}", ": $cluster").replace(f": {MEMBER_ID}", ": $member")
 
@@ -114,7 +117,8 @@ def _set(part: Message, field: FieldDescriptor, item: Any) -> None:
 def format_message(message: Message) -> str:
     """Format a message as text, with line breaks only between field values.
 
-    The cluster ID and the member ID of etcd's recorded responses are written as variables, such as ``$ids``.
+    The recorded cases use one fixed cluster ID and one fixed member ID. Those two values are written as ``$cluster``
+    and ``$member``. In a response header, ``$ids`` abbreviates both fields together.
 
     >>> from pyetcd.pb import rpc_pb2
     >>> format_message(rpc_pb2.PutRequest(key=b"a", lease=3))

@@ -112,7 +112,10 @@ def _one_seed(
 def run_random_script(
     seed: int, count: int, servers: ServerPair, groups: list[str], console: Console | None = None
 ) -> tuple[Blocks, Divergence | None]:
-    """Run up to ``count`` random steps, and return the script and the first difference. Raises UnexpectedElection."""
+    """Run up to ``count`` random steps on both servers, and stop as soon as their responses differ.
+
+    Return the steps that ran and the difference, or None if there was no difference. Raises UnexpectedElection.
+    """
     grammar = ScriptGenerator(
         Random(seed), groups, servers.members, servers.permits if servers.external_surveys else None
     )

@@ -43,8 +43,8 @@ class SideBySideRunner:
     def step(self, step: Step, at: int) -> tuple[Outcome | None, Divergence | None]:
         """Run one step on both servers, and return the reference server's outcome and the difference, if any.
 
-        In the returned outcome, the cluster ID, the member IDs and counters such as the revision are replaced with the
-        values in etcd's recorded responses.
+        The returned outcome is normalized, so that it does not depend on the server instance. The cluster ID, the
+        member IDs and counters such as the revision are translated to the values that the recorded cases use.
         """
         left_step, right_step = _copy(step), _copy(step)
         # Both servers run the step concurrently, and the next step waits for both.
@@ -80,12 +80,12 @@ class SideBySideRunner:
             slower.actual = Outcome(slower.actual.answers + more.actual.answers, more.actual.status)
 
     def _mapping_to_reference(self) -> NumberMapping:
-        """Return the mapping that is applied to the responses of the server under test before they are compared.
+        """Return the mapping that makes the responses of the server under test comparable with the reference server's.
 
-        The mapping gives those responses the same values as the reference server's normalized responses. The cluster
-        ID, the member IDs and counters such as the revision become the values in etcd's recorded responses. A value
-        that the script has saved in a variable, such as a lease ID, becomes the value that the reference server
-        returned.
+        The two servers have different cluster IDs, member IDs and counters, such as the revision. The responses of both
+        servers are therefore translated to the same fixed values, which are the values that the recorded cases use. A
+        value that the script has saved in a variable, such as a lease ID, is translated to the value that the reference
+        server returned.
         """
         numbers = self._endpoint.numbers
         for name, variable in numbers.variables.items():

@@ -14,7 +14,7 @@ MIN_MEMBERS_FOR_KILL = 3
 NEEDS_ALL_MEMBERS = {
     "Auth.Authenticate": "a restarted member may have lost auth tokens, depending on when it last saved its database",
     "Cluster.MemberAdd": "the added member is never started, so killing another member could cost the quorum",
-    "Cluster.MemberRemove": "the removal can leave two members, and a quorum then requires both",
+    "Cluster.MemberRemove": "removing a member can leave only two, and killing either would then cost the quorum",
 }
 """The requests that rule out killing a member during their case, with the reasons."""
 

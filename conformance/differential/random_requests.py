@@ -11,8 +11,8 @@ TARGETS = ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"]
 def range_request(v: Values, sorting: bool = True) -> str:
     """Generate a RangeRequest.
 
-    A request with a sort order covers only the few keys that start with ``k``. The range must not hold more than twelve
-    keys, because etcd then returns keys with equal sort values in an unspecified order.
+    A request with a sort order covers only the few keys that start with ``k``. If a range has more than twelve keys,
+    etcd returns keys with equal sort values in an unspecified order.
     """
     if sorting and v.chance(0.25):
         return f'key: "k" range_end: "l"{_sort(v)}{_range_options(v)}'

@@ -44,7 +44,10 @@ Members update their versions only every few seconds.
 
 
 def run_recorded_cases(names: list[str], seed: int, servers: ServerPair, console: Console) -> bool:
-    """Run the named cases, and return whether any of them differs. Raises CannotTest if the run is inconclusive."""
+    """Run the named cases on both servers, and return True if the two servers respond differently in any case.
+
+    Raises CannotTest if the run is inconclusive.
+    """
     with _with_shared_clusters(servers) as kept:
         outcomes = {case.name: _outcome(case, seed, kept, console) for case in load_all(only=names)}
     if DIFFERENT in outcomes.values():

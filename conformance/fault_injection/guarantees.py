@@ -19,7 +19,7 @@ MEANINGS = {
     CONSISTENT: "all members have the same revisions and data",
     LINEARIZABLE: "each request takes effect once, between its start and its response",
     "log": "the version, create revision and previous value in each event match the earlier events",
-    STARTS: "a member does not exit unexpectedly and serves requests again after a fault",
+    STARTS: "a member serves requests again after a fault and does not exit unexpectedly",
     "ordered": "a watch delivers events in revision order",
     "unique": "a watch delivers no event twice",
     "atomic": "a watch delivers all events of a revision in one response",

@@ -43,5 +43,5 @@ def _problem(guarantee: str, *faults: str) -> str:
     if guarantee not in MEANINGS:
         return f"unknown guarantee; choose from {', '.join(MEANINGS)}"
     if len(faults) > 1 or not set(faults) <= set(FAULTS):
-        return f"expected at most one fault after the guarantee; choose from {', '.join(FAULTS)}"
+        return f"expected at most one fault name on the line; choose from {', '.join(FAULTS)}"
     return ""

@@ -149,7 +149,7 @@ class Workload:
     def watches(self) -> list[WatchHistory]:
         """Wait until the watchers have received the entire revision history, and return what each watcher received.
 
-        The method ``calls`` must have run before, because it reads the revision history from the store. The watchers
+        Call ``calls()`` before this method. ``calls()`` reads the revision history from the store, and the watchers
         need that history to know which events to wait for.
         """
         self._write_mark()  # otherwise a watcher that resumed after the last revision gets no progress response

@@ -15,8 +15,8 @@ from ..stress.history import Operation
 class InjectedFault:
     """A record of one injected fault.
 
-    ``led`` is true if the affected member was the leader. ``alone`` is true if all members were healthy before the
-    fault, so that any outage can be attributed to this fault alone.
+    The field ``led`` is true if the affected member was the leader. The field ``alone`` is true if all members were
+    healthy before the fault, which means that this fault is the only possible cause of an outage.
     """
 
     fault: str

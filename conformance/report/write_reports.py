@@ -14,7 +14,7 @@ Result = TypeVar("Result")
 def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
     """Check that the files given with ``--json``, ``--junit`` and ``--html`` are writable. Raises OSError.
 
-    ``more`` lists the names of additional options whose files are checked.
+    The extra positional arguments (``*more``) name other options whose files are checked as well.
     """
     for name in (getattr(arguments, flag) for flag in ("json", "junit", "html", *more)):
         if name and name != "-":
@@ -24,7 +24,8 @@ def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
 def write_reports(arguments: argparse.Namespace, result: Result, **writers: Callable[[Result], str]) -> None:
     """Write each report that the command line requests.
 
-    ``writers`` maps the name of an option, such as ``json``, to the function that formats that report.
+    Each keyword argument (``**writers``) is named after an option, such as ``json``. Its value is the function that
+    formats that report.
     """
     for flag, writer in writers.items():
         name = getattr(arguments, flag)

@@ -136,9 +136,11 @@ def revision(members: Members, load: Load) -> int:
 def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> int:
     """Write the key that marks the end of the workload, and return the revision of that write.
 
-    etcd sends no progress response until the store has reached a watcher's start revision. A watcher that resumed after
-    the last change starts at the next revision, and therefore needs this extra write. The function closes the cluster
-    client ``members`` afterward.
+    A watcher stops when a progress response shows that it has reached the last revision. However, etcd sends no
+    progress response until the store has reached the watcher's start revision. A watcher that resumed after the last
+    change starts at the next revision, so that watcher could not stop without this extra write.
+
+    The function closes the cluster client ``members`` afterward.
     """
     with closing(members):
         put = rpc_pb2.PutRequest(key=load.mark)

@@ -191,9 +191,9 @@ class Watcher:
     def expect(self, log: dict[int, tuple[ObservedEvent, ...]]) -> None:
         """Tell the watcher which events it should receive, according to the store's revision history ``log``.
 
-        Normally, the watcher stops at a progress response that covers the last revision. After this call, the watcher
-        waits up to OWED_SECONDS for any expected events that are still missing. Without the wait, the checks would
-        report a late event as lost.
+        A watcher stops when a progress response shows that it has reached the last revision. If expected events are
+        still missing at that point, the watcher keeps waiting until OWED_SECONDS after this call. Without the wait, the
+        checks would report a late event as lost.
         """
         self._expected_revision = max(
             (at for at, events in log.items() if any(map(self.watched.wants, events))), default=0
@@ -228,7 +228,7 @@ class Watcher:
         self._members.close()
 
     def _session(self, stop: threading.Event, last: list[int]) -> bool:
-        """Watch on one stream until the stream ends or the watcher leaves it.
+        """Open one watch stream, and read it until it ends or until the watcher closes it to reconnect or to stop.
 
         Return True if the workload has stopped and all events up to its last revision, ``last[0]``, have arrived.
         """
@@ -309,9 +309,9 @@ def _request_progress(requests: queue.SimpleQueue[bytes | None], ask: bytes, fin
 def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, tuple[ObservedEvent, ...]]:
     """Return the workload's events from revision ``start`` to revision ``last``, grouped by revision.
 
-    The function does not rely on progress responses, and stops at the first event of revision ``last``. The caller must
-    therefore choose a revision that contains exactly one event. Events that do not arrive within READ_SECONDS are
-    omitted, and the checks report them as missing.
+    The function does not rely on progress responses, and stops at the first event of revision ``last``. Revision
+    ``last`` must therefore contain exactly one event. Events that do not arrive within READ_SECONDS are omitted, and
+    the checks report them as missing.
     """
     return read_changes(members, load, start, last)[0]
 

@@ -85,7 +85,10 @@ class ClusterSession:
         self._started = time.monotonic()
 
     def _map_members(self) -> NumberMapping:
-        """Sort the members by ID, and map their actual IDs, names and URLs to the values in the recorded responses."""
+        """Sort the members by ID, and return a mapping that translates their IDs, names and URLs to fixed values.
+
+        The expected responses in the test cases use those fixed values, such as the name ``m1``.
+        """
         with connect(self._members[0].endpoint) as channel:
             found = call_rpc(
                 channel, "Cluster/MemberList", rpc.MemberListRequest(linearizable=True), rpc.MemberListResponse

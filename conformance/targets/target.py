@@ -145,7 +145,10 @@ class RemoteSession:
             terminal().print(advice)
 
     def restart(self) -> None:
-        raise CannotTest("cannot restart an existing server. Run this case with --server")
+        raise CannotTest(
+            "cannot restart a server that this tool did not start. "
+            "To run this case, let the tool start the server with --server"
+        )
 
     def change(self, step: Step) -> None:
         raise CannotTest(NEEDS_CLUSTER)
@@ -216,7 +219,7 @@ def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget
 
 @contextmanager
 def restore_external_servers(*targets: Target) -> Iterator[None]:
-    """Describe the already running servers, and check on exit from the ``with`` block that their state is as before.
+    """Print a summary of each already running server, and check its state after the ``with`` block.
 
     The check also runs after Ctrl-C. Raises CannotTest if the state of a server has changed.
     """

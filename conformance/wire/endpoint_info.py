@@ -70,9 +70,9 @@ def probe(channel: grpc.Channel) -> Probe:
 
 
 def _names(member: rpc_pb2.Member) -> dict[str, str]:
-    """Map the member's actual name and URLs to the values that appear in etcd's recorded responses.
+    """Return a dictionary that translates the member's actual name and URLs to fixed values.
 
-    Values that are already the same as in the recorded responses are omitted.
+    The expected responses in the test cases use those fixed values. A name or URL that needs no translation is omitted.
     """
     pairs = {member.name: NAME}
     pairs.update(dict.fromkeys(member.clientURLs[:1], LOCALHOST.client))

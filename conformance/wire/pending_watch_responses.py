@@ -45,11 +45,11 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
 def next_response(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
     """Return the next message of a watch stream, or None if no message arrives within ``timeout`` seconds.
 
-    The function ``settle`` sends progress requests, and their responses can arrive after it has returned. This function
-    skips one progress response for each such unanswered request.
+    The stream can contain late responses to the progress requests that ``settle()`` sent earlier. ``call.unanswered``
+    counts the requests that have had no response yet. Up to that many progress responses are skipped.
 
-    A skipped response may instead belong to a progress request of the test case itself. If ``or_late`` is true and no
-    other message arrives, the function therefore returns the last skipped response.
+    A skipped response might really be the response to a progress request of the test case. Therefore, if ``or_late`` is
+    true and no other message arrives, the last skipped response is returned.
     """
     late = None
     while (body := call.next(timeout)) is not None and call.unanswered and is_progress(body):

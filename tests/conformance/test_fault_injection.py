@@ -116,7 +116,7 @@ def test_error_message_says_which_fault_injection_option_is_invalid(
     assert said in capsys.readouterr().err
 
 
-def test_child_that_only_inherits_the_environment_is_not_treated_as_owning_private_linux_namespaces(
+def test_has_private_namespace_is_false_if_the_marker_variable_is_set_but_the_pid_is_not_1(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv(MARK, "mounts network")

@@ -103,7 +103,7 @@ def test_successful_renewal_after_revoke_is_a_violation_unless_the_member_could_
     assert violated(revoke, call(Action.RENEW, start, True, term=term, revision=revision)) == expected
 
 
-def test_tolerance_for_renewals_by_a_former_leader_grows_with_the_election_timeout() -> None:
+def test_checker_allows_a_former_leader_to_renew_leases_for_longer_if_the_election_timeout_is_longer() -> None:
     calls = [GRANT, ATTACH, call(Action.REVOKE, 1.0, True, term=3, revision=3), call(Action.RENEW, 7.0, True)]
     assert [len(violations(LeaseHistory(calls, election_seconds=seconds))) for seconds in (1, 3)] == [1, 0]
 
@@ -112,7 +112,7 @@ def test_successful_renewal_after_an_expiry_is_a_violation() -> None:
     assert violated(call(Action.READ, 5.0, False), call(Action.RENEW, 6.0, True)) == ["lease_revoked"]
 
 
-def test_successful_renewal_just_after_a_revoke_is_tolerated_if_no_key_shows_that_it_was_applied() -> None:
+def test_checker_accepts_a_successful_renewal_just_after_a_revoke_if_the_lease_has_no_keys() -> None:
     assert violations(LeaseHistory([GRANT, call(Action.REVOKE, 1.0, True), call(Action.RENEW, 1.2, True)])) == []
 
 
@@ -156,7 +156,7 @@ def test_lease_that_expires_early_is_reported_as_a_ttl_violation_and_not_also_as
         pytest.param(Action.READ, 250, 0.1, 250, [], id="during faults"),
     ],
 )
-def test_unexpired_lease_is_a_violation_only_if_polls_in_one_term_find_it_far_beyond_its_ttl(
+def test_overdue_lease_is_a_violation_only_if_frequent_polls_see_it_long_after_its_ttl_in_one_raft_term(
     action: Action, count: int, interval: float, polls_per_term: int, expected: list[str]
 ) -> None:
     polls = (call(action, 1 + number * interval, True, term=2 + number // polls_per_term) for number in range(count))

@@ -52,9 +52,9 @@ def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
 
 
 def _fill_a_batch(target: FaultTarget, but: int) -> None:
-    """Write keys until the last batch of etcd's next compaction is a given number of revisions short of full.
+    """Write keys so that the last batch of etcd's next compaction is full after ``but`` more revisions.
 
-    The argument ``but`` is that number. The caller writes the remaining revisions.
+    The caller writes those remaining revisions.
 
     etcd compacts revisions in fixed-size batches, and sleeps after each full batch. The sleep leaves time to kill the
     member before the compaction finishes.

@@ -1,12 +1,15 @@
 """A fault that tests whether a former leader serves a stale read when it receives delayed Raft messages.
 
-Before a leader serves a linearizable read (a ReadIndex request), it asks its followers to confirm that it is still the
-leader. This fault makes a follower send the same ReadIndex request twice. It delays the second copy, and also the
-follower's confirmation of leadership for the first copy.
+Before a leader serves a linearizable read (a ReadIndex request), the leader asks its followers to confirm its
+leadership. The fault has these steps:
 
-The fault then pauses the leader until another member is elected. When the former leader resumes, it receives a client
-read and the two delayed messages. A faulty server mistakes the old confirmation for a new confirmation, assumes that it
-is still the leader, and serves a stale read.
+- A follower sends the same ReadIndex request twice. The fault delays the second copy, and also the follower's
+  confirmation for the first copy.
+- The fault pauses the leader until another member is elected.
+- The former leader resumes, and receives a client read and the two delayed messages.
+
+A faulty server mistakes the old confirmation for a confirmation of the repeated request. That server then assumes that
+it is still the leader, and serves a stale read.
 """
 
 from __future__ import annotations
@@ -45,8 +48,8 @@ def pause_with_late_messages(target: FaultTarget) -> None:
 def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:
     """Make a follower send the same ReadIndex request twice, and delay the follower's later messages to the leader.
 
-    The leader reacts to the first request by asking the follower to confirm that it is still the leader. Two messages
-    are delayed: the repeated request, and then that confirmation. The messages are delivered when the caller closes the
+    The leader reacts to the first request by asking the follower to confirm its leadership. Two messages are delayed:
+    the repeated request, and then that confirmation. The delay lasts until the caller restores the link or closes the
     exit stack ``links``.
     """
     with cut([(leader, follower)], Machine.delay_packets_to):
@@ -57,9 +60,10 @@ def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> Non
 
 
 def _read_as_messages_arrive(leader: Node, follower: Node) -> int:
-    """Send a read to the old leader, and then deliver the follower's delayed Raft messages to that leader.
+    """Send a read to ``leader``, and then deliver the messages that ``_hold_a_repeated_read`` has delayed.
 
-    Return the revision in the response to the read. Raises grpc.RpcError if there is no response.
+    By this time, another member has replaced ``leader`` as the leader. Return the revision in the response to the read.
+    Raises grpc.RpcError if there is no response.
     """
     with ThreadPoolExecutor(1) as pool:
         read = pool.submit(leader.get, seconds=1)

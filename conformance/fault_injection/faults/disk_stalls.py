@@ -64,7 +64,8 @@ def _stalled(target: FaultTarget, node: Node, *, large_write: bool) -> Iterator[
     """Stall the disk of a member for the duration of the ``with`` block.
 
     Some servers write small entries on their main thread and large entries in the background. If ``large_write`` is
-    true, the first write that blocks is a large entry, so that the main thread of such a server keeps running.
+    true, this function sends a large value before any other client can write. The stall then blocks the background
+    write first, and the main thread of such a server keeps running.
     """
     target.cluster.wait_for(node)
     with ExitStack() as stall:

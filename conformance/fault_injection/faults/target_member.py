@@ -35,10 +35,11 @@ class FaultTarget:
         time.sleep(self.random.uniform(shortest, longest))
 
     def start(self, *nodes: Node, told: int = 0) -> None:
-        """Start the given members, and check that each member has every revision that a client has seen.
+        """Start the given members, and check that no member has lost an acknowledged revision.
 
-        The check covers the workload's clients. If the caller has made an acknowledged write of its own, pass the
-        revision of that write as ``told``. The members must have that revision too. Raises Violated or NotReady.
+        Each member must have the latest revision that the workload's clients have seen. If the caller has made an
+        acknowledged write of its own, pass the revision of that write as ``told``. The members must have that revision
+        too. Raises Violated or NotReady.
         """
         told = max(told, self.crowd.latest_revision_seen())
         for node in nodes:

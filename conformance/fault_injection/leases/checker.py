@@ -1,9 +1,9 @@
 """Check the recorded lease and lock requests against the lease guarantees.
 
-A client knows only that a request took effect at some time between sending the request and receiving the response.
-Each check therefore assumes the time that favors the server. A TTL starts when the renewal was sent. A lease counts as
-deleted only after a response has reported the deletion. A slow machine therefore makes the checks more lenient, and
-cannot cause a false violation.
+A client knows only that a request took effect at some time between sending the request and receiving the response. Each
+check therefore assumes the time that favors the server. The checks count a TTL from the moment when the client sent the
+renewal. They count a lease as deleted only after a response has reported the deletion. A slow machine therefore makes
+the checks more lenient, and cannot cause a false violation.
 
 The leader renews leases without contacting a quorum, so even upstream etcd can respond from outdated state during a
 leader change. The checks tolerate those outdated responses, and no other deviation.
@@ -106,12 +106,13 @@ class _Lease:
     def renewed_after_deletion(self) -> Iterator[str]:
         """Yield a message for each renewal that wrongly succeeded after the lease was deleted.
 
-        Only renewals that were sent after a response had confirmed the deletion are checked. Such a renewal is a
-        violation in two cases:
+        Only renewals that were sent after a response had confirmed the deletion are checked. The success of such a
+        renewal is a violation if either condition is true:
 
         - The responding member had already applied the deletion.
-        - The member responded in an older Raft term than the deletion, and the renewal was sent more than
-          ``step_down_seconds`` after the confirmation. By then, a former leader must have stepped down.
+        - A former leader responded, although it must have stepped down by then. That is, the response's Raft term is
+          older than the deletion's term, and the renewal was sent more than ``step_down_seconds`` after the
+          confirmation.
         """
         deletion = next((call for call in self._deletions if call.term), None)
         if deletion is None:
@@ -181,8 +182,10 @@ class _Lease:
         A leader can be unaware of a lease for two reasons. A former leader does not know the leases that its successor
         granted. A new leader can respond to LeaseTimeToLive before it has learned which entries are committed.
 
-        For a renewal, the method therefore returns True if the response's Raft term is not older than the grant's term.
-        For LeaseTimeToLive, the response and the response to a later request must both have the grant's term.
+        For a renewal, the method returns True if the response's Raft term is not older than the grant's term, which
+        rules out a former leader. For LeaseTimeToLive, the response must have the grant's term. A later request that
+        the leader cannot serve from memory must also have a response in that term, which shows that the leader had not
+        changed.
         """
         if call.action is Action.RENEW:
             return call.term >= self._grant.term

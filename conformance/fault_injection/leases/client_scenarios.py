@@ -54,7 +54,7 @@ class Scripts:
                     return
 
     def keep_alive(self) -> Steps:
-        """Keep renewing a lease for 5 to 20 seconds, so that the lease usually has to survive an entire fault."""
+        """Keep renewing a lease for 5 to 20 seconds, which usually spans an injected fault from start to end."""
         client, node = self._client, self._any()
         if (lease := client.grant(node, LONG_TTL)) and client.attach(node, lease):
             yield from self._keep_alive(lease, self._random.uniform(5.0, 20.0), attached=True)

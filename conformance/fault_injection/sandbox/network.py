@@ -85,11 +85,12 @@ class Machine:
 
     @contextmanager
     def refused_by(self, other: Machine) -> Iterator[None]:
-        """Reset this machine's connections to ``other`` and refuse new connections, like a firewall's REJECT rule.
+        """Make ``other`` appear to reject this machine's connections, like a firewall's REJECT rule.
 
-        The method routes the address of ``other`` to this machine's loopback interface, where no process listens.
-        Packets from ``other`` are still accepted. This machine's replies to those packets go to the loopback interface,
-        where the kernel responds with a TCP reset.
+        Inside the ``with`` block, existing connections to ``other`` are reset, and new connections are refused. The
+        method routes the address of ``other`` to this machine's loopback interface, where no process listens. Packets
+        from ``other`` still arrive. However, this machine's replies go to the loopback interface, where the kernel
+        responds with a TCP reset.
         """
         run(*self.prefix, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/conf/eth0/accept_local")
         self._run(f"ip route add local {other.address} dev lo")

@@ -67,7 +67,7 @@ class Node(ServerProcess):
 
     @property
     def log_entries(self) -> int:
-        """The number of Raft log entries by which a peer must lag before this member has to send it a snapshot."""
+        """The lag, in Raft log entries, at which a peer needs a snapshot from this member to catch up."""
         return SHORT_LOG_ENTRIES if set(SHORT_LOG) <= set(self.flags) else USUAL_LOG_ENTRIES
 
     @property

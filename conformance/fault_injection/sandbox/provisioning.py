@@ -1,4 +1,8 @@
-"""Give each member a disk and a network namespace, and record which features this machine lacks."""
+"""Give each member a disk and a network namespace.
+
+Some faults need capabilities that the host may lack, such as mounting a disk. This module also records which of those
+capabilities are missing.
+"""
 
 from __future__ import annotations
 

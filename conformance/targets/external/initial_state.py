@@ -77,7 +77,10 @@ def read_baseline(channel: grpc.Channel) -> ServerBaseline:
 
 
 def read_store(channel: grpc.Channel) -> ServerBaseline:
-    """Return a baseline that contains just the key count and the leases. Raises grpc.RpcError."""
+    """Read the server's key count and leases. Raises grpc.RpcError.
+
+    The other fields of the returned ServerBaseline keep their default values.
+    """
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True)
     leases = call_rpc(
         channel, "Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse, none_if=UNIMPLEMENTED

@@ -31,9 +31,10 @@ Result = TypeVar("Result")
 
 
 class ExternalServer:
-    """An already running server under test, whose store is emptied between cases.
+    """An already running server under test, whose keys and leases are deleted between test cases.
 
-    At the end, its other state, such as members, users and alarms, is compared with the state before the test.
+    After the last test case, the rest of the server's state, such as members, users and alarms, is compared with the
+    state before the test.
     """
 
     def __init__(self, survey: Survey) -> None:
@@ -46,9 +47,9 @@ class ExternalServer:
         self._begun = self._unreachable = False
 
     def begin(self) -> NumberMapping:
-        """Prepare for a case.
+        """Empty the store for the next test case, and return a NumberMapping for the server.
 
-        Raises ServerInUse if other clients have written since the last case, and CannotTest for other failures.
+        Raises ServerInUse if other clients have written since the last test case, and CannotTest for other failures.
         """
         return self._with_retries(self._begin)
 
@@ -84,8 +85,7 @@ class ExternalServer:
         """Record that a case is about to send ``step``, so that the cleanup can undo the step.
 
         If the step blocks other clients, return a warning that contains the command to undo the step. Otherwise, return
-        an empty string. The result is also empty if the last warning about a step with the same RPC contained the same
-        command.
+        an empty string. The same warning is not returned twice in a row for the same RPC.
         """
         self._created.note(step)
         if "authenticate" not in step.method.lower():
