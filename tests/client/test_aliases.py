@@ -34,7 +34,7 @@ def test_exported_alias_refers_to_the_original_class_and_does_not_rename_it(alia
     assert kind.__name__ == original
 
 
-def test_errors_module_exports_an_alias_of_the_error_that_a_learner_returns() -> None:
+def test_errors_module_exports_not_supported_for_learner_as_an_alias_of_learner_refuses() -> None:
     assert errors.NotSupportedForLearner is errors.LearnerRefuses
 
 

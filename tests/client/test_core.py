@@ -203,7 +203,7 @@ def test_login_as_a_user_without_a_password_raises_auth_failed() -> None:
         run(keys.get("x"))
 
 
-def test_client_maps_each_known_message_to_the_error_class_that_the_server_sends_it_for() -> None:
+def test_client_and_server_use_the_same_message_for_each_known_error_class() -> None:
     assert {text: kind for text, kind in KNOWN.items() if wire.status(kind())[1] != text} == {}
 
 

@@ -38,7 +38,7 @@ def test_lease_expires_without_renewal(client: Client) -> None:
     assert not lease.lost.is_set()  # ``lost`` is set only for a lease that is kept alive
 
 
-def test_put_grants_a_lease_that_has_not_been_granted_yet(client: Client) -> None:
+def test_put_with_an_unopened_lease_object_first_requests_the_lease_from_the_server(client: Client) -> None:
     for give in (partial(client.put, "a", "1"), lambda lease: client.txn().then(put("a", "1", lease=lease)).commit()):
         lease = client.lease(60)
         give(lease=lease)
@@ -276,7 +276,7 @@ def test_async_client_supports_leases_locks_elections_and_services(etcd: EtcdPro
     asyncio.run(story())
 
 
-def test_async_lease_is_reusable_and_a_put_accepts_it_only_inside_its_with_block(
+def test_async_lease_can_be_reused_and_is_valid_for_a_put_only_inside_its_with_block(
     etcd: EtcdProcess,
 ) -> None:
     async def story() -> None:
@@ -328,7 +328,7 @@ def test_live_mappings_and_service_registrations_can_be_reopened(client: Client)
             assert config["a"] == number  # the last contents remain readable
 
 
-def test_async_live_mappings_and_service_registrations_can_be_reopened(etcd: EtcdProcess) -> None:
+def test_async_client_mapping_and_service_registration_can_be_reopened_after_closing(etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="awaited again/") as client:
             config, registration = client.mapping("app/"), client.register("web", "10.0.0.1:80")

@@ -263,7 +263,7 @@ async def just_done(body: Body) -> None:
         (just_done, type(None)),
     ],
 )
-def test_lost_async_lock_raises_lease_lost_only_if_its_body_is_interrupted_without_another_error(
+def test_losing_an_async_lock_raises_lease_lost_unless_the_with_block_has_finished_or_raises_another_error(
     work: Callable[[Body], object], kind: type
 ) -> None:
     async def story() -> None:

@@ -30,7 +30,7 @@ def test_mapping_and_registration_that_are_entered_twice_stay_open_until_the_out
     assert client.count("web/") == 0
 
 
-def test_reentering_a_closed_watch_succeeds_but_yields_no_changes(server: Etcd) -> None:
+def test_with_statement_on_a_closed_watch_succeeds_but_yields_no_changes(server: Etcd) -> None:
     client = server.client()
     with client.watch("a") as changes:
         pass
@@ -39,7 +39,7 @@ def test_reentering_a_closed_watch_succeeds_but_yields_no_changes(server: Etcd) 
         assert list(again) == []
 
 
-def test_entering_an_async_resource_twice_keeps_a_mapping_open_and_does_not_reopen_a_closed_watch(
+def test_nested_async_with_keeps_a_live_mapping_open_and_reusing_a_closed_watch_yields_no_changes(
     server: Etcd,
 ) -> None:
     async def scenario() -> None:
@@ -60,7 +60,7 @@ async def enter(lock: AsyncLock) -> int:
 
 
 @pytest.mark.parametrize("through_gather", [False, True])
-def test_only_the_task_that_awaited_a_lock_can_enter_the_lock_while_it_is_held(
+def test_lock_acquired_with_await_can_be_used_in_async_with_only_by_the_task_that_holds_it(
     server: Etcd, through_gather: bool
 ) -> None:
     async def scenario() -> None:

@@ -84,7 +84,7 @@ def test_no_warning_is_issued_after_an_attempt_to_acquire_the_lock(server: Etcd,
     assert not issued
 
 
-def test_write_from_another_thread_warns_about_an_unacquired_lock_only_if_the_lock_is_not_new(
+def test_write_from_another_thread_triggers_the_unacquired_lock_warning_only_after_the_grace_period(
     server: Etcd, issued: Warnings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = server.client()
@@ -113,7 +113,7 @@ def test_unacquired_async_lock_warns_when_its_client_writes_or_when_the_lock_is_
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_checking_whether_a_never_acquired_lock_is_lost_issues_a_warning_and_reports_no_loss(
+def test_lost_event_of_an_unacquired_lock_is_not_set_and_reading_it_issues_a_warning(
     kind: type[Client | AsyncClient], issued: Warnings
 ) -> None:
     lock = kind("127.0.0.1:1").lock("jobs")

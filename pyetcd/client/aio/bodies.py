@@ -30,13 +30,13 @@ class Body:
     async def leave(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """Exit the timeout context at the end of the ``async with`` block.
+        """End the ``async with`` block, and raise LeaseLost if a call to ``cancel()`` interrupted the block.
 
-        Raises LeaseLost if ``cancel`` cancelled the block, even if the block suppressed the CancelledError.
+        LeaseLost is raised even if the block suppressed the CancelledError.
         """
         try:
             await self._time.__aexit__(kind, error, trace)
         except TimeoutError:
             raise LeaseLost("the lock was lost, so the `async with` block that held it was cancelled") from error
         if self._time.expired() and error is None:
-            raise LeaseLost("the lock was lost before the `async with` block that held it finished")
+            raise LeaseLost("the lock was lost while its `async with` block was still running")

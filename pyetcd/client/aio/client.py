@@ -205,8 +205,8 @@ class AsyncClient(Store):
     def lock(self, name: Text, *, ttl: int = 10, wait: float | None = None) -> AsyncLock:
         """Create a distributed lock, without acquiring it.
 
-        The lock is compatible with ``etcdctl lock`` and the Go client. A lock name has only one holder at a time,
-        whichever client that holder uses.
+        The lock is compatible with ``etcdctl lock`` and the Go client. A lock name has only one holder at a time, even
+        across different kinds of client.
 
         Args:
             name: Name of the lock.

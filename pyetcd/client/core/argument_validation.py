@@ -47,10 +47,10 @@ def seconds(value: object, name: str) -> float:
         return inf
     if isinstance(value, bool) or not isinstance(value, Real):
         raise TypeError(
-            f"wrong argument type: got {short(value)}, but {name} is a number of seconds, or None for no limit"
+            f"wrong argument type: got {short(value)}. A valid {name} is a number of seconds, or None for no limit"
         )
     if isnan(value):
-        raise ValueError(f"invalid argument: got {value}, but {name} is a number of seconds, or None for no limit")
+        raise ValueError(f"invalid argument: got {value}. A valid {name} is a number of seconds, or None for no limit")
     return float(value)
 
 

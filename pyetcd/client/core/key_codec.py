@@ -25,8 +25,8 @@ def to_bytes(text: Text) -> bytes:
         return text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError as error:
         reason = (
-            "valid keys and values are text that UTF-8 can express, or bytes. "
-            "Remove the surrogate character, or pass bytes"
+            "the string contains a surrogate character, but valid keys and values are text that UTF-8 can express. "
+            "Remove the character, or pass bytes"
         )
         raise UnicodeEncodeError("utf-8", text, error.start, error.end, reason) from None
 

@@ -24,7 +24,7 @@ def require_granted(grant: Grant | None) -> Grant:
     """Return ``grant``. Raises NotHeld if the lease has not been granted yet."""
     if grant is None:
         raise NotHeld(
-            "this lease has not begun: the server has not granted it yet. "
+            "this lease's TTL has not begun, because the server has not granted the lease yet. "
             "Use it in a `with` or `async with` statement, or call `open`"
         )
     return grant
@@ -52,8 +52,8 @@ class Grant:
     async def open(self, ttl: int, *, patient: bool = False) -> None:
         """Ask the server to grant the lease. The server may grant a longer TTL than requested. Raises EtcdError.
 
-        Background tasks set ``patient`` to true. During an outage, the request is then not retried repeatedly. It waits
-        until the client's background check finds a member that responds.
+        Background tasks set ``patient`` to true. A patient request is not retried repeatedly during an outage. Instead,
+        the request waits until the client's background check finds a member that responds.
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseGrantRequest(TTL=validate_int(ttl, "ttl"))

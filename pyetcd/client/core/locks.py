@@ -25,7 +25,10 @@ class Gate(Protocol):
     """
 
     async def enter(self, within: float | None) -> bool:
-        """Acquire the mutex. Return False after ``within`` seconds, or wait indefinitely if ``within`` is None."""
+        """Acquire the mutex. Return False if the mutex is not acquired within ``within`` seconds.
+
+        If ``within`` is None, wait indefinitely.
+        """
 
     def leave(self) -> None: ...
 
@@ -81,9 +84,10 @@ class ReusableLock(Generic[E]):
 
     @property
     def leader(self) -> Candidate:
-        """This object's entry in the lock's queue (a Candidate), from its most recent successful acquisition.
+        """The Candidate (an entry in the lock's queue) with which this object most recently acquired the lock.
 
-        Raises NotHeld if this object has never acquired the lock.
+        The candidate that holds a lock is called the leader, as in an election. Raises NotHeld if this object has never
+        acquired the lock.
         """
         self._space.session.check_process()
         if self._latest is None:

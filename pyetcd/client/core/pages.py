@@ -49,7 +49,8 @@ class Selection(NamedTuple):
     def request(self, names: KeyCodec, prefix: Text) -> rpc.RangeRequest:
         """Return the Range request for the keys under ``prefix``. Raises TypeError or ValueError.
 
-        ``names`` adds the client's own key prefix.
+        The argument ``names`` is the client's key codec. If the client has a key prefix of its own, the codec puts that
+        prefix in front of ``prefix``.
         """
         if self.order not in get_args(Order):
             raise ValueError(

@@ -99,7 +99,7 @@ class PrefixCache(Generic[V]):
             self._watching.close()
 
     async def _read(self) -> tuple[dict[str, Item], int]:
-        """Return a dictionary that maps each key to its item, and the revision at which the items were read."""
+        """Read all items under the prefix. Return the items by key, together with the revision of the read."""
         pages = Pages(self._space, self._prefix)
         found = {}
         while page := await pages.next_page():

@@ -186,9 +186,10 @@ class Session:
                 await self._outage.over(end - PAUSE / 2)  # leave time for one last attempt
 
     async def _wait_for_recovery(self, end: float) -> None:
-        """Wait until the probe that all requests share finds a usable member.
+        """Wait until an outage is over.
 
-        Raises Unavailable if no member has responded by the deadline ``end``.
+        One background check looks for a usable member on behalf of all waiting requests. Raises Unavailable if no
+        member has responded by the deadline ``end``.
         """
         await self._outage.over(end)
         if self._outage.is_active:

@@ -269,7 +269,7 @@ class Result:
 
     @property
     def item(self) -> Item | None:
-        """The item that ``get`` read, or None if the key does not exist."""
+        """The result of a ``get`` operation: the item, or None if the key does not exist."""
         return self.items[0] if self.items else None
 
 
@@ -290,8 +290,8 @@ class Outcome:
 
 F = TypeVar("F", bound=Callable[[KeyCodec], object])
 OPERATION = (
-    "invalid argument: an operation is made by the functions get, items, count, put, delete and delete_prefix of "
-    "pyetcd.client. Pass the result of one of those functions"
+    "the argument is not a transaction operation. In pyetcd.client, an operation is made by the functions get, items, "
+    "count, put, delete and delete_prefix. Pass the result of one of those functions"
 )
 
 
@@ -329,8 +329,9 @@ class TxnBuilder:
         """
         self._when += callables(
             conditions,
-            "invalid argument: a condition is made by calling one of the functions version, value, create_revision "
-            "and mod_revision of pyetcd.client and comparing the result. Pass a comparison such as version('a') == 0",
+            "the argument is not a transaction condition. In pyetcd.client, a condition is made by comparing the "
+            "result of version(), value(), create_revision() or mod_revision(). "
+            "Pass a comparison such as version('a') == 0",
         )
         return self
 

@@ -9,8 +9,8 @@ import weakref
 from collections.abc import Callable
 
 WARNING = (
-    "this lock or campaign was created but never taken, so it provides no mutual exclusion. "
-    "Use it in a `with` or `async with` statement, or call `acquire`"
+    "this lock (or election campaign) was created but never taken, so it provides no mutual exclusion. "
+    "To acquire it, use it in a `with` or `async with` statement, or call `acquire`"
 )
 GRACE_SECONDS = 1.0
 """How long the creator of a lock has to enter it before a write by another thread or task causes the warning."""
@@ -26,7 +26,8 @@ class LockNotAcquiredWarning(RuntimeWarning):
 class UnusedLock:
     """The pending LockNotAcquiredWarning for one lock object.
 
-    The warning is issued when ``lock`` is garbage-collected or when ``warn`` is called, unless it was canceled first.
+    The warning is issued when ``lock`` is garbage-collected or when ``warn()`` is called. A call to ``cancel()`` before
+    then prevents the warning.
     """
 
     def __init__(self, lock: object, pending: set[UnusedLock], creator: int, now: float) -> None:

@@ -1,6 +1,7 @@
 """The background tasks of the synchronous client, each of which runs on its own thread.
 
-Each live mapping has one task. So does each lease that is being kept alive, including the lease of a lock.
+Each LiveMapping (a local copy of the keys under a prefix, which a watch keeps up to date) has one task. So does each
+lease that is being kept alive, including the lease of a lock.
 """
 
 from __future__ import annotations
