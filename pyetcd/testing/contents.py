@@ -48,7 +48,7 @@ def _bytes(text: str | bytes) -> bytes:
 
 
 def _json(value: object) -> str:
-    """Format ``value`` like json.dumps, but keep numbers as they were written. Raises ValueError."""
+    """Format ``value`` like json.dumps, but keep each number as it is spelled in the seed file. Raises ValueError."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{json.dumps(name)}: {_json(each)}" for name, each in value.items()) + "}"
     if isinstance(value, list):

@@ -246,10 +246,10 @@ class Etcd(AnyEtcd):
         return self._run(advance(self._running, seconds))
 
     def tell_ended(self, leases: Collection[int]) -> None:
-        """Tell the clients that renew ``leases`` through this member that the leases have expired.
+        """Notify this member's clients that ``leases`` have expired.
 
-        Each keepalive stream receives a response with a TTL of 0. Call this method after ``move_time``, which does not
-        notify clients.
+        Each keepalive stream that renews one of the leases receives a response with a TTL of 0. Call this method after
+        ``move_time``, which does not notify clients.
         """
         self._run(tell_ended(self._running, leases))
 

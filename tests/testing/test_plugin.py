@@ -45,19 +45,19 @@ PROXY = """
 import urllib.request
 import grpc
 
-def test_grpc_and_http_clients_reach_the_servers_without_the_proxy(etcd, etcd_process):
+def test_grpc_and_http_clients_reach_the_test_servers_although_http_proxy_is_set(etcd, etcd_process):
     for each in (etcd, etcd_process):
         put = grpc.insecure_channel(each.endpoint).unary_unary("/etcdserverpb.KV/Put")
         assert put(b"\\n\\x01a", timeout=60)
         assert urllib.request.urlopen(each.url + "/version", timeout=60).status == 200
 
-def test_proxy_variables_are_restored_after_the_previous_test():
+def test_no_proxy_variables_have_their_original_values_after_a_test_that_used_the_fixtures():
     import os
     assert "no_proxy" not in os.environ and os.environ["NO_PROXY"] == "a.example"
 """
 UNUSED = """
 import sys
-def test_only_the_plugin_module_is_imported():
+def test_pytest_run_that_uses_no_etcd_fixture_imports_only_the_plugin_module():
     assert [name for name in sys.modules if name.startswith("pyetcd")] == ["pyetcd", "pyetcd.pytest_plugin"]
 """
 
@@ -135,7 +135,7 @@ def pytest_addoption(parser):
     parser.getgroup("etcd").addoption("--etcd-endpoint", default="the default of the project")
 """
 READ_OWN_OPTION = """
-def test_project_option_keeps_its_value_and_the_server_can_restart(etcd, request):
+def test_etcd_endpoint_option_defined_in_conftest_keeps_its_value_and_the_fixture_starts_its_own_server(etcd, request):
     assert request.config.getoption("--etcd-endpoint") == {expected!r}
     etcd.restart()
 """
@@ -168,7 +168,7 @@ def test_pyetcd_endpoint_option_works_when_the_project_defines_its_own_etcd_endp
 
 
 @pytest.mark.all
-def test_options_from_the_project_conftest_are_recognized_when_etcd_command_is_given_a_path(
+def test_conftest_options_are_still_recognized_if_the_etcd_command_option_is_followed_by_a_file_path(
     tmp_path: Path,
 ) -> None:
     (tmp_path / "conftest.py").write_text(OWN_OPTION)

@@ -28,8 +28,10 @@ async def lose(embedded: EmbeddedMember) -> None:
 
 
 async def elect(embedded: EmbeddedMember) -> None:
-    """End the simulated loss of the leader. A single node becomes the leader immediately, and blocked reads fail with
-    ``leader changed``.
+    """End the simulated loss of the leader.
+
+    A single node becomes the leader immediately. That election counts as a leader change, so the reads that were
+    waiting for a leader fail with ``leader changed``.
     """
     if embedded.server.peers is None:
         embedded.parts.member.engine.campaign()
@@ -40,9 +42,10 @@ async def elect(embedded: EmbeddedMember) -> None:
 
 
 async def change(embedded: EmbeddedMember) -> None:
-    """Transfer leadership to another member, or elect a single node again. Either starts a new Raft term.
+    """Start a new Raft term by transferring leadership to another member.
 
-    Raises NotLeader if this member is not the leader, and Timeout if no new leader is elected in time.
+    In a single-node cluster, the only member steps down and is elected again. Raises NotLeader if this member is not
+    the leader, and Timeout if no new leader is elected in time.
     """
     member = embedded.parts.member
     if not member.is_leader:

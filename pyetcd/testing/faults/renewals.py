@@ -1,4 +1,8 @@
-"""Track keepalive streams, so that a client learns that its lease has expired without waiting for the next renewal."""
+"""Notify clients immediately when their leases expire on a test server.
+
+With etcd, a client learns of the expiry only from the response to its next renewal. This module records which leases
+each keepalive stream renews, so that the test server can send that response right away.
+"""
 
 from __future__ import annotations
 
@@ -56,9 +60,10 @@ class RenewalStreams:
         return [stream for stream in self._streams if stream.session in self._open]
 
     def tell_ended(self, leases: Collection[int]) -> None:
-        """Report expired leases on their keepalive streams.
+        """Send an expiry notice for each of ``leases`` on the keepalive streams that renew that lease.
 
-        Each lease gets a response without a TTL, as etcd would send for the next renewal.
+        The notice is a keepalive response with a TTL of 0. etcd sends the same response when a client renews an expired
+        lease.
         """
         head = self._member.header(self._member.store.revision)
         for stream in self._open_streams():
