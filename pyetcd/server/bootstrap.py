@@ -231,8 +231,8 @@ CHECKPOINT_SECONDS = 300.0
 def initialize(backend: Backend) -> None:
     """Write the rows that a new etcd database contains before the first log entry is applied.
 
-    A database counts as new if its consistent index is 0. An imported database can have data even then, so an existing
-    row is kept.
+    A database counts as new if its consistent index is 0. An imported database can have that index and still contain
+    data, so this function does not overwrite an existing row.
     """
     if backend.get(Bucket.AUTH, REVISION_KEY) is None:
         backend.put(Bucket.AUTH, REVISION_KEY, (1).to_bytes(8, "big"))

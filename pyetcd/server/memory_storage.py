@@ -97,9 +97,10 @@ class MemorySnapshot:
 
 
 class NoCheckpoints:
-    """A stand-in for the Checkpointer, which flushes the database so that old WAL segments can be removed.
+    """A replacement for the Checkpointer that does nothing, for in-memory members.
 
-    It does nothing, because an in-memory member has no WAL to shorten and no database to flush.
+    The real Checkpointer flushes the database so that old WAL segments can be removed. An in-memory member has no WAL
+    to shorten and no database to flush.
     """
 
     def __init__(self) -> None:

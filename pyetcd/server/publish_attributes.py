@@ -54,11 +54,11 @@ class Publisher:
             done(error)
 
     def _attributes(self) -> None:
-        """Propose the member's name and client URLs, as soon as the member appears in its own copy of the member list.
+        """Propose the member's name and client URLs. If the local member list lacks this member, retry later.
 
-        A joining member might receive no log entries until the leader's snapshot arrives. If the member proposed its
-        name sooner, the change could arrive as part of that snapshot. The member would then never apply its own
-        proposal, and would wait until the proposal timed out.
+        The wait matters for a joining member, which might receive no log entries until the leader's snapshot arrives.
+        An earlier proposal could come back inside that snapshot instead of as a log entry. The member would then never
+        apply the proposal, and would wait until the proposal timed out.
         """
         if self.member.id not in self.member.membership.members:
             self._retry(NoLeader(), self._attributes)

@@ -18,7 +18,7 @@ from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped_cluster import TICK, SteppedCluster
 
 
-def test_isolated_follower_fails_a_write_with_timeout_if_it_knew_a_leader_and_otherwise_with_deadline() -> None:
+def test_isolated_follower_write_raises_timeout_if_a_leader_was_known_and_otherwise_deadline_exceeded() -> None:
     cluster = SteppedCluster()
     follower = cluster.third
     cluster.isolated = {3}

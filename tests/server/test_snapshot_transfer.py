@@ -119,7 +119,7 @@ def applied(sent: Store, index: int, members: bytes = b'{"voters":[1,2],"auto_le
     sent.backend.commit()
 
 
-def test_rocksdb_snapshot_arrives_intact_with_the_index_that_was_applied_when_it_was_copied(
+def test_rocksdb_snapshot_arrives_intact_and_reports_the_applied_index_at_the_time_of_the_copy(
     tmp_path: Path,
 ) -> None:
     sent = written(tmp_path / "sent")

@@ -47,9 +47,9 @@ def peer_hash(log_fields: dict[str, Any]) -> PeerHash:
 def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes, log: Logger) -> Iterable[int]:
     """Yield the IDs of the members whose data is inconsistent with the leader's data.
 
-    ``own`` is the hash that the leader computed before it requested the hashes of the peers. The argument ``now`` is a
-    second hash that the leader computed afterward. It supplies the leader's latest compact revision, because a
-    compaction may have run in between. ``revision`` is the leader's current revision.
+    The leader hashes its store twice: ``own`` is the hash from before it requested the hashes of the peers, and the
+    argument ``now`` is the hash from afterward. The second hash supplies the leader's latest compact revision, because
+    a compaction may have run in between. ``revision`` is the leader's revision after the second hash.
     """
     for member, peer in peers.items():
         if peer is None:
@@ -77,8 +77,8 @@ def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes,
 class CompactionComparison(NamedTuple):
     """The result of comparing the hashes that the members computed for one compaction.
 
-    ``is_final`` is true if a hash differed or all members reported the same hash. The hashes of older compactions then
-    need not be compared.
+    The check compares the newest compaction first, and continues with older compactions until a result is conclusive.
+    ``is_final`` is true for a conclusive result: either a hash differed, or all members reported the same hash.
     """
 
     is_final: bool

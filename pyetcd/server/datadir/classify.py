@@ -40,7 +40,7 @@ class DirKind(Enum):
     MEMBER = "contains the data of a member that is not a mirror"
     OFFICIAL = "contains the data of an upstream etcd member"
     MIRROR = "contains a mirror of another cluster"  # the initial copy may still be in progress
-    SUCCESSOR = "contains the data of a member that replaced another cluster in a migration"
+    SUCCESSOR = "contains the data of a member that took over from another cluster in a migration"
     EXPORT = "contains the state of 'pyetcd migrate export'"
     REPLACEMENT = "contains the state of 'pyetcd migrate replace'"
     UNCLEAR = "contains incomplete or conflicting data"

@@ -53,8 +53,8 @@ RAFT_ROWS = {
 class ReplayDirectory(NamedTuple):
     """The settings for creating the data directory of a replay.
 
-    The password of every user is replaced with ``password``. ``extra_ttl`` seconds are added to each lease's TTL, so
-    that no lease expires during the replay. A TTL that is already at least that long is left unchanged.
+    The password of every user is replaced with ``password``. If a lease's TTL is shorter than ``extra_ttl`` seconds,
+    ``extra_ttl`` is added to the TTL, so that no lease expires during the replay.
     """
 
     snapshot: str

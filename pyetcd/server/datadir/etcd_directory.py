@@ -99,8 +99,8 @@ class EtcdDirectory:
     def _forget_removed(self, found: ImportedMemberInfo) -> None:
         """Remove from the imported member list ``found.members`` the members that have left the Raft configuration.
 
-        Do nothing if the WAL cannot be read from the newest Raft snapshot on, because the configuration is then
-        unknown.
+        The configuration comes from the newest Raft snapshot and the WAL entries after it. If those entries cannot be
+        read, the configuration is unknown, and the list is left unchanged.
         """
         snapshot = newest_snapshot(self.snap, found.applied)
         try:

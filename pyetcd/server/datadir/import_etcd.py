@@ -6,13 +6,16 @@
     imported.json        what was imported, and the database's transaction ID at that time
   WAL-DIR/pyetcd/        the WAL, if --wal-dir is set
 
-The database is copied as of its consistent index. The new WAL begins at that index. The new WAL contains the later
-entries, the hard state and the identity of the old WAL. The server then applies the entries as it does after any
+The database is copied as of its consistent index. The new WAL begins at that index. The later entries, the hard state,
+the member ID and the cluster ID are copied from the old WAL. The server then applies the entries as it does after any
 restart.
 
 If etcd has run on member/ since the import, pyetcd does not start, because it cannot tell whether the user wants etcd's
-data or the imported data. A member of a multi-node cluster keeps its identity, and its old WAL files are moved to a
-subdirectory in which etcd does not find them (hide_etcd_wal.py).
+data or the imported data.
+
+A member of a multi-node cluster keeps its identity. The cluster could lose data if etcd later started as that member
+from the outdated WAL. The old WAL files are therefore moved, unmodified, to a subdirectory in which etcd does not find
+them (hide_etcd_wal.py).
 """
 
 from __future__ import annotations
@@ -82,8 +85,8 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
             elif check_unchanged(etcd_directory, import_dir):
                 retire_wal(etcd_directory.wal, Files())  # in case the import was interrupted before this step
         log.warn(
-            "etcd's database file has not changed since the import, so a copy of that file is not a current backup; "
-            "use 'etcdctl snapshot save' or 'pyetcd backup' instead",
+            "pyetcd writes to its own database and does not update etcd's database file, so a copy of that file is "
+            "not a current backup; use 'etcdctl snapshot save' or 'pyetcd backup' instead",
             path=etcd_database_path(data_dir),
         )
     return DataDirectory(data_dir, os.path.join(wal_dir, IMPORT_DIRECTORY) if wal_dir else "", member=import_dir)

@@ -37,7 +37,8 @@ MAX_SCANNED_ROWS = 10_000  # the maximum number of rows to search for those chan
 class MirrorBuilder:
     """Creates the data directory of a mirror from a snapshot or from a list of keys.
 
-    ``config`` is the configuration of the mirror. As with any new member, its identity comes from its own flags.
+    ``config`` is the configuration of the mirror. Like any new member, the mirror gets its identity from the flags in
+    that configuration.
     """
 
     config: Config
@@ -99,7 +100,7 @@ class MirrorBuilder:
 
 
 def latest_changes(snapshot: Path) -> dict[bytes, int]:
-    """Map the last few keys that were written in a snapshot to their mod revisions, in ascending revision order.
+    """Return the snapshot's most recently modified keys, mapped to their mod revisions, oldest first.
 
     These changes identify the cluster's revision history. At most RECENT_CHANGES keys are returned. Keys that were
     later deleted and keys that have a lease are skipped.

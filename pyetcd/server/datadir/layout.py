@@ -52,10 +52,10 @@ def lock_and_check(config: Config, log: Logger) -> int:
 
 
 def _check_contents(config: Config, log: Logger) -> None:
-    """Reject a data directory if its contents show that a server cannot start on it.
+    """Reject a data directory whose contents are not suitable for a normal server start.
 
-    The function ``identify`` looks only at the names of the subdirectories, as etcd does. This check also looks inside
-    them, and rejects the directory of a mirror, for example.
+    For example, the directory of a mirror is rejected, because a mirror must be started with ``pyetcd migrate start``.
+    ``identify()`` cannot detect such contents. Like etcd, ``identify()`` looks only at the names of the subdirectories.
     """
     found = classify_directory(config.data_dir, config.wal_dir)
     if problem := found.refusal(SERVED):

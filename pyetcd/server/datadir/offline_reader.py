@@ -129,7 +129,7 @@ def _recover_copy(source: str, target: str, applied: int) -> WalContents:
 
 
 class _NoProgress:
-    """A progress listener for a database copy that ignores all updates."""
+    """A listener that ignores the progress updates from ``copy_rows``."""
 
     def checked(self, in_use: int) -> None: ...
     def copied(self, size: int) -> None: ...

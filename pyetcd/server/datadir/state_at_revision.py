@@ -2,9 +2,10 @@
 
 The result is a sequence of rows for each bucket of etcd's bbolt database.
 
-Rows are ordered by revision, so the rows for the later changes can be appended to the rows of the snapshot. The result
-does not perform the compaction to the compact revision. It only marks that compaction as scheduled. When pyetcd or etcd
-starts on the reconstructed database, that server finishes the compaction.
+Rows are ordered by revision, so the rows for the later changes can be appended to the rows of the snapshot.
+
+The cluster may have compacted its history after the snapshot. The reconstructed database only marks that compaction as
+scheduled. When pyetcd or etcd starts on the database, that server performs the compaction.
 """
 
 from __future__ import annotations
@@ -163,10 +164,10 @@ class PastState:
         return sorted({**dict(rows), SCHEDULED: main_key(compacted)}.items()) if compacted else rows
 
     def _dense_keys(self) -> Iterator[Row]:
-        """Yield only the rows of the ``key`` bucket that remain after compacting to the compact revision of the result.
+        """Yield only the rows of the ``key`` bucket that would remain after a compaction.
 
-        Those are all rows after the compact revision, and the latest row of each key that existed at the compact
-        revision.
+        The compact revision is ``compacted``, or ``revision`` if ``bump`` is set. The remaining rows are all rows after
+        the compact revision, and the latest row of each key that existed at the compact revision.
         """
         compacted = self.revision if self.bump else self.compacted
         begin, stop = main_key(compacted), main_key(compacted + 1)

@@ -45,9 +45,8 @@ class MirroredMember:
     def _add_member(self, start: Callable[[Call, bytes], object], call: Call, message: bytes) -> None:
         """Handle a MemberAdd request. The request is rejected until the migration allows other members to join.
 
-        A member can replicate another cluster only while it is a single-node cluster. This member must therefore stay a
-        single node for as long as the migration can be rolled back, because after a rollback this member replicates the
-        other cluster again.
+        After a rollback of the migration, this member mirrors the source cluster again. Only a single-node cluster can
+        be a mirror. This member must therefore stay a single node for as long as a rollback is possible.
         """
         if self.admits_others:
             start(call, message)

@@ -38,8 +38,9 @@ class ReceivedFiles:
     def _storage(self) -> DiskStorage:
         """The member's on-disk storage.
 
-        Only a member that receives a snapshot uses this property, and such a member always has on-disk storage. An
-        in-memory member is always the first member of its cluster, so it only sends snapshots.
+        Only a member that receives a snapshot uses this property, and only a member with on-disk storage can install a
+        snapshot. An in-memory member never joins an existing cluster. It is always the first member, which sends
+        snapshots to the members that join later.
         """
         storage = self._parts.state.storage
         assert isinstance(storage, DiskStorage), "an in-memory member cannot install a snapshot"
@@ -151,10 +152,10 @@ class StateOnDisk:
         storage.background.submit(partial(previous.retire, remove), _ignore)
 
     def _remove_previous(self, path: str) -> None:
-        """Remove the database that the snapshot has replaced.
+        """Remove the old database, which the snapshot at ``path`` has replaced.
 
-        The removal is skipped if a later snapshot is about to replace the current database as well. Installing that
-        snapshot removes the old database instead.
+        If a newer snapshot is already waiting to be installed, do nothing. Installing the newer snapshot removes the
+        old database.
         """
         self._storage.files.may_change()
         if os.path.samefile(path, current_state(self._snap)):

@@ -37,7 +37,10 @@ class OutgoingSnapshotLog:
         self._log.info("sending database snapshot", fields)
 
     def ended(self, to: int, arrived: bool) -> None:
-        """Log the result of a snapshot transfer. If no connection could be made, the size is unknown."""
+        """Log whether the snapshot arrived at the member ``to``.
+
+        The log entry includes the snapshot's size, unless no connection could be made.
+        """
         fields = self._fields.pop(to, {})
         if arrived:
             self._log.info("sent database snapshot to writer", {name: fields.get(name) for name in ("bytes", "size")})

@@ -1,8 +1,12 @@
 """Serves the client URLs of a removed member, so that clients with a fixed endpoint list keep working.
 
-The option --inherited-client-urls gives the client URLs of the removed member, and --inherited-from gives its peer
-URLs. This member listens on those client URLs only while it is a voter and no current member has those peer URLs. If a
-member with those peer URLs joins again, this member stops listening, because the returning member needs the addresses.
+The option --inherited-client-urls gives the client URLs of the removed member. The option --inherited-from gives its
+peer URLs, which identify the removed member in the member list.
+
+The local member listens on the inherited client URLs only while both conditions are true:
+
+- The local member is a voter.
+- The removed member is absent from the member list. If the removed member joins again, it needs its addresses back.
 """
 
 from __future__ import annotations

@@ -64,7 +64,10 @@ class Process:
         self._final_log: Callable[[], object] = lambda: None
 
     def plain_server(self) -> Server:
-        """Build an ordinary Server for this configuration. Other builders wrap it, for example in a MirrorServer."""
+        """Build an ordinary Server for this configuration.
+
+        A caller can wrap the returned Server, for example in a MirrorServer during a migration.
+        """
         return build(self.config, self.log, self.reactor, crash=self.crash, left=self.stop)
 
     def begin(self, build: Callable[[Process], ServerLike]) -> None:
@@ -179,8 +182,8 @@ def freeze_garbage_collector() -> None:
 
     The collector then no longer scans the loaded data, so its pauses do not grow with the number of keys.
 
-    cli/serve.py keeps the collector disabled until this function runs. The garbage that importing modules has produced
-    is therefore excluded as well. That garbage, about half a megabyte, is never freed.
+    cli/serve.py keeps the collector disabled until this function runs. The garbage left over from module imports is
+    therefore excluded as well. That garbage, about half a megabyte, is never freed.
     """
     gc.freeze()
     gc.enable()

@@ -33,7 +33,7 @@ def lines(path: Path) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("also_records", [False, True])
-def test_access_log_lines_include_the_user_key_and_status_but_no_values_or_secrets(
+def test_access_log_lines_include_user_name_and_key_and_status_but_no_values_or_secrets(
     path: Path, also_records: bool
 ) -> None:
     flags = [f"--access-log={path}", *([f"--record-dir={path}.recording"] if also_records else [])]

@@ -280,7 +280,7 @@ def test_startup_fails_if_the_encryption_key_for_the_recording_is_missing(direct
     assert not directory.exists()
 
 
-def test_unread_large_response_fills_the_recorder_memory_limit_until_it_is_discarded(
+def test_large_response_counts_against_the_recorder_memory_limit_until_the_unsent_response_is_dropped(
     directory: Path,
 ) -> None:
     recording, origin = writer.RecordingWriter(directory), Origin("/etcdserverpb.KV/Range")
