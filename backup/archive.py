@@ -43,8 +43,9 @@ class Archive:
     def _list(self) -> None:
         """List the archive's files.
 
-        The manifest and the idle marker (``latest.json``, the last time at which the source had no new changes) are
-        read first. The listing then includes every file that those two files refer to.
+        A running backup can add files at any time. The manifest and the idle marker are therefore read before the
+        listing is made, so that they cannot refer to a file that is newer than the listing. The idle marker
+        (``latest.json``) records the last time at which the source cluster had no new changes.
         """
         self.problems: list[str] = []
         idle_marker, has_manifest = self._read_idle_marker()

@@ -38,10 +38,13 @@ CAUSES = {
 
 
 class Gap(NamedTuple):
-    """A period for which the archive cannot restore a point in time.
+    """A period that the archive does not cover, so that a restore to a time in this period is impossible.
 
-    The revisions from ``first`` to ``last`` are lost. ``history`` is the number of their timeline (see file_names.py).
     If ``last`` is less than ``first``, no revision is lost, but the times of the changes in this period are unknown.
+    Otherwise, the revisions from ``first`` to ``last`` are lost.
+
+    Revision numbers can repeat after the source cluster is restored, so the archive has numbered sequences of
+    revisions, called timelines (see file_names.py). ``history`` is the number of the timeline that contains the gap.
     """
 
     since: int
@@ -64,7 +67,7 @@ class Gap(NamedTuple):
 
 
 def find_gaps(timeline: Timeline) -> list[Gap]:
-    """Return the periods for which the archive cannot restore a point in time, oldest first."""
+    """Return the gaps in the archive, oldest first. A restore to a time inside a gap is impossible."""
     ranges, breaks = timeline.restorable_ranges(), list(_breaks(timeline))
     gaps = [_between(timeline, breaks, *pair) for pair in pairwise(ranges)]
     gaps += _at_the_ends(timeline, breaks, ranges)
@@ -82,11 +85,12 @@ def find_gaps(timeline: Timeline) -> list[Gap]:
 
 
 def _next_mark(run: list[ChangeFile], start: int) -> int:
-    """Return the end time of the gap that continues into the change file ``run[start]``.
+    """Return the time at which the backup caught up with the source cluster after a gap.
 
-    ``run`` is a sequence of consecutive change files. While the backup is catching up after a gap, the restorable time
-    does not advance, so each new file ends at the time at which ``run[start]`` starts. The gap lasts until the end of
-    the first file that ends later. If there is no such file yet, the result is the start time of ``run[start]``.
+    ``run`` is a list of consecutive change files, and ``run[start]`` is the first file that the backup wrote while
+    catching up. Until the backup has caught up, all new files get the same start and end time, ``run[start].since``.
+    The result is the first end time that is later than that time. If the backup has not caught up yet, the result is
+    ``run[start].since``.
     """
     since = run[start].since
     return next((run[at].until for at in range(start, len(run)) if run[at].until > since), since)
@@ -132,10 +136,10 @@ def _between(timeline: Timeline, breaks: list[Gap], before: RestorableRange, aft
 
 
 def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableRange]) -> Iterator[Gap]:
-    """Yield the gaps at the start and at the end of each timeline.
+    """Yield the gaps before the first and after the last restorable range of each timeline (sequence of revisions).
 
-    Such a gap holds revisions that were archived, but that lie before the timeline's first restorable range or after
-    its last restorable range.
+    The backup recorded the revisions in such a gap, but they cannot be restored, because a snapshot or a change file
+    that they need is missing.
     """
     spans = [*timeline.stored_revisions, *timeline.losses.revisions]
     for history in sorted({each.history for each in spans}):
@@ -153,11 +157,17 @@ def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableR
 
 
 def _damage(timeline: Timeline, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
-    """Return whether a lost change file or a lost snapshot held any of the revisions ``first`` to ``last``.
+    """Return which kind of lost file held any of the revisions ``first`` to ``last``, or None if no lost file did.
 
-    The result is MISSING_CHANGES for a change file, MISSING_SNAPSHOT for a snapshot, or None for neither. ``timeline``
-    is the catalog of the archive's files, and ``history`` is the number of the timeline that the revisions belong to.
-    ``breaks`` lists the gaps between change files.
+    The result is MISSING_CHANGES for a lost change file, and MISSING_SNAPSHOT for a lost snapshot.
+
+    Args:
+        timeline: The catalog of all files in the archive.
+        breaks: The gaps between change files.
+        history: The number of the sequence of revisions to check. An archive can hold several such sequences (see
+            file_names.py).
+        first: The first revision to check.
+        last: The last revision to check.
     """
     missing = [(each.history, each.first, each.last) for each in breaks if each.is_damage]
     if any(own == history and low <= last and high >= first for own, low, high in missing + timeline.losses.revisions):

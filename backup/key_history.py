@@ -72,12 +72,16 @@ class HistoryReader:
         return None
 
     def _in_time_range(self, query: HistoryQuery) -> list[Segment]:
-        """Return the segments (revision ranges of archive files) that can have changes in the query's time range.
+        """Return the segments that can contain changes from the query's time range.
 
-        The end time in a change file's name is the time of the last poll of the source, and the file can also hold
-        changes that arrived after that poll. A file is therefore left out as too old only if its last change also
-        arrived before ``query.since``. All older change files of the same timeline are then left out without being
-        read.
+        A segment is a range of revisions in one archive file. A change file is skipped as too old if both of these
+        times are before ``query.since``:
+
+        - The end time in the file's name, which is the time of the last poll of the source cluster.
+        - The arrival time of the file's last change, which can be later than that poll.
+
+        Once a file is too old, the earlier change files of the same timeline (sequence of revisions) are skipped
+        without being read.
         """
         chosen: list[Segment] = []
         history, is_too_old = 0, False

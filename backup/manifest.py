@@ -36,10 +36,9 @@ class Manifest(NamedTuple):
 
     Attributes:
         revisions: The revisions that were stored in change files.
-        files: The names of the files that are tracked by name, such as snapshots. Losing such a file leaves no hole in
-            ``revisions``.
-        is_stopped: Whether the backup process shut down cleanly. If false, this archive may be a copy of a running
-            backup, which can lack the newest files that the manifest lists.
+        files: The names of the files whose loss cannot be detected from ``revisions``, such as snapshots.
+        is_stopped: Whether the backup process shut down cleanly. If false, the archive may have been copied while the
+            backup was running. Such a copy can lack the newest files that the manifest lists.
         source: The last known position of the source cluster.
     """
 

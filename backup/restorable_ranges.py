@@ -59,8 +59,8 @@ class Losses(NamedTuple):
 class Timeline:
     """A catalog of an archive's snapshots and change files, which determines the restorable revisions and times.
 
-    One Timeline object covers all numbered timelines of the archive. Each timeline is a separate sequence of revisions,
-    and the code calls its number ``history``.
+    Despite the class name, one object describes the entire archive. An archive can hold several numbered sequences of
+    revisions (see file_names.py). Attributes and parameters named ``history`` hold the number of such a sequence.
 
     ``idle_marker`` records a time after the newest change file at which the source cluster still had no new changes.
     The archive can restore up to that time. ``runs`` groups the change files into sequences in which no revision is
@@ -102,9 +102,10 @@ class Timeline:
 
     @property
     def newest(self) -> tuple[int, int]:
-        """The pair (``history``, revision) for the newest data, whether or not the data can be restored.
+        """The newest revision in the archive, whether or not it can be restored, as a pair (timeline number, revision).
 
-        ``history`` is the number of the timeline that the revision belongs to.
+        A timeline is a separate sequence of revisions. A new timeline starts when the source cluster is restored from
+        an older backup, or when the clock is changed.
         """
         return max(((each.history, each.last) for each in self._extents), default=(0, 0))
 
@@ -138,9 +139,9 @@ class Timeline:
     def losses(self) -> Losses:
         """The revisions and files that are listed in the manifest and have been lost from the archive.
 
-        If the manifest records a clean shutdown, every missing file counts as lost. Otherwise, this archive may be a
-        copy of a running backup, and its manifest can list files that were written too late to be copied. In that case,
-        a missing file that is newer than the last change file does not count as lost.
+        If the manifest records a clean shutdown, every missing file counts as lost. Otherwise, the archive may have
+        been copied while the backup was running, and such a copy can lack the newest files in the manifest. A missing
+        file then counts as lost only if it is not newer than the last change file.
         """
         absent, last = self.absent, self.last
         if self.manifest.is_stopped or last is None:
@@ -199,7 +200,10 @@ class Timeline:
         raise NotRestorable(f"revision {revision} is not in the archive: {self._describe_nearest(revision, history)}")
 
     def plans(self, revision: int, history: int, moment: int = 0) -> Iterator[RestorePlan]:
-        """Yield every plan that can restore ``revision``, best first. ``history`` is the number of its timeline.
+        """Yield every plan that can restore ``revision``, best first.
+
+        An archive can hold several numbered sequences of revisions (see file_names.py). ``history`` is the number of
+        the sequence that ``revision`` belongs to.
 
         The first plans apply change files to a snapshot at or before the revision. The remaining plans use a later
         snapshot in which the revision has not been compacted.
@@ -215,8 +219,10 @@ class Timeline:
     def _changes_between(self, base: BaseSnapshot, revision: int) -> list[ChangeFile] | None:
         """Return the change files that lead from the snapshot ``base`` to ``revision``, plus one following file.
 
-        The following file can hold the TTL of a lease that was granted just before ``revision``. Return None if a
-        revision in between is missing.
+        The backup learns about leases by polling, so the TTL of a lease that was granted just before ``revision`` may
+        have been recorded only in the following file.
+
+        Return None if a revision in between is missing.
         """
         for run in self.runs:
             if run[0].history == base.history and run[0].first - 1 <= base.revision <= run[-1].last:

@@ -22,9 +22,12 @@ from .time_to_revision import ResolvedRevision
 class Leases:
     """The lease information that was recorded after the base snapshot.
 
-    ``seconds`` maps lease IDs to granted TTLs, and includes leases that have expired or were revoked. ``living`` holds
-    the IDs of the recorded leases that still exist. If ``are_all`` is true, no other leases exist. Otherwise, the
-    leases in the base snapshot also exist, except for those in ``ended``.
+    Attributes:
+        seconds: The granted TTL of each recorded lease, by lease ID. Expired and revoked leases are included.
+        living: The IDs of the recorded leases that still exist.
+        ended: The IDs of the leases that have expired or were revoked.
+        are_all: Whether ``living`` is the complete set of existing leases. If false, the leases in the base snapshot
+            also exist, unless they are in ``ended``.
     """
 
     seconds: dict[int, int] = field(default_factory=dict)

@@ -44,9 +44,9 @@ def as_text(archive: Archive) -> str:
 def _position(span: RestorableRange | Gap) -> tuple[int, int, bool]:
     """Return the key that sorts restorable ranges and gaps by timeline number and then by start time.
 
-    Setting the clock back starts a new timeline (a separate sequence of revisions) with a gap. That gap has a start
-    time from the old clock, which is later than its end time from the new clock. Such a gap sorts first in its
-    timeline, regardless of its start time.
+    There is one exception. Setting the clock back starts a new timeline (a separate sequence of revisions), which
+    begins with a gap. The gap's start time was read before the clock was set back, so sorting by that time could put
+    the gap after the ranges that follow it. The gap therefore always sorts first in its timeline.
     """
     is_gap = isinstance(span, Gap)
     return span.history, 0 if is_gap and span.until <= span.since and span.last < span.first else span.since, is_gap

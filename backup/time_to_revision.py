@@ -27,10 +27,10 @@ MAX_ARRIVAL_DELAY_MILLISECONDS = 10_000
 
 
 class RevisionTimestamp(NamedTuple):
-    """A revision of the source cluster, and a time at which the cluster had reached that revision.
+    """A time (``moment``), and a revision that the source cluster had reached by that time.
 
-    If ``moment`` is the time at which the backup received a change, the source may already have been at a later
-    revision by then.
+    The cluster may already have been at a later revision. This can happen when ``moment`` is the time at which a change
+    arrived at the backup.
     """
 
     moment: int
@@ -40,9 +40,11 @@ class RevisionTimestamp(NamedTuple):
 class ResolvedRevision(NamedTuple):
     """A revision to restore.
 
-    ``history`` is the number of the revision's timeline (see file_names.py), or 0 for the newest timeline that has the
-    revision. ``moment`` is the requested time, at which the source was at this revision, or 0 if no particular time was
-    requested.
+    Attributes:
+        revision: The revision number.
+        history: The number of the timeline (a separate sequence of revisions, see file_names.py) to restore from. The
+            value 0 selects the newest timeline that has the revision.
+        moment: The time that was requested and then resolved to ``revision``, or 0 if no time was requested.
     """
 
     revision: int
@@ -115,10 +117,11 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
 def _history_at(archive: Archive, timestamp: int) -> _History:
     """Return the change files of the timeline that was being recorded at ``timestamp``. Raises NotRestorable.
 
-    A timeline is a separate sequence of revisions. If the clock was set back, ``timestamp`` can lie between the start
-    and the end of several timelines, and the function chooses the newest of them. That choice is safe only if the
-    backup was not recording at ``timestamp`` in any of the older timelines. Otherwise, the function rejects the time as
-    ambiguous.
+    A timeline is a separate sequence of revisions. If the clock was set back, several timelines can span ``timestamp``,
+    and the function chooses the newest of them. The time is rejected as ambiguous in two cases:
+
+    - An older timeline also has data for ``timestamp``, as opposed to a pause in which the backup was not polling.
+    - The chosen timeline has such a pause at ``timestamp``, and a later timeline starts before the chosen one ends.
     """
     timeline = archive.timeline
     groups = [list(files) for _, files in groupby(timeline.changes, key=lambda each: each.history)]
@@ -152,9 +155,11 @@ def _is_observed(archive: Archive, history: _History, timestamp: int) -> bool:
 
 
 def _blocks_around(archive: Archive, files: list[ChangeFile], timestamp: int) -> list[ArchiveBlock]:
-    """Return the blocks whose timing information is needed to find the revision at ``timestamp``.
+    """Return the timing data that is needed to find the revision at ``timestamp``.
 
-    The returned blocks are copies that contain only times and revisions, without the keys and values.
+    A change file consists of blocks, each of which holds a batch of changes and their times. The result has a copy of
+    each block of the change files around ``timestamp``. The copies contain only times and revisions, without the keys
+    and values.
     """
     at = bisect_right(files, timestamp, key=lambda each: each.since) - 1
     begin = bisect_left(files, files[at].since, key=lambda each: each.since) - 1
@@ -210,10 +215,11 @@ def read_arrivals(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
 
 
 def is_late(block: ArchiveBlock) -> bool:
-    """Return whether a block of a change file holds a change whose time of writing is unknown.
+    """Return whether a block of a change file holds a late change, for which the time of the write is unknown.
 
-    A change was written after the preceding poll of the source, and before the backup received the change. The change
-    is late if these two times are more than MAX_ARRIVAL_DELAY_MILLISECONDS apart.
+    The backup knows only that each write happened between two times: the last poll of the source cluster before the
+    write, and the arrival of the change. A change is late if these two times are more than
+    MAX_ARRIVAL_DELAY_MILLISECONDS apart.
     """
     marks, known, newest = read_marks([block]), block.first - 1, 0
     for timestamp, revision in read_arrivals([block]):

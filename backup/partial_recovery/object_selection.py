@@ -174,7 +174,7 @@ class ObjectSelector:
     def _definition_paths(self) -> dict[tuple[str, str], bytes]:
         """A map from the group and kind of each custom resource to the etcd key of its CustomResourceDefinition.
 
-        The etcd keys are stored without the API server's prefix.
+        The map holds each etcd key without the API server's key prefix.
         """
         paths = (path for path in self._values if path.startswith(DEFINITIONS))
         specs = ((path, each.fields["spec"]) for path in paths if (each := self._decode(path, is_required=False)))

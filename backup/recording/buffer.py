@@ -30,9 +30,11 @@ class ChangeBuffer:
     The buffer holds changes, leases and marks. A mark records the source cluster's revision at a point in time. Only
     complete revisions are buffered.
 
-    ``last`` is the newest revision received. ``opening`` is the newest mark that has been written to the archive. When
-    a backup resumes, the constructor gets the last archived revision as ``last``, and the archived changes that lead up
-    to that revision as ``recent``, in the form of serialized WatchResponses.
+    Args:
+        history: The number of the timeline (see file_names.py) that the revisions belong to.
+        last: The newest revision received. When a backup resumes, this is the last archived revision.
+        opening: The mark at which the next change file starts, which is the newest mark in the archive.
+        recent: When a backup resumes, the archived changes that lead up to ``last``, as serialized WatchResponses.
     """
 
     def __init__(self, history: int, last: int, opening: RevisionTimestamp, recent: Iterable[bytes] = ()) -> None:
@@ -85,9 +87,9 @@ class ChangeBuffer:
     def remember_earlier(self, events: Iterable[Event], last: int) -> None:
         """Store the most recent changes of a snapshot file, so that ``recent_changes`` includes them.
 
-        The backup compares these changes with the source cluster's history to detect that the cluster was restored.
-        Only the ``events`` up to revision ``last`` are stored. ``last`` must not be higher than the buffer's newest
-        revision.
+        The backup compares these changes with the source cluster's history to detect whether the cluster was restored
+        from an older backup. Only the ``events`` up to revision ``last`` are stored. ``last`` must not be higher than
+        the buffer's newest revision.
         """
         with self.changed:
             if self._has_all_recent:
@@ -154,10 +156,10 @@ class ChangeBuffer:
 
     @property
     def safe_until(self) -> RevisionTimestamp:
-        """The latest time to which the archive can restore once this buffer is written, and the revision at that time.
+        """The latest time, with its revision, that will be restorable after this buffer has been written.
 
-        Each poll of the source cluster yields a time and a revision. The result is the latest poll for which the buffer
-        has received all changes up to the polled revision.
+        The backup polls the source cluster for its current revision. The time of a poll becomes restorable only when
+        all changes up to that revision have arrived. The result is the newest poll that meets this condition.
         """
         with self.changed:
             return max((each for each in self._marks if each.revision <= self.last), default=self.opening)

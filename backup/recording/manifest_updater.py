@@ -115,8 +115,9 @@ def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> b
 def _names(timeline: Timeline, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
     """Return the names of the files that the manifest must list by name instead of by a range of revisions.
 
-    These are the snapshots and the change files without changes, because losing such a file leaves no hole in the
-    revisions. The files in ``lost`` are already missing, and are included so that their loss stays on record.
+    These are the snapshots, and the change files that contain no revisions. The manifest's ranges of revisions would
+    not reveal the loss of such a file. The files in ``lost`` are already missing, and are included so that their loss
+    stays on record.
     """
     files = [*timeline.bases, *(each for each in timeline.changes if each.last < each.first), *lost]
     return frozenset(each.name for each in files)

@@ -73,10 +73,12 @@ def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[Chang
     """Yield groups of adjacent small change files that can be merged.
 
     ``run`` is a sequence of change files without missing revisions. Two kinds of files are never merged, because
-    readers derive gaps from their names:
+    ``find_gaps`` needs their original file names:
 
-    - The first file of ``run``. The times in its name show the cause and the end of the gap before it.
-    - A ``late_`` file. Its name shows that the backup received the changes too late to know when they were written.
+    - The first file of ``run``. If a gap precedes this file, the file's start and end times determine when the gap
+      ended. Whether the file starts exactly when the previous file ended determines the cause of the gap.
+    - A ``late_`` file. Its name shows that the backup received the changes with a long delay, so their times are
+      unknown.
     """
     group: list[ChangeFile] = []
     for each in run[1:]:

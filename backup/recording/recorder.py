@@ -25,7 +25,7 @@ from .buffer import FULL_BYTES, ChangeBuffer
 from .cluster_id_guard import PinnedClient
 from .manifest_updater import ManifestUpdater
 from .resume import repair_end, resume_point
-from .timestamp_clock import RecordingClock
+from .timestamp_clock import BACKWARD_HOLD_MILLISECONDS, FORWARD_HOLD_MILLISECONDS, RecordingClock
 from .watch_session import Session, SessionContext, SnapshotInfo
 from .writer import Writer
 
@@ -109,17 +109,26 @@ class Recorder:
     def _new_history(self, history: int, previous_end: int = 0) -> Session:
         """Return a backup session that starts a new timeline at the source cluster's current revision.
 
-        A timeline is a separate sequence of revisions, and ``history`` is the number of the new timeline. If the source
-        was restored from an older backup, ``previous_end`` is the end time of the previous timeline. The first change
-        file of the new timeline then starts at exactly that time. After a clock change, the two times differ, so
-        readers can distinguish a restore from a clock change.
+        A timeline is a separate sequence of revisions, and ``history`` is the number of the new timeline. A new
+        timeline starts if the archive has nothing to resume from, and in these two cases:
+
+        - The source cluster was restored from an older backup. The caller passes the end time of the previous timeline
+          as ``previous_end``, and the new timeline starts at exactly that time.
+        - The system clock was changed. The caller omits ``previous_end``, and the new timeline starts at the current
+          time.
+
+        ``find_gaps`` tells the two cases apart by checking whether a timeline starts exactly when the previous one
+        ended.
         """
         mark = RevisionTimestamp(self.clock(), self._context.source.revision())
         opening = RevisionTimestamp(previous_end, 0) if previous_end else mark
         return Session(self._context, ChangeBuffer(history, mark.revision, opening), None, SourcePosition())
 
     def _start_next_session(self) -> None:
-        """Write the remaining data of the ended session, and start the next session.
+        """Write the remaining data of the current Session, and replace it with a new Session.
+
+        A Session records one gapless range of revisions. A new Session is needed after the system clock is changed, the
+        source cluster is restored from an older backup, or a compaction cancels the backup's watch.
 
         Raises OSError, SourceError or grpc.RpcError.
         """
@@ -153,11 +162,14 @@ class Recorder:
             )
 
     def _report_jump(self, milliseconds: int) -> None:
+        hold = time_format.format_duration(
+            FORWARD_HOLD_MILLISECONDS if milliseconds > 0 else BACKWARD_HOLD_MILLISECONDS
+        )
         self.errors.record(
             f"the system clock jumped {'forward' if milliseconds > 0 else 'back'} by "
             f"{time_format.format_duration(abs(milliseconds))}",
-            "the backup continues to timestamp changes as if the clock had not jumped. If the jump is not undone, the "
-            "backup adopts the new time and starts a new timeline (a separate sequence of revisions) in the archive",
+            f"the backup ignores the jump for {hold}. If the clock has not been corrected by then, the backup adopts "
+            "the new time and starts a new timeline (a separate sequence of revisions) in the archive",
         )
 
     def _report_corrupt_end(self, file: ChangeFile, damage: CorruptArchive) -> None:

@@ -116,10 +116,10 @@ class Auditor:
 
 
 def _can_restore(timeline: Timeline, base: BaseSnapshot, written: ChangeFile | None) -> bool:
-    """Return whether the newest archived revision can be restored from the snapshot ``base`` or a newer snapshot.
+    """Return whether this backup process's newest revision can be restored from ``base`` or a newer snapshot.
 
-    ``written`` is the last change file that this backup process wrote, or None. The revision to restore is the last
-    revision of that file or the revision of ``base``, whichever is higher.
+    That revision is the higher of two revisions: the revision of the snapshot ``base``, and the last revision in
+    ``written``. ``written`` is the last change file that this process wrote, or None.
     """
     revision = max(base.revision, written.last if written and written.history == base.history else 0)
     return any(

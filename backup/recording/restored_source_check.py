@@ -19,10 +19,11 @@ WATCH_SECONDS = 30.0
 class SourceGuard:
     """Detects whether the source cluster was restored from an older backup.
 
-    A restored cluster reuses revision numbers for different changes, so its changes must not be added to ``buffer``.
+    A restored cluster reuses revision numbers for different changes, so its changes must not be mixed with the changes
+    that the backup has already received. ``buffer`` is the ChangeBuffer that collects those changes.
 
-    The backup records the cluster's responses only while the flag ``is_confirmed`` is set. A successful check sets the
-    flag. A cluster cannot be restored without interrupting the backup's watch, so the flag is cleared whenever that
+    The backup accepts new data from the cluster only while the flag ``is_confirmed`` is set. A successful check sets
+    the flag. A cluster cannot be restored without interrupting the backup's watch, so the flag is cleared whenever that
     watch ends.
     """
 

@@ -71,7 +71,8 @@ def resume_point(archive: Archive) -> tuple[ChangeBuffer, BaseSnapshot | None] |
 def _newest_changes(archive: Archive) -> list[bytes]:
     """Return the last archived changes as serialized WatchResponses.
 
-    The backup compares these changes with the source's history to detect that the source was restored.
+    The backup compares these changes with the source cluster's history to detect whether the cluster was restored from
+    an older backup.
     """
     found: list[bytes] = []
     with suppress(CorruptArchive):

@@ -40,9 +40,9 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
     - The users and roles in the archive are up to date. ``auth`` is the source cluster's current authentication state
       (see ``BaseSnapshot.auth``).
 
-    If the users or roles have changed, the backup is already downloading a snapshot from the cluster. A snapshot that
-    is built from the archive would still have the old users and roles. If its revision were higher than that of the
-    downloaded snapshot, restores would choose the built snapshot.
+    The second condition keeps restores from using outdated users and roles. After a change to users or roles, the
+    backup downloads a new snapshot from the cluster. A snapshot that is built from the archive lacks that change, but
+    restores would prefer it if it had the higher revision.
 
     Raises BackupError or OSError.
     """
@@ -68,13 +68,15 @@ def apply_retention(
 ) -> None:
     """Delete expired files, so that the earliest restorable time moves forward to about the timestamp ``oldest``.
 
-    Files are deleted only if the archive begins more than ``leeway`` milliseconds before ``oldest``. A change file that
-    is dated after ``current_time`` is assumed to have been written with a wrong clock. Such a file does not block the
-    cleanup, and is deleted once the files after it expire.
+    Files are deleted only if the archive begins more than ``leeway`` milliseconds before ``oldest``.
+
+    The cleanup goes from the oldest change file to the newest, and stops at the first file that has not expired. It
+    does not stop at a file that is dated after ``current_time``, because such a file is assumed to have been written
+    with a wrong clock. That file is deleted once the files after it expire.
 
     Normally, a new snapshot is added before the expired files are deleted. If the disk is full, the files are deleted
-    first to make room for that snapshot. The context manager ``pause_writes`` pauses the backup during that step, so
-    that new change files do not use the freed space.
+    first to make room for that snapshot. The context manager ``pause_writes`` pauses the backup from the deletion until
+    the snapshot is in the archive, so that new change files do not use the freed space.
 
     Raises BackupError or OSError. After an error, the next call resumes the cleanup.
     """
@@ -140,7 +142,12 @@ class _Cleanup:
         self._make_base = make_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
-        """Delete the files that are older than ``start``, unless no intact snapshot would remain."""
+        """Delete the files that are older than the point ``start``, without building a new snapshot.
+
+        ``start`` holds a revision and a time, and does not have to be an existing snapshot. Restores then begin at the
+        oldest remaining snapshot, which is verified first. Nothing is deleted if that snapshot is corrupt, or if the
+        deletion would remove the archive's last snapshot.
+        """
         bases = self._archive.timeline.bases
         if remaining := [each for each in bases if not is_expired(each, start)]:
             self._archive.verify(remaining[0])
@@ -155,9 +162,9 @@ class _Cleanup:
             if lost.auth != plan.base.auth and is_expired(lost, start) and is_expired(plan.base, lost):
                 raise CorruptArchive(
                     f"cannot delete expired data yet, because the snapshot {self._archive.path_of(lost.name)} is "
-                    "missing. That snapshot contained a change to users or roles, so a snapshot that replaces the "
-                    "expired data would have outdated users and roles. The deletion resumes when the next snapshot "
-                    "becomes older than the retention period"
+                    "missing. The missing snapshot recorded a change to users or roles, so deleting the data now "
+                    "would leave the archive with outdated users and roles. The deletion resumes when the snapshot "
+                    "after the missing one is older than the retention period"
                 )
         try:
             _build_base(self._archive.storage, start, self._make_base)
@@ -174,11 +181,11 @@ class _Cleanup:
     def _replace_start_on_full_disk(
         self, start: BaseSnapshot, pause_writes: AbstractContextManager[object], disk_full: OSError
     ) -> None:
-        """Replace the expired files with the snapshot that ``start`` describes, although the archive's disk is full.
+        """Replace the expired files with a new snapshot when the archive's disk has no room for both.
 
-        The method builds the snapshot in a temporary directory, deletes the expired files, and then copies the snapshot
-        into the archive. If deleting the expired files would not free enough space, the method re-raises the caller's
-        error ``disk_full``.
+        ``start`` holds the revision and the time of the snapshot to build. The method builds the snapshot in a
+        temporary directory, deletes the expired files, and then copies the snapshot into the archive. If deleting the
+        expired files would not free enough space, the method re-raises the caller's error ``disk_full``.
         """
         storage = self._archive.storage
         with TemporaryDirectory(prefix="pyetcd-backup-") as directory:

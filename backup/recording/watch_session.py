@@ -83,13 +83,13 @@ class _Download(Progress):
 class Session:
     """Records one gapless range of the source cluster's revisions into ``buffer``.
 
-    The session runs until ``stop`` is called, or until the attribute ``ending`` is set to the reason why a new session
-    is needed.
+    The session runs until ``stop`` is called, or until it cannot continue without a gap. In the second case, ``ending``
+    holds the reason.
 
     Attributes:
         base: The snapshot that the recorded changes can be applied to, or None until a snapshot has been downloaded.
-        settled_auth: The authentication state of ``base`` (see ``BaseSnapshot.auth``), or None if ``base`` may be
-            outdated.
+        settled_auth: The authentication state of ``base`` (see ``BaseSnapshot.auth``), once a poll has confirmed that
+            ``base`` is up to date. The value is None before that poll, and while ``base`` is being replaced.
         restorable_until: Normally None. If the archive is damaged, ``replace_base`` sets this attribute to the latest
             time that can still be restored. The attribute is reset once a new snapshot has been downloaded.
     """

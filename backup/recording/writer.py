@@ -17,8 +17,8 @@ from .buffer import ChangeBuffer
 class Writer:
     """Writes buffered changes to the archive's storage, which must be locked for writing.
 
-    ``on_late`` is called for each change file whose changes arrived too late to know when they were written (see
-    ``is_late``).
+    ``on_late`` is called for each change file that has late changes. A change is late if it reached the backup with
+    such a long delay that the time of the write on the source cluster is unknown (see ``is_late``).
 
     Attributes:
         bytes: The number of bytes written since startup.
@@ -41,7 +41,7 @@ class Writer:
         """Write all buffered data to the archive.
 
         Set ``ends`` if the buffer is being written for the last time. The method then writes a change file even if
-        there are no changes, to record until when the source had no further changes.
+        there are no changes. That file records how long the source cluster was idle after its last change.
 
         Raises OSError. After an error, the next call first writes the data that could not be written.
         """

@@ -53,7 +53,7 @@ class SpoolDirectory(DirectoryStorage):
             yield
 
     def waiting(self) -> dict[str, int]:
-        """Return the size of each file that is waiting for upload, by name."""
+        """Return a map from file name to size for the files that are waiting to be uploaded."""
         return {name: size for name, size in self.sizes().items() if parse_name(name)}
 
     def assign_to(self, record: ArchiveMetadata) -> None:

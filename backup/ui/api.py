@@ -88,8 +88,11 @@ class ArchiveAPI:
     def _select_position(self, params: Params) -> tuple[Step, dict[str, Any]]:
         """Return the revision that the request selects, and a JSON description of that revision.
 
-        The request has one of three parameters: a revision as ``step`` (see ``Step.number``), a timestamp ``at``, or a
-        ``time`` as the user typed it. The ``zone`` parameter is the time zone for ``time``.
+        The request selects the revision with one of these parameters:
+
+        - ``step``: A revision, encoded as in ``Step.number``.
+        - ``time``: A time as text that the user typed. The optional ``zone`` parameter gives the time zone.
+        - ``at``: A Unix time in milliseconds.
         """
         if params.get("step"):
             step = self._step(params["step"])
@@ -136,10 +139,17 @@ class ArchiveAPI:
         }
 
     def nearest(self, params: Params) -> dict[str, Any]:
-        """Return the revision of the first change to the selected keys after the revision in the ``step`` parameter.
+        """Find the next or the previous change to a key, or to any key with a prefix.
 
-        The ``key`` parameter selects one key, and ``prefix`` selects all keys with a prefix. If ``earlier`` is set,
-        return the revision of the previous change instead. Both revisions are encoded as in ``Step.number``.
+        The request has these parameters:
+
+        - ``key`` or ``prefix``: The keys to search for.
+        - ``step``: The revision to search from. A change at this revision is not a match.
+        - ``earlier``: If set, search backward instead of forward.
+
+        The ``step`` field of the response is the revision of the change, or 0 if there is no such change. In the
+        request and the response, ``step`` is one integer that combines a revision with its timeline number (see
+        ``Step``).
         """
         prefix, key = _bytes(params.get("prefix", "")), _bytes(params.get("key", ""))
         keys, step = KeySelector(key or prefix, not key), self._step(params["step"])

@@ -1,7 +1,9 @@
 """Search an archive for the puts and deletions of keys, and read the value that a put wrote.
 
-The searches use key indexes, which list the changes in each archive file without the values. Positions in the archive
-are given as Step objects, which consist of a timeline number and a revision.
+The searches use key indexes, which list the changes in each archive file without the values.
+
+A position in the archive is a Step object. Revision numbers can repeat after the source cluster is restored, so a Step
+holds both a revision and the number of its timeline (a separate sequence of revisions).
 """
 
 from __future__ import annotations
@@ -39,9 +41,10 @@ class QueryTimeout(BackupError):
 class Version(NamedTuple):
     """One version of a key, as found in the archive file ``file``.
 
-    ``revision`` is the revision that wrote the value. ``step`` is the first revision, with its timeline number, at
-    which the archive can show this value. The two revisions differ if ``revision`` had already been compacted in the
-    snapshot that holds the value.
+    ``revision`` is the revision that wrote the value. ``step`` is the first position in the archive (timeline number
+    and revision) at which the value can be shown. Both normally have the same revision. But a snapshot cannot show
+    compacted revisions, so for a value that was written before the snapshot's oldest readable revision, ``step`` has
+    that oldest revision.
     """
 
     key: bytes
@@ -92,9 +95,9 @@ class ChangeFinder:
             yield version
 
     def deletions(self, step: Step, after: Step | None = None) -> Iterator[Version]:
-        """Yield the key deletions up to the revision ``step``, newest first. Raises QueryTimeout.
+        """Yield the key deletions at or before the archive position ``step``, newest first. Raises QueryTimeout.
 
-        If ``after`` is set, the deletions at or before that revision are left out.
+        If the position ``after`` is given, only the deletions that are later than ``after`` are included.
         """
         start = after or Step(0, 0)
         segments = [each for each in self._view.segments_until(step) if (each.file.history, each.last) > start]
@@ -103,8 +106,8 @@ class ChangeFinder:
     def vanished_keys(self, step: Step) -> Iterator[tuple[bytes, Step]]:
         """Yield the keys that existed before a gap in the archive but not after the gap.
 
-        Each key is paired with the first restorable revision after its gap. Only the gaps up to the revision ``step``
-        are considered.
+        Each key is paired with the first restorable revision after its gap. Gaps that end after the archive position
+        ``step`` are ignored.
         """
         for before, after in pairwise(self._view.ranges):
             ends = Step(before.history, before.last), Step(after.history, after.first)
@@ -171,7 +174,7 @@ class ChangeFinder:
         return found.value
 
     def _read_from_snapshot(self, base: BaseSnapshot, version: Version) -> KeyValue | None:
-        """Read the key-value pair that the Version object ``version`` refers to from the snapshot ``base``.
+        """Read one version of a key from the snapshot ``base``. ``version`` specifies the key and the revision.
 
         The snapshot's checksum is verified again only if the file has been modified since the last read.
         """

@@ -20,12 +20,14 @@ SLASH = b"/"
 class Entry(NamedTuple):
     """One row of a key listing, which is either a key or a folder.
 
-    For a folder, ``keys`` is the number of keys in the folder. For a key, ``step`` is the revision of the key's last
-    change, encoded as in ``Step.number``.
-
-    ``what`` is the key's status. In a listing of the keys at one revision, the status is "" or "deleted". In a listing
-    of the changes between two revisions, the status is "new", "changed", "deleted" or "passing". A "passing" key was
-    both created and deleted between the two revisions.
+    Attributes:
+        name: The name of the key or the folder.
+        keys: For a folder, the number of keys in the folder.
+        step: For a key, the revision of its last change, combined with the timeline number (see ``Step.number``).
+        size: For a key, the size of its value.
+        what: The key's status. A listing of the keys at one revision uses "" and "deleted". A listing of the changes
+            between two revisions uses "new", "changed" and "deleted". That listing also uses "passing", for a
+            short-lived key that was created and then deleted between the two revisions.
     """
 
     name: bytes
@@ -75,9 +77,9 @@ class Listing(NamedTuple):
 
 
 def keys_at(view: ArchiveView, finder: ChangeFinder, step: Step, *, with_deleted: bool = False) -> Listing:
-    """List the keys that existed at the revision ``step``.
+    """List the keys that existed at the archive position ``step``.
 
-    If ``with_deleted`` is true, the listing also includes the keys that were deleted at or before that revision.
+    If ``with_deleted`` is true, the listing also includes the keys that were deleted at or before that position.
     """
     state, deleted = view.state(step), dict[bytes, Step]()
     if with_deleted:

@@ -125,9 +125,9 @@ class ArchiveView:
         return Step(*self.ranges[0][:2])
 
     def segments_until(self, step: Step) -> list[Segment]:
-        """Return the segments (revision ranges of archive files) up to the revision ``step``.
+        """Return the segments (revision ranges of archive files) up to and including the archive position ``step``.
 
-        The last segment is cut off at that revision.
+        The last segment is cut off at that position.
         """
         found = self.segments[: bisect_right(self.segments, step, key=lambda each: Step(each.file.history, each.first))]
         if found and found[-1].file.history == step.history and found[-1].last > step.revision:
@@ -158,10 +158,10 @@ class ArchiveView:
         return span.first
 
     def moment_of(self, step: Step) -> tuple[int, bool]:
-        """Return the time at which the backup received the revision ``step``, and whether that time is exact.
+        """Return when the backup received the revision at the archive position ``step``, and whether the time is exact.
 
-        If the revision is in a snapshot but in no change file, the exact time is unknown, and the result is the
-        estimate from ``undated_moment``.
+        Only change files record when a revision arrived. For a revision that is only in a snapshot, the result is the
+        time of that snapshot, or 0 if it is the first snapshot of the archive.
         """
         file = self.segments_until(step)[-1].file
         if isinstance(file, BaseSnapshot):
@@ -180,7 +180,7 @@ class ArchiveView:
     # -- states ------------------------------------------------------------------------------------------------------
 
     def state(self, step: Step) -> State:
-        """Return the keys that existed at the revision ``step``, which the archive must be able to restore.
+        """Return the keys that existed at the archive position ``step``. The position must be restorable.
 
         The keys are computed from a snapshot and the change files after it. If one of those files is corrupt, the
         method starts again from another snapshot.

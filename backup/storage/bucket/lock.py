@@ -30,7 +30,7 @@ ATTEMPTS = 3
 
 
 class RenewalRejected(OSError):
-    """The store rejected the conditional write that renews the lock."""
+    """The object storage service rejected the conditional write that renews the lock."""
 
 
 class Holder(NamedTuple):

@@ -87,13 +87,13 @@ class Objects:
             self._put(name, content, chunk_size=CHUNK_BYTES, max_concurrency=CONCURRENT_CHUNKS)
 
     def swap(self, name: str, data: bytes, version: UpdateVersion | None) -> bool:
-        """Write an object only if its current version is ``version``, and return whether the store confirmed the write.
+        """Write an object only if its current version is ``version``, and return whether the write was confirmed.
 
         If ``version`` is None, the object is written only if it does not exist.
 
         A result of False does not prove that the write failed. If the response to a successful write is lost, the
-        request is retried automatically. The store then rejects the retry, because the first attempt has changed the
-        version.
+        request is retried automatically. The object storage service then rejects the retry, because the first attempt
+        has changed the version.
         """
         with self._translate_errors(name), suppress(AlreadyExistsError, PreconditionError):
             self._put(name, data, mode=version or "create")

@@ -40,7 +40,7 @@ def stored(client):
         (["--overwrite"], ["overwrite", "create", "unchanged"], {b"/a/changed": b"1", b"/a/deleted": b"1"}),
     ],
 )
-def test_recovery_creates_missing_keys_and_overwrites_changed_keys_only_if_asked_to(
+def test_recovery_creates_missing_keys_but_needs_the_overwrite_flag_to_replace_changed_keys(
     server, tmp_path, capsys, flags, actions, expected
 ):
     recording, client = Recording(Source(), tmp_path / "archive"), Client(server.endpoint)
@@ -63,7 +63,7 @@ def test_recovery_does_not_overwrite_a_value_that_another_client_writes_concurre
 
 
 @pytest.mark.parametrize(("leased_keys", "ttls"), [("skip", []), ("permanent", [0, 0]), ("new-lease", [900, 900])])
-def test_recovered_key_keeps_a_live_lease_or_follows_the_leased_keys_option_if_its_lease_expired(
+def test_recovery_keeps_live_leases_and_handles_expired_leases_as_the_leased_keys_flag_specifies(
     server, target, leased_keys, ttls
 ):
     client = Client(server.endpoint)

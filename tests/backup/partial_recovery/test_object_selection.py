@@ -112,6 +112,6 @@ def test_recovery_skips_workload_owned_pods_and_finished_jobs():
     assert [name for name, each in objects.items() if skip_reason(each, {})] == ["web-1-a", "j"]
 
 
-def test_observed_generation_field_is_current_after_recovery_only_if_it_was_current_in_the_archive():
+def test_observed_generation_equals_generation_after_recovery_only_if_they_were_equal_in_the_archive():
     status = {"observedGeneration": 7, "conditions": [{"observedGeneration": 6}]}
     assert with_generation(status, 7, 1) == {"observedGeneration": 1, "conditions": [{"observedGeneration": 0}]}
