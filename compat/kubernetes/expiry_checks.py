@@ -77,8 +77,8 @@ def _dependent(name: str, owner: Json) -> Json:
 def _is_collected(api: Api, path: str, owner: str, prefix: str, left: int) -> bool:
     """Return whether Kubernetes has finished garbage collection for the deleted object ``owner``.
 
-    The owner must be gone, and exactly ``left`` dependents must remain. Dependents remain only with the Orphan policy,
-    and must then have no owner reference.
+    The owner must be gone, and exactly ``left`` dependents must remain. ``left`` is 0 unless the owner was deleted with
+    the Orphan propagation policy. The remaining dependents must have no owner reference.
     """
     items = api.get(path)["items"]
     mine = [item for item in items if item["metadata"]["name"].startswith(prefix)]
@@ -115,7 +115,7 @@ def compaction(run: Run, old: str) -> None:
     codes = {event["object"].get("code") if event["type"] == "ERROR" else None for event in watched}
     run.say(
         "compaction",
-        f"a watch from the compacted resourceVersion either fails with status 410 or reports no error: "
+        "a watch from the compacted resourceVersion has an expected result (only status 410 errors, or no errors): "
         f"{codes in ({410}, {None}, set())}",
     )
 

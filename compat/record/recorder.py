@@ -92,9 +92,10 @@ def _decode(decoder: Decoder, writer: RecordingWriter, observer: Observer) -> tu
 
 
 def _ignore_signals() -> None:
-    """Ignore SIGTERM, SIGINT and SIGHUP, so that only the proxy decides when the recording ends.
+    """Make the recorder process ignore SIGTERM, SIGINT and SIGHUP.
 
-    A service manager may send these signals to all processes of the service.
+    The recorder is a child of the proxy process, which forwards the clients' traffic. A service manager may send these
+    signals to both processes, but only the proxy should decide when the recording ends.
     """
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)

@@ -1,7 +1,8 @@
-"""Terminate the TLS connections of clients, and choose the certificate that the proxy presents for each client.
+"""Terminate the TLS connections of clients, and choose the client certificate that the proxy presents to a member.
 
-The proxy lacks the clients' private keys, so it needs its own certificate and key for each client identity. The chosen
-certificate must have the same common name and issuer as the verified certificate of the client.
+The proxy connects to an etcd member on behalf of each client, but it does not have the clients' private keys. The proxy
+therefore needs a substitute certificate and key for each client identity. The substitute must have the same common name
+and issuer as the verified certificate of the client.
 """
 
 from __future__ import annotations

@@ -39,7 +39,10 @@ class Tap:
         self._thread.start()
 
     def copy(self, kind: int, connection: int, time: float, data: bytes = b"") -> None:
-        """Queue an event, unless the recording has ended."""
+        """Queue a traffic event for the recorder process, unless the recording has ended.
+
+        ``kind`` says what happened on the connection. For example, FROM_CLIENT means that the client sent ``data``.
+        """
         if not self._is_open:
             return
         self._events.append(EVENT.pack(kind, connection, time, len(data)) + data)

@@ -67,13 +67,14 @@ def _started(process: CandidateProcess, snapshot: Snapshot) -> Iterator[tuple[Ca
     try:
         process.start(process.start_seconds)
     except NotReady as error:
-        raise NotRun(f"cannot start the candidate: {error.sentence}") from None
+        raise NotRun(f"cannot start the server under test: {error.sentence}") from None
     with closing(Candidate(process, snapshot.has_auth)) as candidate:
         try:
             if not candidate.is_on_own_directory():
                 raise NotRun(
-                    f"{process.name} does not serve the data directory that the replay created, so nothing was written "
-                    "to that server. Use a --server command that starts a server on an etcd data directory"
+                    f"{process.name} does not serve the data directory that the replay created, so the replay was "
+                    "canceled before it wrote any data. Use a --server command that starts a server on an etcd data "
+                    "directory"
                 )
             status = candidate.ask("Maintenance.Status", rpc.StatusRequest())
         except ReplayStopped as error:
@@ -85,9 +86,9 @@ def _add_remarks(results: Results, failure: str, recorded_version: str, version:
     totals = results.totals()
     if version != recorded_version:
         results.notes.append(
-            f"The candidate reports version {version} in Maintenance.Status, and the recorded server reported "
+            f"The server under test reports version {version} in Maintenance.Status, and the recorded server reported "
             f"{recorded_version}. Clients that choose features by version may use requests that are not in the "
-            "recording when they connect to the candidate."
+            "recording when they connect to the server under test."
         )
     if failure:
         results.problems.append(f"The recording is incomplete: {shown_text(failure)}.")

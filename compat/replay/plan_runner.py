@@ -60,9 +60,9 @@ class Player:
             self._results.stop(problem)
         elif self._state.has_lost_values and not self._results.differences:
             self._results.stop(
-                "The candidate (the server under test) rejected a write that the replay rebuilt from watch events, "
-                "because the recording has no usable request for it. The write succeeded with empty values, so the "
-                "values may be too large. Check the candidate's request size limit."
+                "The server under test rejected a write, but accepted the same write with empty values. The recorded "
+                "values may be too large, so check that server's request size limit. The recording has no usable "
+                "request for this write, so the replay built the write from watch events."
             )
 
     def _play(self, step: Step) -> None:
@@ -105,9 +105,11 @@ class Player:
     def _send_or_postpone(self, exchange: DecodedCall) -> None:
         """Send a request that creates no revision, or postpone it until a later revision.
 
-        The request is sent if the leases and locks on the server under test allow the same response as in the
-        recording. If they do not, the request is postponed, provided that the recorded server may have executed it at a
-        later revision. Otherwise, the responses cannot be compared, and the request is counted as undecided.
+        The first matching case applies:
+
+        - If the leases and locks on the server under test allow the recorded response, the request is sent.
+        - If the recorded server could have run the request at a later revision, the request is postponed.
+        - Otherwise, the responses cannot be compared, and the request is counted as undecided.
         """
         if self._requests.prepare(exchange):
             if exchange.rpc == "KV.Compact" and exchange.request.revision > self._state.compacted:
@@ -127,8 +129,7 @@ class Player:
         revision = expected if verdict == [] else self._candidate.revision()
         if revision > expected:
             raise ReplayStopped(
-                f"a {exchange.rpc} request made a write on the candidate (the server under test) that the recorded "
-                "server did not make"
+                f"a {exchange.rpc} request made a write on the server under test that the recorded server did not make"
             )
         if revision > self._state.revision:
             self._reach(revision)
@@ -163,8 +164,8 @@ class Player:
         actual = self._candidate.ask("Maintenance.HashKV", rpc.HashKVRequest(revision=recorded.revision))
         if actual is None or max(0, actual.compact_revision) != recorded.compacted or self._state.has_lost_values:
             self._results.notes.append(
-                "The hashes of the final data could not be compared, because the candidate returned no hash, has a "
-                "different compact revision, or rejected a write."
+                "The hashes of the final data could not be compared, because the server under test returned no hash, "
+                "has a different compact revision, or rejected a write."
             )
         elif actual.hash != recorded.hash:
             found = [Difference("hash", str(recorded.hash), str(actual.hash))]

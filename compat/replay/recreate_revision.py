@@ -24,8 +24,9 @@ CountKeys = Callable[[bytes, bytes], int]
 def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state: ReplayState) -> None:
     """Create the next revision on the server under test from the recorded ``events``.
 
-    If the server rejects the write, the values may be too large. The write is then retried with empty values, so that
-    later revisions keep their numbers. Raises ReplayStopped if the retry also fails.
+    If the server rejects the write, the write is retried with empty values, in case the values exceeded a size limit.
+    The revision cannot be skipped, because all later revision numbers would then differ from the recording. Raises
+    ReplayStopped if the retry also fails.
     """
     if _expire(events, candidate, leases):
         return
@@ -44,7 +45,9 @@ def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state
         state.has_lost_values = True
         if _write(operations, candidate).response is None:
             problem = shown_text(outcome.status.text or outcome.status.code)
-            raise ReplayStopped(f"the candidate rejects the changes of revision {state.revision + 1}: {problem}")
+            raise ReplayStopped(
+                f"the server under test rejects the changes of revision {state.revision + 1}: {problem}"
+            )
 
 
 def _write(operations: list[rpc.RequestOp], candidate: Candidate) -> Outcome:

@@ -8,9 +8,9 @@ from pyetcd.conformance.case_format.compare import Difference
 
 from .plan.steps import Undecided
 
-VALUES_LOST = Undecided("the candidate rejected an earlier write, so its data differs from the recording")
+VALUES_LOST = Undecided("the server under test rejected an earlier write, so its data differs from the recording")
 AUTH_UNKNOWN = Undecided(
-    "the permissions are unknown, because users or roles changed during the request or without being recorded"
+    "the permissions are unknown, because a change to users or roles overlapped the request or was not recorded"
 )
 
 
@@ -26,7 +26,7 @@ class ReplayState:
         revision: The revision of the server under test.
         compacted: The compact revision of the server under test.
         last_compaction: The highest compact revision in the entire recording.
-        show_values: Whether differences may contain values.
+        show_values: Whether the report of a difference may show the values of keys.
         has_lost_values: Whether the server rejected a write, so that the replay wrote the keys with empty values
             instead.
     """

@@ -18,7 +18,7 @@ from .verdict_counts import Verdict
 
 RACED_WITH_LEASE = Undecided("the request ran concurrently with the grant, revocation or expiry of a lease")
 UNHEALTHY = Undecided("during the recording, the member reported an alarm or had no leader")
-NO_SUCH_USER = Undecided("the user of the request does not exist on the candidate")
+NO_SUCH_USER = Undecided("the user of the request does not exist on the server under test")
 WITH_PASSWORD = ("Auth.Authenticate", "Auth.UserAdd", "Auth.UserChangePassword")
 
 
@@ -93,7 +93,10 @@ class Requests:
         return verdict
 
     def _reason_not_to_send(self, exchange: DecodedCall) -> Undecided | None:
-        """Return why the server under test cannot produce the recorded outcome, or None if no reason is known."""
+        """Return why the server under test cannot reproduce a recorded request's result.
+
+        Return None if no such reason is known.
+        """
         call, compacted = exchange.call, self._state.compacted
         if not self._candidate.can_act_as(user_of(call.origin)):
             return NO_SUCH_USER
@@ -169,8 +172,9 @@ class Requests:
     def _hashed_other_history(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> bool:
         """Return whether a compaction explains why the recorded and the replayed results of a HashKV request differ.
 
-        A server may or may not remember the hash of a compacted revision, as described in
-        docs/protocol/maintenance.md#remembered-hashes.
+        A server keeps the hashes of its recent compactions in memory. For a compacted revision, a server that still has
+        the hash returns it. A server that does not have the hash fails the request or reports another compact revision.
+        See docs/protocol/maintenance.md#remembered-hashes.
         """
         is_compacted, actual = 0 < exchange.request.revision <= self._state.compacted, outcome.response
         if "status" in fields:

@@ -80,7 +80,7 @@ class Results:
         self.reasons[kind, name, verdict.reason] += 1
 
     def settle(self, origin: Origin, name: str, verdict: Verdict, revision: int = 0, key: bytes = b"") -> None:
-        """Count the result of a request that was waiting to be replayed, and decrease ``pending`` by one."""
+        """Count the result of a request in the replay plan, and subtract the request from the ``pending`` count."""
         self.pending -= 1
         self.count(origin, name, verdict, revision, key)
 

@@ -27,10 +27,12 @@ class WatchComparison:
 
     ``request`` is the request that creates the watcher, and ``created_at`` is the revision in its recorded response.
 
-    A request without a start revision watches only future changes. etcd first creates the watcher, and then reads the
-    revision for the response. If a write happens in between, the watcher receives an event at or below ``created_at``.
-    The replay has already applied that write when it creates the watcher. In such a case, the constructor sets
-    ``request.start_revision``, so that the replayed watcher also receives the event.
+    A request without a start revision watches only future changes, which can cause a race. etcd first creates the
+    watcher, and then reads the revision for the response. If a write happens in between, the recorded watcher receives
+    an event at or below ``created_at``.
+
+    The replay creates its watcher only after it has reached ``created_at``, so that watcher would miss the event. To
+    prevent this, the constructor sets ``request.start_revision`` to the revision of the event.
 
     Attributes:
         compared: The number of events that both servers sent.
@@ -110,7 +112,7 @@ class WatchComparison:
         return self.creation_verdict()
 
     def creation_verdict(self) -> Verdict:
-        """Return the result for a watcher that the recorded server or the server under test did not create."""
+        """Return the result for a watcher whose creation failed on at least one of the two servers."""
         return self.differences or self.undecided or []
 
     def _compare(self, recorded: Event, actual: Event) -> None:

@@ -29,7 +29,7 @@ SHORT_PATIENCE_SECONDS = 1.0  # after the candidate has failed to send something
 RETRY_SECONDS = 0.03
 SYNC_SECONDS = 0.25  # etcd sends history every 100 ms.
 NO_PROGRESS = Undecided("a watcher was created or canceled at about the same time as the progress request")
-NOT_CREATED = Undecided("the candidate did not create the watcher")
+NOT_CREATED = Undecided("the server under test did not create the watcher")
 
 
 @dataclass(slots=True)

@@ -81,8 +81,8 @@ class _Stream:
     def close(self, closed: StreamClosed) -> Iterator[Assembled]:
         """End the stream, and yield the requests that were still waiting for a complete response.
 
-        A stream ends with only one status, which is assigned to the oldest of those requests. The other requests get no
-        status.
+        A stream such as LeaseKeepAlive can have several unanswered requests, but gRPC reports only one status for the
+        entire stream. The oldest unanswered request gets that status, and the other requests get no status.
         """
         if self._origin.path == WATCH:
             yield WatchRecord(self._origin, closed)

@@ -66,9 +66,10 @@ class Tally:
             self._flush()
 
     def top(self, count: int) -> list[tuple[bytes, int, int]]:
-        """Return the ``count`` rows with the highest totals, each as (label, first counter, second counter).
+        """Return the ``count`` labels with the highest totals, each as a tuple (label, first, second).
 
-        The total of a row is the sum of its two counters.
+        ``first`` and ``second`` are the label's two counters from ``add``, such as the reads and the writes of a key.
+        The total is their sum.
         """
         self._flush()
         return self._database.execute(f"SELECT * FROM {self._name} ORDER BY a + b DESC, label LIMIT {count}").fetchall()

@@ -36,7 +36,7 @@ def test_error_lines_that_differ_only_in_variable_parts_are_grouped(first: str, 
     assert len(kinds([first, second])) == 1
 
 
-def test_error_log_yields_one_entry_per_source_file_and_message_but_none_for_warnings() -> None:
+def test_kubernetes_error_lines_are_grouped_by_source_file_and_message_and_warnings_are_ignored() -> None:
     lines = [
         f"{HEADER} a.go:1] x",
         f"{HEADER} b.go:1] x",

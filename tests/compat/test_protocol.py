@@ -103,7 +103,7 @@ def test_verdict_of_each_feature_depends_on_its_output_from_both_servers() -> No
     assert verdicts(lines("kv: 1"), Transcript((), "the server did not start"))["kv"] is different
 
 
-def test_report_exit_code_reflects_the_results_and_its_html_escapes_client_output() -> None:
+def test_exit_code_reflects_the_results_and_the_html_report_escapes_client_output() -> None:
     def report(official: Transcript, ours: Transcript) -> Report:
         return Report(
             "3.7.1", "3.7.1", (Row("program", "A <program>", compare_transcripts(Program(""), official, ours)),)

@@ -87,7 +87,7 @@ def failover(a: Any, b: Any) -> None:
 
 
 def ttl(a: Any, b: Any) -> None:
-    """Let the leader's lease expire, so that another node can become the leader."""
+    """Wait until the lease of the Patroni leader ``b`` expires, and then make the Patroni node ``a`` the leader."""
     say("ttl", until(lambda: leader_of(a) is None), bool(a.attempt_to_acquire_leader()))
     say("ttl", until(lambda: leader_of(b) == "a"))
 

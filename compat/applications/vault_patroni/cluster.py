@@ -58,7 +58,7 @@ class Cluster:
         self._store.stop()
 
     def _members(self) -> dict[int, list[str]]:
-        """Return the command line of each process whose data directory belongs to this cluster, by PID.
+        """Return a map from PID to command line for the processes that use a data directory of this cluster.
 
         The processes are looked up in /proc, because some members are not children of this process.
         """

@@ -23,8 +23,8 @@ class Decoder:
     If the traffic of one connection cannot be decoded, the other connections are still recorded.
 
     Attributes:
-        ending: A pair of the reason why the proxy ended the recording, and whether the recording is complete. The
-            value is None while the recording continues.
+        ending: None while the recording continues. After the proxy has ended the recording, the value is the tuple
+            (reason for ending, whether the recording is complete).
     """
 
     def __init__(self, log: CallLog, warnings: Warnings) -> None:

@@ -27,7 +27,7 @@ NOT_REPLAYED = {
 NO_OUTCOME = Skipped("the request had no response, or failed with a transient error")
 UNKNOWN_USER = Skipped("the request was denied, and the recording does not show which user sent it")
 BEFORE_SNAPSHOT = Skipped("the request was executed before the snapshot was taken")
-AFTER_LAST_REVISION = Skipped("the request was executed after the last recorded revision")
+AFTER_LAST_REVISION = Skipped("the request ran at a revision that is higher than the last revision in the recording")
 MALFORMED = Skipped("the request is malformed")
 NOT_AN_RPC = Skipped("the request is not part of the v3 API")
 RACED_WITH_COMPACTION = Undecided("the request ran concurrently with a compaction")
@@ -58,7 +58,7 @@ class History(Protocol):
         """
 
     def compaction_place(self, revision: int) -> Place | None:
-        """Return the position of the first compaction at or above ``revision``, or None if none exists."""
+        """Return where in the replay order the store is first compacted to ``revision`` or higher, or None if never."""
 
 
 def place_request(exchange: DecodedCall, history: History) -> Place | Skipped | Undecided:
@@ -130,10 +130,10 @@ def _may_own(exchange: DecodedCall, history: History) -> bool:
 
 
 def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
-    """Return the position at which to replay a failed request.
+    """Return where in the replay order a failed request belongs, or an Undecided verdict if that is unknown.
 
     A response that reports a missing lease also counts as a failure. A failed request has no usable revision in a
-    response header, so the position is derived from the request's timing and error. Return an Undecided verdict if the
+    response header, so its place in the order is derived from its timing and its error. The place is unknown if the
     request raced with a compaction or a write.
     """
     error, began, ended = exchange.call.error, exchange.call.began, exchange.call.time
@@ -156,10 +156,11 @@ def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
 
 
 def needed_compaction(exchange: DecodedCall) -> int:
-    """Return the lowest compact revision at which the request would fail with a "compacted" error.
+    """Return the compact revision that the server must reach to reproduce the request's "compacted" error.
 
     A read fails if it asks for a revision below the compact revision. A Compact request also fails if it asks for the
-    compact revision itself. If the request names several revisions, the highest revision is used.
+    compact revision itself. If a request names several revisions, the result is the lowest compact revision at which
+    all of them fail.
     """
     return max(outcomes.requested_revisions(exchange), default=0) + (exchange.rpc != "KV.Compact")
 

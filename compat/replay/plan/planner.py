@@ -44,9 +44,10 @@ class Records(Protocol):
 class Plan:
     """The list of steps that a replay runs, in order.
 
-    A request that cannot be replayed gets no step, and is counted in ``results`` as skipped, or as undecided if the
-    recording does not show which response is correct. ``first`` is the revision of the recording's snapshot, and
-    ``compacted`` is the snapshot's compact revision.
+    A request that cannot be replayed gets no step, and is only counted in ``results``. The request counts as undecided
+    if the recording does not show which response is correct, and as skipped otherwise.
+
+    ``first`` is the revision of the recording's snapshot, and ``compacted`` is the snapshot's compact revision.
     """
 
     def __init__(

@@ -75,7 +75,9 @@ class Candidate:
     def revision(self) -> int:
         outcome = self.send("KV.Range", rpc.RangeRequest(key=b"\0", count_only=True).SerializeToString(), ROOT)
         if outcome.response is None:
-            raise ReplayStopped(f"the candidate does not report its revision: {shown_text(str(outcome.status.text))}")
+            raise ReplayStopped(
+                f"the server under test did not report its revision: {shown_text(str(outcome.status.text))}"
+            )
         return int(outcome.response.header.revision)
 
     def open_watch(self, user: str) -> Call:
@@ -93,7 +95,7 @@ class Candidate:
         """Raise ReplayStopped if the server under test has exited, or exits within ``seconds``."""
         assert self._process.process is not None
         with suppress(subprocess.TimeoutExpired):
-            raise ReplayStopped(f"the candidate exited with status {self._process.process.wait(seconds)}")
+            raise ReplayStopped(f"the server under test exited with status {self._process.process.wait(seconds)}")
 
     def _metadata(self, user: str) -> Metadata:
         if not (self.has_auth and user):
@@ -113,7 +115,9 @@ class Candidate:
             bodies, status = call_unary(self._channel, RPCS[name], request, metadata, RESPONSE_SECONDS)
         if status.code in ("Unavailable", "DeadlineExceeded") or status.text is None:
             self.check_running(1.0)
-            raise ReplayStopped(f"the candidate did not respond to {name}: {shown_text(status.text or status.code)}")
+            raise ReplayStopped(
+                f"the server under test did not respond to {name}: {shown_text(status.text or status.code)}"
+            )
         response = decode_response(name, b"".join(filter(None, bodies))) if status == OK else None
         if status == OK and response is None:
             status = Status("Internal", "the response is not a valid protobuf message")

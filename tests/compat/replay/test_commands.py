@@ -153,7 +153,7 @@ def test_unusable_input_or_output_prints_a_one_line_error_and_exits_with_status_
         ("etcd 'open", "No closing quotation"),
     ],
 )
-def test_replay_rejects_a_server_option_that_is_invalid_or_could_point_at_a_running_member(
+def test_replay_rejects_a_server_command_that_is_malformed_or_could_modify_an_existing_etcd_member(
     server, message, recording, capsys
 ) -> None:
     assert main(["replay", str(recording), f"--server={server}"]) == 2

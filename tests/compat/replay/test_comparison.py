@@ -114,12 +114,12 @@ def test_missing_prev_kv_is_a_difference_unless_a_compaction_may_have_removed_th
     assert (verdict(11), fields(verdict(10))) == (PREV_KV_COMPACTED, ["events.prev_kv"])
 
 
-def test_replayed_watch_gets_a_start_revision_if_the_replay_has_already_applied_its_first_event() -> None:
+def test_replayed_watch_gets_a_start_revision_if_it_would_otherwise_miss_the_first_recorded_event() -> None:
     assert watcher([put(b"a", 10)], []).request.start_revision == 10
     assert watcher([A], []).request.start_revision == 0
 
 
-def test_empty_value_in_a_watch_event_is_not_a_difference_if_the_server_rejected_an_earlier_write() -> None:
+def test_event_value_mismatch_is_undecided_if_the_replay_had_to_replace_rejected_values_with_empty_ones() -> None:
     state = ReplayState(10, has_lost_values=True)
     assert watcher([put(b"a", 11, b"large")], [A], state).verdict(END) == VALUES_LOST
 
@@ -139,6 +139,6 @@ def test_deletions_of_consecutive_keys_are_merged_into_range_deletes_that_includ
     assert rebuilt(events, existing) == [(b"0000", b"0299\0"), (b"0301", b"0999\0")]
 
 
-def test_deletions_are_not_merged_if_a_range_delete_would_cover_a_put_or_reorder_the_events() -> None:
+def test_rebuilt_revision_uses_single_key_deletes_if_a_range_would_include_a_put_key_or_reorder_events() -> None:
     events = [delete(b"a", 11), delete(b"c", 11), put(b"b", 11), delete(b"e", 11), delete(b"d", 11)]
     assert rebuilt(events, [b"a", b"c", b"d", b"e"]) == [(b"a", b""), (b"c", b""), (b"b",), (b"e", b""), (b"d", b"")]

@@ -124,7 +124,7 @@ def test_request_that_failed_on_a_compacted_revision_is_replayed_after_the_compa
     assert Planned([compaction, error], puts(1, 8)).actions == [compaction, error]
 
 
-def test_request_that_failed_as_compacted_is_replayed_only_if_a_known_compaction_explains_the_error() -> None:
+def test_request_with_a_compacted_revision_error_is_replayed_only_if_a_known_compaction_explains_it() -> None:
     error = failure("KV.Range", 3, 4, COMPACTED, {"revision": 5})
     assert Planned([error], [], compacted=6).actions == [error]
     assert Planned([error], [], compacted=5).reasons == {("undecided", ordering.RACED_WITH_COMPACTION.reason): 1}
@@ -198,7 +198,7 @@ def test_requests_of_a_watch_stream_keep_their_order_when_the_revision_in_respon
 
 
 @pytest.mark.parametrize(("progress", "confirmed"), [(10, 0), (11, 11)])
-def test_progress_response_counts_for_a_watcher_only_if_the_watcher_was_created_at_an_earlier_revision(
+def test_progress_response_confirms_delivery_only_for_watchers_created_before_the_reported_revision(
     progress: int, confirmed: int
 ) -> None:
     request = rpc.WatchRequest(progress_request={})

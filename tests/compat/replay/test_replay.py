@@ -120,7 +120,7 @@ def test_replay_on_a_server_with_an_injected_bug_reports_only_that_bug(shop: Pat
 
 
 @pytest.mark.all
-def test_all_report_formats_show_a_too_large_error_with_values_hidden_and_html_escaped(
+def test_reports_name_the_oversized_request_but_hide_its_value_and_the_html_report_escapes_markup(
     shop: Path, tmp_path: Path
 ) -> None:
     files = {name: tmp_path / name for name in ("json", "junit", "html")}
@@ -148,7 +148,7 @@ def test_replay_on_a_server_with_a_lower_max_txn_ops_reports_the_difference_and_
 def test_replay_is_incomplete_if_the_server_under_test_exits(shop: Path) -> None:
     status, report = replay(shop, planted("crash"))
     assert (status, report["differences"], report["requests"]) == (2, [], 20)
-    assert "the candidate exited with status 3" in report["problems"][0]
+    assert "the server under test exited with status 3" in report["problems"][0]
 
 
 @pytest.mark.all
