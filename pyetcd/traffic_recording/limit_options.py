@@ -15,6 +15,8 @@ def parse_size(text: str) -> int:
     """
     found = _SIZE.fullmatch(text)
     if found is None:
-        raise ValueError(f"invalid size {text!r}: expected bytes or a number with a unit, such as 500M or 2GiB")
+        raise ValueError(
+            f"invalid size {text!r}: expected a number of bytes with an optional unit, such as 500M or 2GiB"
+        )
     power = "kmgt".index(found[2].lower()) + 1 if found[2] else 0
     return int(float(found[1]) * (1024 if found[3] else 1000) ** power)

@@ -25,8 +25,8 @@ class Manifest:
         key_check: A public value that identifies the encryption key, or "" if the recording is not encrypted.
         recorder: The component that made the recording, either "proxy" or "server".
         server_version: The etcd version that the recorded server reports.
-        revision: The store's revision when the recording started. The recorded key changes begin at the next revision.
-            The recording's snapshot has this revision or a later revision.
+        revision: The store's revision when the recording started. The recorded key changes begin at ``revision + 1``.
+            The recording's snapshot is at ``revision`` or later.
         started: The Unix time at which the recording started.
         clock: The value of the recorder's monotonic clock at ``started``.
     """

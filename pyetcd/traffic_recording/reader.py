@@ -107,8 +107,8 @@ class Recording:
     def changes(self) -> Iterator[ChangeRecord]:
         """Yield the records of cluster changes, which start after the revision ``manifest.revision``.
 
-        The records hold revisions, polled cluster state and the final hash. They are always followed by one ``End``
-        record.
+        Each record holds the key changes of one revision, the result of one poll of the cluster, or the final hash of
+        the data. The last record is always an ``End`` record.
         """
         last = self.manifest.revision
         with self._checked(block_format.CHANGES_FILE):

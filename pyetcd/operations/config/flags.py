@@ -87,7 +87,7 @@ def _read_size(text: str, current: Value) -> Value:
     try:
         return parse_size(text)
     except ValueError:
-        raise ValueSyntaxError("expected bytes or a number with a unit, such as 500M or 2GiB") from None
+        raise ValueSyntaxError("expected a number of bytes with an optional unit, such as 500M or 2GiB") from None
 
 
 STRING = ValueKind("string", lambda text, _: text, "string")

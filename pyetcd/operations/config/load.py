@@ -69,9 +69,10 @@ def load_config(
 def _from_file(path: str, instead: Logger | None) -> tuple[Settings, Logger]:
     """Read and validate the configuration file at ``path``, and return its settings and the logger.
 
-    The optional argument ``instead`` is a logger that replaces the logger that the file configures. Validation logs its
-    own warnings. The "loaded server configuration" message and the deprecation warnings are logged only if the file is
-    valid.
+    The optional argument ``instead`` is a logger that replaces the logger that the file configures.
+
+    Warnings about questionable settings can be logged even if the file turns out to be invalid. The "loaded server
+    configuration" message and the deprecation warnings are logged only if the file is valid.
     """
     settings = read_config_file(path)
     log = instead or build_logger(settings)

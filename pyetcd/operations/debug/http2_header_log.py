@@ -1,8 +1,8 @@
 """Implements ``GODEBUG=http2debug=2``, which prints received headers as Go programs do, to help debug clients.
 
-Only the headers of gRPC requests are printed. The request router prints the headers, and it is not consulted when a
-connection repeats an identical set of headers. Such a set is therefore printed only once. The values of auth tokens are
-hidden.
+Only the headers of gRPC requests are printed. If a connection repeats an identical set of headers, the set is printed
+only once. The reason is that repeated headers bypass the request router, which does the printing. The values of auth
+tokens are hidden.
 """
 
 from __future__ import annotations

@@ -96,8 +96,8 @@ def _syntax(error: json.JSONDecodeError) -> str:
 class RotatingFile:
     """A log destination that writes to a rotating file, and creates the file's directory.
 
-    ``rotation`` holds the rotation settings. If ``max_bytes`` is set, it overrides their size limit. Raises OSError if
-    the file cannot be opened.
+    ``rotation`` holds the rotation settings. A nonzero ``max_bytes`` overrides the file size limit in ``rotation``.
+    Raises OSError if the file cannot be opened.
     """
 
     def __init__(self, path: str, rotation: Rotation, max_bytes: int = 0) -> None:

@@ -17,7 +17,7 @@ class Range(NamedTuple):
 
     @property
     def rank(self) -> tuple[float, int]:
-        """The sort key, which puts the media ranges that the client prefers first."""
+        """The key for sorting media ranges from the client's most preferred to its least preferred."""
         try:
             quality = float(self.parameters.get("q", "1"))
         except ValueError:

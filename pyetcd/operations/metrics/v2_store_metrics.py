@@ -45,10 +45,14 @@ class AppliedSource(Protocol):
 
 
 class MembershipCopies(Collector):
-    """Reports how many v2 store reads and writes etcd would have made to copy the membership for its snapshots.
+    """Reports the v2 store reads and writes that etcd would have made. pyetcd itself has no v2 store.
 
-    After a restart, etcd applies the entries since its last snapshot on disk again, which can cause one more copy. To
-    emulate that copy, the collector assumes that a snapshot is saved to disk every ``snapshot_count`` entries.
+    Each time etcd takes a snapshot, it copies the list of cluster members to its v2 store. This collector estimates the
+    number of snapshots from the applied index, and counts the reads and writes for each snapshot.
+
+    At startup, etcd replays the log entries that follow its last snapshot on disk. Replaying more than SPARE_ENTRIES
+    entries triggers one extra snapshot. To estimate the number of replayed entries, the collector assumes that etcd
+    saves a snapshot to disk every ``snapshot_count`` entries.
     """
 
     def __init__(self, server: AppliedSource, membership: MembershipSource, snapshot_count: int) -> None:
