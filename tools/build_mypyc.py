@@ -1,8 +1,8 @@
 """Compile the packages on the server's request path with mypyc (``make compiled``).
 
 The build is installed in its own environment, build/compiled, which shares the packages of .venv. To run the compiled
-server, use ``build/compiled/bin/pyetcd``. ``make serve`` and ``make cluster`` run the compiled server until a source
-file changes, and then fall back to the pure-Python server.
+server, use ``build/compiled/bin/pyetcd``. ``make serve`` and ``make cluster`` start the compiled server if no source
+file has changed since the build. Otherwise, they start the pure-Python server.
 
 usage: python -m tools.build_mypyc
 """
