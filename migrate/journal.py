@@ -69,9 +69,11 @@ class Journal:
         """Commit a cutover or rollback by saving the migration's new ``state`` in the state file.
 
         The commit takes effect as soon as the state file is replaced, because a restarted process would read the new
-        file. After it replaces the file, the method syncs the directory and may delete the mirror's marker file. A disk
-        error in these two steps is ignored, because the commit has already taken effect. The next call to the ``note``
-        method repeats both steps.
+        file.
+
+        Two steps follow the commit. The method syncs the directory. If the member now accepts writes, the method also
+        deletes the file that marks the data directory as a mirror. A disk error in these two steps is ignored, and the
+        next call to the ``note`` method repeats both steps.
         """
         try:
             self.enter(state, **values)

@@ -68,9 +68,11 @@ class Migration:
     """Coordinates the migration of one cluster to pyetcd, from the initial copy to completion.
 
     Attributes:
-        restart_needed: Whether the process must restart to load a new copy of the source once the member has stopped.
+        restart_needed: Whether the process must restart after the member stops. The restart loads a new copy of the
+            source's data.
         shutdown_requested: Whether the process must exit. This flag overrides ``restart_needed``.
-        abort_copy: A callback that terminates the process. ``stop`` uses it while the member is not serving yet.
+        abort_copy: A callback that terminates the process. The ``stop`` method calls it if the member has not started
+            to serve clients yet.
 
     ``replication`` controls the direction of replication, and ``verification`` compares the mirror with the source.
     Both are None until the member serves clients.
@@ -110,7 +112,7 @@ class Migration:
             effect = "replace its keys with the keys of this member"
         else:
             effect = "replace the mirror with a copy of that cluster"
-        return f"Check --from, or pass --overwrite to accept that cluster and {effect}"
+        return f"Check --from, or pass --overwrite to accept the cluster at --from and {effect}"
 
     # -- lifecycle ---------------------------------------------------------------------------------------------------
 

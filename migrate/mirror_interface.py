@@ -1,10 +1,11 @@
 """The interfaces through which a migration controls the pyetcd member that mirrors the source cluster.
 
-The server's implementation (pyetcd/server/mirror/migration_interface.py) does not import this module. The command-line
-code passes that implementation to functions that expect these protocols, so mypy still checks that it conforms.
+The server's implementation (pyetcd/server/mirror/migration_interface.py) does not import this module. mypy still checks
+the implementation against these protocols, because the command-line code passes the implementation to functions that
+expect them.
 
-``pyetcd migrate export`` replicates between two remote clusters and has no member of its own. It implements only
-``Replica`` and ``ReplicationSource``.
+``pyetcd migrate export`` replicates between two remote clusters and has no member of its own. The export code
+implements only ``Replica`` and ``ReplicationSource``.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ class ReplicationSource(Protocol):
 
     @property
     def revision(self) -> int:
-        """The latest revision of this member or cluster."""
+        """The latest revision of the data that is being replicated."""
 
     def range(self, request: rpc.RangeRequest) -> bytes:
         """Return a RangeResponse without its header.  Raises Compacted."""
@@ -114,7 +115,8 @@ class FencedMember(Replica, ReplicationSource, Protocol):
     def close(self, state: str = "refuse") -> int:
         """Stop accepting writes. Apply all earlier writes, and return the last revision.
 
-        ``state`` says how the member handles later writes, and has the same values as for ``fence``.
+        ``state`` says what happens to later writes: "refuse" rejects them, "hold" makes them wait, and "forward" sends
+        them to the source.
         """
 
     def status(self) -> rpc.StatusResponse:

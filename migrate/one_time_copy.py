@@ -77,8 +77,9 @@ def check_can_copy_once(journal: Journal) -> None:
 def remove_migration_state(journal: Journal) -> None:
     """Delete the migration's state files, so that only an ordinary data directory remains.
 
-    The files are kept if there was a cutover. After a cutover, replication can overwrite keys that other clients wrote
-    to the old cluster, and the saved copies of those keys are among these files.
+    The files are kept if there was a cutover, because they may hold user data. After a cutover, replication back to the
+    old cluster can overwrite keys that other clients wrote there. The migration saves the overwritten keys in one of
+    these files.
     """
     if journal.get("cutover") is None:
         shutil.rmtree(journal.folder, ignore_errors=True)

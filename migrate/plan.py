@@ -126,7 +126,7 @@ def cutover_steps(fence: str) -> list[str]:
         "read the source's last revision and wait until the mirror has it",
         "synchronize leases, remaining TTLs, users, roles and the compact revision",
         "compare the hashes of the source and the mirror at that revision",
-        "make this member the primary: start accepting writes, and let leases expire",
+        "make this member the primary: start accepting writes, and take over lease expiration from the source",
         "undo these steps automatically if the write pause exceeds --max-pause",
         "replicate writes to the old cluster until you run 'rollback' or 'stop --complete'",
     ]

@@ -21,7 +21,7 @@ from .task_names import JOURNAL
 class Replication:
     """Controls the direction of replication between the new pyetcd member and the source cluster.
 
-    A cutover or a rollback reverses the direction. ``fence`` removes the fence that blocks writes to the source. If
+    A cutover or a rollback reverses the direction. The ``fence`` object is used to unblock writes to the source. If
     ``forwards`` is true, the mirror forwards client writes to the source. ``reverse`` replicates this member's writes
     back to the source after the cutover, and is None before the cutover.
     """
@@ -61,9 +61,10 @@ class Replication:
         self.reverse.start()
 
     def keep(self, **values: Any) -> None:
-        """Save the keyword arguments in the state file. A failed write raises nothing and is retried in the background.
+        """Save each entry of ``values`` in the state file.
 
-        Use this method only for values whose loss is harmless.
+        A failed write raises nothing and is retried in the background. Use this method only for values whose loss is
+        harmless.
         """
         until_done(JOURNAL, partial(self.journal.note, **values), self.troubles)
 

@@ -60,7 +60,7 @@ def _member(status: rpc.StatusResponse) -> tuple[str, str]:
 
 
 class _NoStateFile:
-    """A substitute for the state file that saves nothing, because ``migrate plan`` must not write to disk."""
+    """A stand-in for the state file. It saves nothing, because ``migrate plan`` must not write to disk."""
 
     def get(self, name: str, default: Any = None) -> Any:
         return default
@@ -196,8 +196,8 @@ def _auth_fence_problem(source: ClusterClient, enabled: bool | None, auth_revisi
     users = source.call(AUTH + "UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse.FromString).users
     return (
         (
-            "the source has authentication disabled but already has a root user, and this fence must create that "
-            "user itself"
+            "the source has authentication disabled but already has a root user, and '--fence auth' must create "
+            "the root user itself"
         )
         if ROOT in users
         else ""

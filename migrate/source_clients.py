@@ -44,9 +44,9 @@ FENCE_EFFECTS = {
     f"on the old cluster but never reach the new member. {LOSE_LOCKS}",
 }
 ENABLES_AUTH = (
-    "'--fence auth' enables authentication on the source, so the reads and writes of clients that stay there fail "
-    f"with 'user name is empty'. {LOSE_LOCKS}. Some clients, such as Patroni, must be restarted after that error, "
-    "even if you roll back"
+    "'--fence auth' enables authentication on the source, so the reads and writes of clients that still use the "
+    f"source fail with 'user name is empty'. {LOSE_LOCKS}. Some clients, such as Patroni, must be restarted after that "
+    "error, even if you roll back"
 )
 
 
@@ -177,8 +177,8 @@ class RenewalDetector:
     def expects_renewal(self) -> bool:
         """Whether it is worth observing the source for longer, because a lease may be renewed soon.
 
-        The result is true if a lease in ``undecided`` has a renewal interval of less than MAX_SECONDS. Clients usually
-        renew a lease after a third of its TTL.
+        Clients usually renew a lease after a third of its TTL. The result is true if that interval is shorter than
+        MAX_SECONDS for a lease whose renewal has not been seen and is not overdue (a lease in ``undecided``).
         """
         return any(_interval(ttl) < MAX_SECONDS for ttl in self.undecided.values())
 

@@ -77,7 +77,7 @@ def _pin(diff: Diff, member: FencedMember) -> int:
 def next_size(page: int, size: int) -> int:
     """Return how many keys to request next, so that the next page of results has about PAGE_BYTES bytes.
 
-    ``page`` is the number of keys that the previous request asked for, and ``size`` is the size of its result in bytes.
+    The previous request asked for ``page`` keys and received ``size`` bytes.
     """
     return min(PAGE, max(1, page * PAGE_BYTES // max(size, 1)))
 

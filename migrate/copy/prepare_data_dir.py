@@ -132,7 +132,7 @@ class Preparation:
             if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
                 raise
             self.troubles.log.warn(
-                "mirror: the source is a different cluster than before; continuing with that cluster as the new source",
+                "mirror: the source endpoints now belong to a different cluster, which becomes the new source",
                 problem=str(problem),
             )
             self._switch_source()

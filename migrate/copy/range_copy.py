@@ -43,7 +43,7 @@ class Pages:
         return int(self._read_position("revision") or 0)
 
     def read(self, source: ClusterClient, progress: Progress) -> None:
-        """Read and save the source's keys that this file does not have yet.
+        """Read the keys that have not been copied yet from the source cluster, and save them in the SQLite file.
 
         If the source compacts the revision at which the keys are being read, the copy starts over. Raises SourceLost or
         grpc.RpcError.
@@ -120,7 +120,10 @@ def require_complete_listing(source: ClusterClient) -> None:
 
 
 def serialize_with_defaults(each: kv.KeyValue) -> bytes:
-    """Serialize a KeyValue, and fill in the create revision and version that other implementations can omit."""
+    """Serialize a KeyValue, with defaults for a missing create revision or version.
+
+    Some etcd-compatible servers omit these two fields. The defaults are the mod revision and version 1.
+    """
     if not (each.create_revision and each.version):
         each.create_revision = each.create_revision or each.mod_revision
         each.version = each.version or 1

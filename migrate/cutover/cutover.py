@@ -1,9 +1,10 @@
 """The cutover, which moves client writes from the source cluster to the mirror.
 
 The cutover blocks writes to the source, lets the mirror catch up, compares the two, and lets the mirror accept writes.
-The cutover is committed when the state ``reversing`` is written to the state file, which happens before the mirror
-accepts its first write. In that state, replication runs in the reverse direction, from the new member to the source.
-Before that point, an error, a timeout or a restart after a crash undoes the cutover.
+
+The cutover is committed when the state ``reversing`` is written to the state file. Until the commit, an error, a
+timeout or a restart after a crash undoes the cutover. The mirror accepts its first write only after the commit.
+Replication then runs in the reverse direction, from the new member to the source.
 """
 
 from __future__ import annotations
@@ -111,8 +112,9 @@ class Cutover:
         if self.journal.get("fence") is not None or self.journal.get("claim") is not None:
             why = self.replication.troubles.why(FENCE)
             raise MigrateError(
-                "cannot cut over yet, because the previous cutover attempt left its fence or its migration lock on "
-                f"the source, and removing it failed: {why}. Fix that problem, and retry"
+                "cannot cut over yet, because the previous cutover attempt may still block writes to the source or "
+                f"hold the migration lock. Cleaning up after that attempt failed: {why}. Fix the cause of this error, "
+                "and run the cutover again"
             )
 
     def _hash_early(self) -> dict[str, Any]:
@@ -165,10 +167,11 @@ class Cutover:
             self._check_deadline()
 
     def _wait_for_expiring_leases(self) -> None:
-        """Wait for the expiry of each lease at the source that has less than one second of TTL left.
+        """Wait up to EXPIRY_WAIT_SECONDS until no lease at the source has less than one second of TTL left.
 
-        Such a lease can no longer be renewed. If the lease expired during the cutover, the source would delete the
-        lease's keys, even while client writes are blocked.
+        The cutover renews other leases that would expire soon, but these leases may have expired already. If the source
+        revoked an expired lease during the cutover, the source would delete the lease's keys, even while client writes
+        are blocked.
         """
         deadline = time.monotonic() + EXPIRY_WAIT_SECONDS
         while (

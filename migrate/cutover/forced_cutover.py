@@ -77,7 +77,7 @@ def source_condition(source: ClusterClient, journal: Journal) -> Condition:
 
 
 def _endpoint_problem(source: ClusterClient, journal: Journal, endpoint: str) -> str:
-    """Return why the source cannot accept writes at this endpoint, or "" if nothing shows that it cannot."""
+    """Return the reason why the source cannot accept writes at ``endpoint``, or "" if no problem is found."""
     try:
         if not source.only(endpoint).status().leader and journal.get("is_etcd", True):
             return f"{endpoint} has no quorum"
@@ -98,11 +98,12 @@ def loss_report(journal: Journal, revision: int, source_revision: int = 0, synce
     """Return the report of a forced cutover at ``revision``. Its ``warnings`` say which writes the mirror may lack.
 
     ``source_revision`` is the source's last known revision, and ``synced_at`` is the Unix time at which the mirror was
-    last in sync. The state file also records both of these values, and the report uses whichever value is later.
+    last in sync. If the state file records a higher revision or a later time, the report uses the recorded value
+    instead.
     """
     source_revision = max(revision, source_revision, (journal.get("cluster") or {}).get("revision", 0))
     synced_at = max(synced_at, journal.get("synced_at", 0.0))
-    warnings = [f"The mirror has revision {revision}. Any later write to the source is missing from the mirror"]
+    warnings = [f"The mirror has revision {revision}. It lacks any writes that the source accepted after that revision"]
     if source_revision > revision:
         lost = count(source_revision - revision, "revision")
         warnings.append(f"The source had reached revision {source_revision}, so the mirror lacks at least {lost}")

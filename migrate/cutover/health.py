@@ -64,9 +64,11 @@ class Health:
     def _track_sync(self, now: float, revision: int) -> None:
         """Update ``synced_at``, the latest time up to which the mirror is known to have all writes of the source.
 
-        ``revision`` is the revision that the source reported at the Unix time ``now``. If the mirror has not reached
-        that revision yet, the method saves both values, unless the mirror has not reached the previously saved revision
-        either. A later call sets ``synced_at`` to the saved time once the mirror has reached the saved revision.
+        ``revision`` is the revision that the source reported at the Unix time ``now``. If the mirror already has that
+        revision, ``synced_at`` becomes ``now``.
+
+        If the mirror is behind, the revision and the time are saved as a target. The first call after the mirror
+        reaches the target's revision sets ``synced_at`` to the target's time. Only one target is saved at a time.
         """
         self.source_revision, unreached = revision, self._unreached
         if self.member.revision >= revision:

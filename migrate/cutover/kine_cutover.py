@@ -23,15 +23,18 @@ from .options import CutoverOptions
 QUIET_SECONDS = 12.0
 """How long kine must have had no write. A running kube-apiserver renews its identity lease every 10 seconds."""
 POLL_SECONDS = 0.02
-STILL_WRITING = "clients still write to kine, which cannot be fenced. Stop the API server, and run the cutover again"
+STILL_WRITING = (
+    "clients still write to kine, and the cutover cannot block their writes. Stop the Kubernetes API server, and run "
+    "the cutover again"
+)
 OLD_CLUSTER = "new writes are not replicated to kine, and writes to kine never reach this member. Stop kine"
 
 
 def can_fence_kine(options: CutoverOptions, *, forwards: bool) -> bool:
     """Return whether the selected ``--fence`` can block writes to kine, which has no users or alarms.
 
-    ``--fence command`` always works. ``--fence none`` blocks nothing at kine, but pauses the writes that the mirror
-    forwards to kine. It therefore works only if the mirror forwards client writes (``forwards`` is true).
+    ``--fence command`` always works. ``--fence none`` works only if clients write to kine through the mirror
+    (``forwards`` is true), because the mirror can then pause those writes itself.
     """
     return options.fence == "command" or (options.fence == "none" and forwards)
 

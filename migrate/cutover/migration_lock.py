@@ -1,9 +1,9 @@
 """The migration lock, which is a key in the source cluster that lets only one migration cut over.
 
-Identifiers and the state file use the name ``claim`` for this lock. The lock is an ordinary key that is written before
+In the code and in the state file, this lock is called ``claim``. The lock is an ordinary key that is written before
 writes are blocked, so the mirror replicates it like any other key. The hashes and revisions of the two clusters
-therefore stay equal. The key's name contains the cluster ID, so the key does not lock a cluster with another ID to
-which the data is later copied.
+therefore stay equal. The key's name contains the cluster ID. If the data is later copied to a cluster with a different
+ID, the copied key therefore does not lock that cluster.
 
 A rollback or an undone cutover releases the lock. If the migration is completed instead, the lock stays in the old
 cluster.
@@ -89,8 +89,8 @@ class Claim:
     def check(self, member: FencedMember) -> None:
         """Check that this migration still holds the migration lock. Raises MigrateError.
 
-        The method reads the lock key from the mirror, which replicates the key. The source is fenced at this point, and
-        the fence can reject reads too.
+        The method reads the mirror's copy of the lock key, because the fence that blocks writes to the source at this
+        point can also block reads.
         """
         found = self._mirrored(member)
         if found is None or found.value != self._value():

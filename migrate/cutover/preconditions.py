@@ -31,7 +31,8 @@ class Condition:
     """One precondition of a cutover or rollback, and whether it is met.
 
     ``text`` describes the condition with the relevant values, and gives a remedy if the condition is not met.
-    ``passing`` means "temporary". It is true if an unmet condition may be met after a short wait.
+    ``passing`` is true if a failure of the condition may be temporary, so that a short wait can help. Only ``met`` says
+    whether the check passed.
     """
 
     met: bool

@@ -5,8 +5,9 @@ primary. If a process were started on each directory, both processes would accep
 keeps a lease alive in the old cluster. At startup, a process refuses to become the primary if another process is
 renewing that lease. A lease is used because it does not change the old cluster's revision.
 
-After a restart, the lease of the previous process may still exist. A process that restarts on the same directory skips
-the startup check, because the directory lock proves that the previous process has exited.
+A process that restarts on the same directory skips the startup check, even though the lease of the previous process may
+still exist. The check is unnecessary in that case, because the directory lock proves that the previous process has
+exited.
 """
 
 from __future__ import annotations
@@ -62,9 +63,8 @@ class PrimaryLease:
         takes_writes = self.journal.state is State.REVERSING
         if takes_writes and self.lease and self.journal.get("home") != home and self._is_renewed():
             raise MigrateError(
-                "this data directory is a copy of another data directory, on which the member "
-                f"{self.journal.get('claim')['name']} is already running as the primary. To use this copy, stop the "
-                "running member first"
+                f"this data directory is a copy, and the member {self.journal.get('claim')['name']} is already running "
+                "as the primary on another copy of the same data. To use this directory, stop the running member first"
             )
         if self.journal.path.exists():
             with suppress(OSError):  # without this record, the next start observes the lease for a few seconds
@@ -118,9 +118,10 @@ class PrimaryLease:
         return [BOOT.read_text().strip() if BOOT.exists() else "", found.st_dev, found.st_ino]
 
     def _is_renewed(self) -> bool:
-        """Return whether another process is running as the primary, by checking whether the TTL of its lease rises.
+        """Return whether another process already accepts writes as the primary of this migration.
 
-        The result is False if the old cluster is unreachable.
+        The primary keeps renewing a lease in the old cluster, so the method watches whether the remaining TTL of that
+        lease rises. The result is False if the old cluster is unreachable.
         """
         deadline, lowest = time.monotonic() + WATCH_SECONDS, TTL + 1
         with suppress(grpc.RpcError, MigrateError):

@@ -59,7 +59,7 @@ class Rollback:
         except Exception as error:  # undo after any error, because clients are waiting
             self.replication.lock.finish(self._resume_as_primary)
             raise MigrateError(
-                f"the rollback was undone after {self._pause_ms()} ms, so this member is still the primary: "
+                f"the rollback failed and was undone after {self._pause_ms()} ms, so this member is still the primary: "
                 f"{describe_error(error)}"
             ) from error
         self.replication.fence.try_lower()

@@ -30,8 +30,8 @@ class Follower:
     """Keeps the mirror in sync with the source.
 
     ``lag`` is None until replication first starts. ``diverged`` is true if the mirror's history differs from the
-    source's history. The migration normally recognizes the source by comparing the two histories, which is impossible
-    in that case.
+    source's history. While ``diverged`` is true, the migration does not compare the two histories to verify that an
+    endpoint belongs to the source.
     """
 
     def __init__(self, leases: Leases, users: Users, journal: Journal, renewal: Recopy, troubles: ErrorTracker) -> None:

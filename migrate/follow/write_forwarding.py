@@ -19,7 +19,7 @@ OnRevision = Callable[[int, str], object]
 class Forward:
     """Forwards client requests from the mirror to the source cluster.
 
-    Each request is forwarded exactly once, because only the client knows whether a retry is safe.
+    A failed request is never retried, because only the client knows whether a retry is safe.
     """
 
     def __init__(self, source: ClusterClient) -> None:

@@ -92,19 +92,20 @@ class MemberAddress:
 
 @dataclass(frozen=True, slots=True)
 class MemberPair:
-    """A member that leaves the cluster (the old member), and the member that replaces it (the new member).
+    """The plan for replacing one cluster member: an old member leaves, and a new member joins instead.
 
-    A rollback swaps the two roles, so the old member is then a pyetcd member and the new member is an etcd member.
+    Normally the old member runs etcd and the new member runs pyetcd. A rollback reverses each pair, so that the pyetcd
+    member is the old member and the etcd member is the new member.
 
     Attributes:
         leaver: The ID of the old member, or 0 if that member has already left.
         old: The name and URLs of the old member. A rollback needs them.
-        joins: The name and URLs of the new member.
-        stays: Whether the new member is already a voter and does not have to join. For example, a rollback can begin
-            before the etcd member has been removed.
+        joins: The name and URLs of the new member, which joins the cluster.
+        stays: Whether the new member is already a voter, and therefore stays in the cluster instead of joining. For
+            example, if a rollback begins before the etcd member was removed, the etcd member stays.
         compared: Whether the new member's hash was verified to match the hashes of the other members.
-        completes: Whether the replacement is being finalized. The new member must then be restarted, so that it stops
-            emulating an older etcd version.
+        completes: Whether the user has asked to complete the migration. The new member must then be restarted, so that
+            it stops emulating an older etcd version.
     """
 
     leaver: int
@@ -122,8 +123,8 @@ class MemberPair:
     def is_idle(self) -> bool:
         """Whether this pair needs no membership change, because no member has to join or leave.
 
-        For example, a rollback makes a pair idle if the pair's replacement had not started. The state file keeps an
-        idle pair, because that member must still be replaced if the user resumes the migration.
+        For example, a rollback has nothing to undo for an etcd member that the migration had not started to replace.
+        The state file still keeps the pair, so that the etcd member is replaced if the user resumes the migration.
         """
         return self.stays and not self.leaver
 

@@ -13,10 +13,10 @@ from .cluster_view import ClusterView, MemberPair
 
 
 def mark_for_completion(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return a copy of each pair of old and new members with ``completes`` set.
+    """Return copies of the member pairs in ``exchanges``, and set ``completes`` to True in every copy.
 
-    That flag makes the replacement restart the pair's pyetcd member without ``--compat-release``. The member then
-    reports version 3.7 instead of emulating an older etcd version.
+    If ``completes`` is true, ``pyetcd migrate replace`` restarts the pair's pyetcd member without ``--compat-release``.
+    The member then reports version 3.7 instead of emulating an older etcd version.
 
     Raises MigrateError if etcd members remain or if a member does not respond.
     """

@@ -98,7 +98,9 @@ def correct_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[Me
     """Return the pairs of leaving and joining members, updated for membership changes that the user made manually.
 
     If the user added a leaving member back to the cluster, that member has a different ID, which the pair must record.
-    If the user removed a member that was meant to stay, that member must join again.
+
+    A pair has ``stays`` set if its joining member was already in the cluster. If the user has since removed that
+    member, ``stays`` is cleared, so that the member is added again.
     """
     return [_correct_pair(view, each) for each in exchanges]
 

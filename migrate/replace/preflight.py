@@ -32,9 +32,10 @@ CLOCK_WARNING, CLOCK_BLOCKER = 2.0, 60.0
 """Clock skew limits in seconds. etcd warns from one second, and larger skews affect tokens and certificates."""
 LISTS_STALE_MEMBERS = "3.6"
 STALE_MEMBER_ADVICE = (
-    "was removed earlier, but etcd 3.6 lists it again from a stale record. Do not remove it, because every etcd 3.6 "
-    "member would crash and fail to restart. To repair the record, run 'etcdctl downgrade enable 3.5' and restart "
-    "each member with etcd 3.5.26 or a later 3.5 version. Then run the replacement on the downgraded cluster"
+    "was already removed, but etcd 3.6 still lists it because of a stale record. Do not remove it a second time, "
+    "because every etcd 3.6 member would crash and fail to restart. etcd 3.5.26 and later 3.5 versions repair the "
+    "record, so downgrade the cluster: run 'etcdctl downgrade enable 3.5', and restart each member with one of those "
+    "versions. Then run the replacement on the downgraded cluster"
 )
 
 
@@ -109,8 +110,7 @@ def check_versions(view: ClusterView) -> Iterator[Finding]:
             yield Finding(
                 "versions",
                 WARNING,
-                f"{text}; upgrade to 3.5.26 or later before you migrate, because those versions repair the stale "
-                "member records",
+                f"{text}. To repair these records, upgrade to etcd 3.5.26 or later before you migrate",
             )
     releases = {version.rpartition(".")[0] for version in versions}
     if len(releases) > 1:

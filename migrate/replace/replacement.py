@@ -141,7 +141,7 @@ class Replacement:
         """Start the joining member of ``exchange``, which pairs a leaving member with its replacement.
 
         Raises MigrateError if the member has already run with a data directory that this command does not manage.
-        Otherwise, the member would be started on an empty directory, and would forget how it voted in Raft elections.
+        Starting such a member on an empty directory would make the member forget how it voted in Raft elections.
         """
         new, address, argv = exchange.new_member(view), exchange.joins, self._command_line(view, exchange)
         if new and new.name and not self._launcher.has_started(address, argv):

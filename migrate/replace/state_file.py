@@ -78,9 +78,9 @@ class ReplaceRecord:
     def resolve_endpoints(self, named: Sequence[str]) -> list[str]:
         """Return the endpoints in the state file, or the user's endpoints (``named``) if the state file has none.
 
-        If the state file has endpoints, each address in ``named`` must be a recorded address of the cluster. Otherwise,
-        the method raises MigrateError. This check prevents the command from modifying a copy of the cluster by mistake,
-        because a copy has the same cluster ID and member list.
+        Raises MigrateError if the state file has endpoints and ``named`` contains an address that is not recorded for
+        the cluster. This check prevents the command from modifying a copy of the cluster by mistake, because a copy has
+        the same cluster ID and member list.
         """
         if not self.endpoints:
             return list(named)

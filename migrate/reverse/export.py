@@ -101,8 +101,8 @@ class Export:
     def run(self) -> None:
         """Replicate until ``stop`` is called.
 
-        Raises MigrateError if an endpoint belongs to the wrong cluster, or if the target has keys that may not be
-        overwritten.
+        Raises MigrateError if an endpoint belongs to the wrong cluster, or if a new export would have to replace
+        existing keys in the target and ``--overwrite`` is not set.
         """
         try:
             self._verify_clusters()
@@ -217,9 +217,12 @@ class Export:
         """Find the source revision up to which the target has all changes, and store it in ``position``.
 
         While the two clusters have the same revision numbers (lockstep), the method compares their hashes at the
-        target's current revision. If the hashes match, that revision is the position. If they differ, or if no position
-        is saved yet, the method compares all keys and writes the differences. Without lockstep, a saved position is
-        normally used as it is.
+        target's current revision. If the hashes match, that revision is the position. Without lockstep, the position
+        that an earlier run saved is used.
+
+        If the hashes differ, or if no position was saved, the method compares all keys and updates the target to match
+        the source. The position is then the source revision that was compared. An export of a prefix also starts with
+        this full comparison, which finds the leases that the exported keys use.
         """
         target_revision = self.target.revision()
         if self.lockstep and target_revision == self.position:

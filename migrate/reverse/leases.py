@@ -32,8 +32,8 @@ class ReverseLeases:
     Other threads may call ``ensure_granted``.
 
     Args:
-        source: The destination, which receives the leases. The name comes from the migration, in which the old cluster
-            was the source until the cutover.
+        source: The client for the cluster that receives the leases (the destination). The argument is named
+            ``source`` because the old cluster was the source of the migration until the cutover.
         original: The member or cluster from which the leases are copied.
         has: Returns whether the destination has all changes up to a given revision of ``original``.
         troubles: The tracker that records errors.
@@ -151,7 +151,7 @@ class ReverseLeases:
                 self._used.difference_update(empty)
 
     def _renew(self, here: dict[int, int], there: set[int]) -> None:
-        """Renew each lease in the old cluster that is due for renewal, even if it no longer exists on this member.
+        """Renew the old cluster's leases when they are due, including leases that this member no longer has.
 
         ``here`` maps the IDs of this member's leases to their TTLs, and ``there`` has the lease IDs of the old cluster.
         No lease may expire in the old cluster, because the expiry would delete the lease's keys. Only replication may
@@ -169,10 +169,10 @@ class ReverseLeases:
 
 
 def primary_lease_id(claim: dict[str, Any] | None) -> int:
-    """Return the ID of the lease that the new member keeps alive in the old cluster while it is the primary.
+    """Return the ID of the lease that shows other processes that the new member is running as the primary.
 
-    The lease shows other processes that the member is running (see cutover/primary_detection.py). The ID is derived
-    from ``claim``, the value of the migration lock. The result is 0 if ``claim`` is None.
+    The new member keeps this lease alive in the old cluster (see cutover/primary_detection.py). The ID is derived from
+    ``claim``, the value of the migration lock. The result is 0 if ``claim`` is None.
     """
     return int(claim["id"], 16) >> 1 if claim else 0
 

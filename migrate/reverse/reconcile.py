@@ -23,8 +23,9 @@ def reconcile(
 ) -> int:
     """Make the keys of ``cluster`` in ``key_range`` equal to the keys of ``original``.
 
-    ``cluster`` is the old cluster or the target of an export. The function reads ``original`` at its current revision,
-    and returns that revision. ``leases`` grants any leases that the written keys need.
+    ``cluster`` is the destination, which is the old cluster after a cutover or the target of an export. ``original``
+    has the correct data. The function reads ``original`` at its current revision, and returns that revision. If a
+    written key needs a lease that ``cluster`` lacks, the ``leases`` object creates the lease first.
 
     Before a differing key is replaced or deleted, the callback ``spared`` decides whether to keep the key instead. The
     callback receives the KeyValue, and a flag that is true if the key exists only in ``cluster``.

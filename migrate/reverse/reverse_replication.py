@@ -145,11 +145,11 @@ class ReverseReplicator:
     def shares_history(self, cluster: ClusterClient) -> bool | None:
         """Check whether ``cluster`` is the old cluster, by comparing its revision history with this member's history.
 
-        Return True if the histories match, False if they differ, or None if they cannot be compared. Later writes by
-        other clients do not affect the result.
+        Return True if the histories match, False if they differ, or None if they cannot be compared. Writes that other
+        clients made to ``cluster`` after the last replicated revision do not affect the result.
 
-        The histories cannot be compared after lockstep has ended, because the same change then has a different revision
-        number on each side. In that case, the old cluster can be identified only by the keys and mod revisions that
+        The histories can be compared only while both sides use the same revision numbers (``lockstep`` is true). After
+        the numbers diverge, the old cluster can be identified only by the keys and mod revisions that
         remote_cluster/identity.py has recorded.
         """
         if not self.lockstep:

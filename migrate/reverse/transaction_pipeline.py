@@ -1,4 +1,4 @@
-"""Pipeline transactions to another cluster one for one, so that both clusters keep the same revision numbers.
+"""Pipeline transactions to another cluster without merging them, so that revision numbers stay the same in both.
 
 The other cluster is the old cluster after a cutover, or the target of an export. Sending one transaction at a time
 would be slow, because that cluster would sync its disk once per transaction. Pipelined transactions share a disk sync,
@@ -11,8 +11,9 @@ transactions succeeded. If the connection goes to the other cluster's leader, mo
 the connection goes to a follower, only two or three transactions at a time stay in order.
 
 gRPC can reconnect silently between two transactions, and a different cluster may be listening at the address by then.
-The guard after a deletion only requires a key to be absent, which would also be true in most wrong clusters. Such a
-guard is therefore combined with a second guard, which checks for a change that only the intended cluster has.
+If the preceding transaction only deleted keys, the guard checks only that a deleted key is absent. Most wrong clusters
+would pass that check too. Such a guard is therefore combined with a second guard, which checks for a change that only
+the intended cluster has.
 """
 
 from __future__ import annotations
@@ -48,9 +49,10 @@ class Step(NamedTuple):
 
 
 class LockstepWriter:
-    """Replicates transactions one for one, so that the other cluster keeps the same revision numbers as this member.
+    """Replicates transactions to ``cluster`` without merging them, so that they keep their revision numbers.
 
-    ``together`` is the current maximum number of transactions in flight.
+    Several transactions can be in flight at the same time. The attribute ``together`` is the current limit on their
+    number.
     """
 
     def __init__(self, cluster: ClusterClient, leases: ReverseLeases) -> None:
@@ -98,7 +100,8 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
     """Return the first transactions in ``waiting`` that can be in flight together. ``most`` is the maximum number.
 
     Each transaction is paired with its guards, which are the comparisons that prevent it from being applied out of
-    order. The first transaction gets the guards in ``left``.
+    order. ``left`` has the guards for the first transaction, which only check that the transaction reaches the intended
+    cluster.
     """
     window: list[tuple[Step, Guards]] = []
     trail = PendingChanges(left)
@@ -131,9 +134,9 @@ class PendingChanges:
         The guards are comparisons that hold only after ``step`` has been applied. They also fail if the request reaches
         a cluster other than the destination. Return None if there are no such comparisons.
 
-        If ``step`` only deletes keys, the guard checks that one deleted key is absent. That key must not be changed by
-        any earlier transaction in flight. For example, if an earlier transaction creates the key, the key is also
-        absent before that transaction is applied. The guard could then pass too early.
+        If ``step`` only deletes keys, the guard checks that one deleted key is absent. The method picks a key that no
+        earlier transaction in flight changes. Any other key could make the guard pass too early. For example, a key
+        that an earlier transaction creates is also absent before either transaction is applied.
         """
         keys = list(map(operation_key, step.operations))
         gone = next((key for key in keys if key not in self._touched), None)

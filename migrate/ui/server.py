@@ -1,12 +1,14 @@
 """The HTTP server of the web UI.
 
-The HTTP server has its own threads, so it works before the new member starts and never blocks that member.
+The HTTP server has its own threads. It therefore works before the migration starts its pyetcd member, and it never
+blocks that member.
 
 - ``GET /`` returns the HTML document, which contains no data.
 - ``GET /metrics`` returns the Prometheus metrics.
 - ``GET /events`` sends server-sent events: first the recent chart points, and then all data that the page shows, twice
   a second.
-- ``GET /plan/FENCE`` returns the dry run of a cutover with that fence.
+- ``GET /plan/FENCE`` returns the dry run of a cutover. FENCE is a ``--fence`` value, which selects how writes to the
+  source are blocked.
 - ``POST /do/ACTION`` starts an action with JSON arguments. The result appears in the events.
 
 The last three routes require the access token.
@@ -46,7 +48,7 @@ class PageModel:
     """The data and the actions of a web UI.
 
     Attributes:
-        picture: Returns all data that the page shows, for JSON output. Feed calls this function twice a second.
+        picture: Returns all data that the page shows, for JSON output. The server calls it twice a second.
         metrics: Returns the metrics in the Prometheus text format.
         plan: Receives the name of a fence, and returns the dry run of a cutover with that fence. Raises MigrateError.
     """
