@@ -186,8 +186,8 @@ def _all_members_know_auth_status(source: ClusterClient) -> bool:
 
     The members of a cluster differ by at most one minor version. The version of the connected member therefore decides
     the result, unless that member runs 3.5 and could have a 3.4 peer. In that case, the function asks the cluster to
-    validate a downgrade to 3.4. That request changes nothing. It succeeds only if the oldest member runs 3.5, so
-    success proves that there is no 3.4 member.
+    validate a downgrade to 3.4. That request changes nothing. etcd allows a downgrade only to one minor version below
+    the lowest version in the cluster. Success therefore proves that the lowest version is 3.5.
     """
     version = parse_version(source.status().version)
     if version is None or version[:2] != (3, 5):

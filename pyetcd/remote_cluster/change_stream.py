@@ -174,8 +174,8 @@ class ChangeStream:
 
         A member sends stored events to a watcher that is behind. If the member has just compacted up to the revision
         that the watcher needs next, the member omits the compacted events and reports no error. After SourceLost, the
-        stream opens a new watch at the last buffered revision. That revision is compacted, so the member reports the
-        compaction.
+        stream opens a new watch at the revision of the last complete transaction that it received. That revision is
+        compacted, so the member reports the compaction.
         """
         request = rpc.RangeRequest(key=b"\0", revision=self.buffer.last, count_only=True, serializable=True)
         try:

@@ -233,8 +233,8 @@ class ClusterClient:
     def met(self, endpoint: str, error: grpc.RpcError) -> None:
         """Record that a request to ``endpoint`` failed with ``error``.
 
-        If the connection was lost, a different cluster may now use the address, or the certificates may have been
-        replaced. The client therefore verifies the cluster's identity again and reloads the TLS files.
+        If the connection was lost, the address might now belong to a different cluster, or the certificates might have
+        been replaced. The client therefore verifies the cluster's identity again and reloads the TLS files.
         """
         if details(error).startswith("etcdserver: "):
             self._answered.set()

@@ -35,7 +35,10 @@ class KnownChanges:
         return bool(self.standing or self.past)
 
     def newest(self) -> tuple[bytes, int]:
-        """Return the (key, mod revision) in ``standing`` with the highest revision, or (b"", 0) if it is empty."""
+        """Return the (key, mod revision) of the most recently modified key, or (b"", 0) if there is no such key.
+
+        Only keys whose current mod revision is known are considered.
+        """
         return max(self.standing.items(), key=itemgetter(1), default=(b"", 0))
 
     def latest_first(self) -> list[tuple[bytes, int]]:
@@ -47,8 +50,9 @@ class KnownChanges:
     def add(self, key: bytes, revision: int, lease: int) -> None:
         """Record that ``revision`` modified ``key``. A ``revision`` of 0 records a deletion.
 
-        A key with a lease is a poor identifier, because it disappears when the lease expires. Such a key is recorded
-        only as a last resort, if no up-to-date change is known (``standing`` is empty).
+        The recorded changes are used to recognize the cluster later. A key with a lease is less useful for that
+        purpose, because the key is deleted when the lease expires. Such a key is recorded only if no other key has a
+        known current mod revision.
         """
         self.retire(key)
         if revision and not (lease and self.standing):
@@ -57,9 +61,10 @@ class KnownChanges:
             del self.standing[list(self.standing)[MAX_CHANGES // 2]]
 
     def retire(self, key: bytes) -> None:
-        """Stop treating the recorded mod revision of ``key`` as up to date, because the key may have changed again.
+        """Mark the recorded mod revision of ``key`` as outdated, because the key may have been modified again.
 
-        The entry moves from ``standing`` to ``past``, where it still identifies the cluster's history.
+        The entry moves from the current entries (``standing``) to the outdated entries (``past``). An outdated entry
+        still helps to recognize the cluster, because a read at that old revision shows the change.
         """
         if key in self.standing:
             self.past.pop(key, None)
@@ -68,9 +73,10 @@ class KnownChanges:
                 del self.past[next(iter(self.past))]
 
     def replace(self, standing: LastChanges) -> None:
-        """Replace the up-to-date mod revisions with ``standing``, which has just been read from the cluster.
+        """Store the current mod revisions of some keys. ``standing`` has these values, freshly read from the cluster.
 
-        Each previous entry that is missing from ``standing``, or has a different revision there, moves to ``past``.
+        A previously stored entry is outdated if its key is missing from the new values or has a different revision.
+        Outdated entries are kept separately, in ``past``.
         """
         for key in [key for key, revision in self.standing.items() if standing.get(key) != revision]:
             self.retire(key)

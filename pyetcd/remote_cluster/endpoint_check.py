@@ -45,7 +45,7 @@ class IdentityCheck(Protocol):
         """Return the comparison to add to each transaction, so that the transaction fails on any other cluster."""
 
     def refused(self) -> None:
-        """Record that a transaction failed the comparison that ``condition`` returned."""
+        """Record that a transaction failed the cluster identity comparison, which ``condition()`` provides."""
 
     def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
         """Record a transaction that this process has committed."""

@@ -35,8 +35,8 @@ class ErrorTracker:
     """Tracks the most recent errors and the components that are currently stalled.
 
     ``count`` is the number of errors since the process started. ``work`` is the name of the running operation, such as
-    "mirror". Each log message starts with that name. ``identifiers`` maps the name of a component to the text that
-    identifies the component for programs. By default, that text is the name itself.
+    "mirror". Each log message starts with that name. ``identifiers`` maps a component's display name to a stable
+    identifier for machine-readable output. A component without an entry is identified by its display name.
     """
 
     def __init__(self, log: Log, work: str = "mirror", identifiers: Mapping[str, str] | None = None) -> None:

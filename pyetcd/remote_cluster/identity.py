@@ -50,11 +50,11 @@ class Journal(Protocol):
 
 
 class ClusterIdentity:
-    """Verifies that an endpoint still belongs to the expected cluster. ``source`` is the client to protect.
+    """Verifies that an endpoint still belongs to the expected cluster.
 
-    ``journal`` is the state file, in which the identity of the expected cluster is stored under the key ``name``.
-    ``work`` names the operation in error messages, as in "this migration". The function ``advice`` returns the remedy
-    that is appended to those messages.
+    ``source`` is the client whose endpoints are verified. ``journal`` is the state file, which stores the identity of
+    the expected cluster. ``name`` is the name of that entry in the state file. ``work`` names the operation in error
+    messages, as in "this migration". The function ``advice`` returns the remedy that is appended to those messages.
     """
 
     def __init__(
@@ -112,8 +112,9 @@ class ClusterIdentity:
     def condition(self) -> rpc.Compare:
         """Return a transaction comparison that holds in the expected cluster, and almost certainly in no other.
 
-        Of the remembered keys, the method picks the key that changed last, and compares its mod revision. An older
-        change would be a weaker check, because a copy of the cluster also has the older changes.
+        This object records the mod revisions of a few keys of the expected cluster. The comparison checks the mod
+        revision of the recorded key that changed last. An older change would be a weaker check, because a copy of the
+        cluster also has the older changes.
         """
         with self._lock:
             key, revision = self.known.newest()
@@ -256,8 +257,9 @@ class ClusterIdentity:
     def _header(self, cluster: ClusterClient, endpoint: str) -> rpc.ResponseHeader:
         """Return a response header from ``endpoint``. Raises WrongCluster if the header has an unexpected cluster ID.
 
-        If the read fails, the method asks for a header without logging in. The endpoint may have rejected the
-        credentials because it belongs to the wrong cluster, and the cluster ID in the header reveals that.
+        The header normally comes from a Range request. If that request fails, the method asks for a header without
+        logging in. The endpoint may have rejected the credentials because it belongs to the wrong cluster, and the
+        cluster ID in the header reveals that.
         """
         try:
             header = cluster.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
@@ -285,13 +287,14 @@ class ClusterIdentity:
                 raise self._wrong_cluster(
                     endpoint,
                     there,
-                    f"it did not change the key {text} at revision {revision}, but the expected cluster did",
+                    f"the cluster at this endpoint did not change the key {text} at revision {revision}, but the "
+                    "expected cluster did",
                 )
             recognized = recognized or found is True
         return recognized
 
     def _is_empty(self, cluster: ClusterClient) -> bool:
-        """Return whether ``cluster`` has no keys, and no keys of the expected cluster are remembered either.
+        """Return whether ``cluster`` is empty and this object has recorded no keys of the expected cluster.
 
         An empty cluster cannot be recognized by its keys. It is accepted anyway, because it has no data that a write
         could damage.

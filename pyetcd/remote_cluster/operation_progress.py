@@ -29,8 +29,8 @@ class Progress:
     def add(self, count: int, left_before: int) -> None:
         """Record that ``count`` more units are complete, and sleep if the rate exceeds ``max_rate``.
 
-        ``left_before`` is the number of units that remained before those ``count`` units were completed. The expected
-        total is raised to at least the previously completed units plus ``left_before``.
+        ``left_before`` is the number of units that remained before those ``count`` units were completed. If
+        ``left_before`` shows that there is more work than expected, ``total`` is increased to match.
         """
         with self._lock:
             self.done += count

@@ -1,4 +1,7 @@
-"""Runs the Kubernetes API server of ``pyetcd backup serve`` for as long as the temporary server runs."""
+"""Runs a Kubernetes API server on top of the etcd server that ``pyetcd backup serve`` starts from a backup.
+
+The API server runs for as long as that etcd server does.
+"""
 
 from __future__ import annotations
 

@@ -119,8 +119,8 @@ def to_server_state(
 ) -> PastState:
     """Convert a restore point to the form that the server uses to write a snapshot file or to serve the data.
 
-    If ``is_dense`` is true, the result is smaller, because it omits the key versions that the source cluster had
-    removed by compaction. Raises CorruptArchive, BrokenFile or OSError.
+    If ``is_dense`` is true, the result omits the old revisions of keys that the source cluster had already compacted,
+    which saves space. Raises CorruptArchive, BrokenFile or OSError.
     """
     leases = restore_point.leases
     check_snapshot_revision(restore_point.archive, restore_point.way.base, restore_point.base)

@@ -113,7 +113,10 @@ def _forced_cutover(given: argparse.Namespace, data_dir: Path) -> int:
         raise
     except NotRunning:
         result = promote_stopped_mirror(data_dir, announce, dry_run=dry_run)
-        advice = f"Next, start the member with its server flags: pyetcd --data-dir {shlex.quote(str(data_dir))}"
+        advice = (
+            "Next, start the member. Add the member's usual server flags to this command: "
+            f"pyetcd --data-dir {shlex.quote(str(data_dir))}"
+        )
     else:
         if not dry_run:
             if result["obstacles"]:

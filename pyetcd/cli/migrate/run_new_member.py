@@ -66,7 +66,10 @@ class FinalTask:
         member.stop()
 
     def result(self) -> dict[str, Any]:
-        """Return the result once the member has stopped. Raises MigrateError if the work did not succeed."""
+        """Return the value that the task's ``work`` function returned. Call this method after the member has stopped.
+
+        Raises MigrateError if the function failed or has not finished.
+        """
         if not self._result.done():
             raise MigrateError("the member stopped before the command had finished; run the same command again")
         return self._result.result()

@@ -122,7 +122,7 @@ class Start:
         if closed := leftover_fence_message(self._journal):
             self._log.error(
                 f"mirror: {closed}. To unblock writes to the source, run 'pyetcd migrate status' on this data "
-                "directory. That command removes a leftover fence before it prints the status"
+                "directory. That command cleans up after the interruption before it prints the status"
             )
         if self._options.once and status == 0:
             status = self._report_copy()

@@ -118,7 +118,7 @@ def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, serve
         fence = " --fence none" if forwards else ""
         steps = [
             ("verify", "Compare the mirror with the source."),
-            (f"cutover{fence} --dry-run", "Find clients that still use the source."),
+            (f"cutover{fence} --dry-run", "Check which clients the cutover would affect."),
             (f"cutover{fence}", "Make the mirror the primary."),
         ]
     commands = table((command_for(verb, data_dir), f"# {purpose}") for verb, purpose in steps)

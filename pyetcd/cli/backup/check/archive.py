@@ -80,7 +80,7 @@ def _check_indexes(archive: Archive) -> Iterator[str]:
 
 
 def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> bool:
-    """Return whether the archive has every revision that is covered by ``answer``, a hash from the cluster.
+    """Return whether the archive has all revisions from which the cluster computed the hash in ``answer``.
 
     A restore can reproduce the hash only if all of these revisions are present.
     """
