@@ -25,7 +25,7 @@ SECRET = "geheim"
         (["--discovery-user=root:geheim"], "--discovery-user=root:***"),
     ],
 )
-def test_secret_arguments_are_redacted_in_ps_logs_and_debug_endpoints(
+def test_secret_arguments_are_redacted_in_the_process_list_and_the_log_and_the_debug_endpoints(
     tmp_path: Path, flags: list[str], shown: str
 ) -> None:
     server = Server(command_under_test(), tmp_path, ["--enable-pprof", *flags])

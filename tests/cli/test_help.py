@@ -158,7 +158,7 @@ def test_old_option_names_and_abbreviations_work_like_the_current_option_name(
             assert getattr(ROOT.parse_args([*command.split(), *arguments]), attribute) == value
 
 
-def test_backup_page_command_is_an_alias_of_the_backup_ui_command() -> None:
+def test_backup_subcommand_named_page_is_an_alias_of_the_ui_subcommand() -> None:
     assert ROOT.parse_args(["backup", "page", "a"]).run is ROOT.parse_args(["backup", "ui", "a"]).run
 
 

@@ -48,7 +48,7 @@ def test_ready_server_prints_url_data_directory_and_next_steps(tmp_path: Path, e
     assert rest == ""
 
 
-def test_example_command_that_make_serve_prints_stores_a_key_if_etcdctl_is_not_installed(
+def test_make_serve_suggests_a_working_curl_command_if_etcdctl_is_not_installed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("PATH", "")

@@ -68,7 +68,9 @@ def test_compose_services_form_a_healthy_cluster(programs: Path) -> None:
         check_write_is_replicated_and_survives_a_restart(members)
 
 
-def test_stateful_set_pods_are_live_without_a_quorum_and_ready_with_a_quorum(programs: Path) -> None:
+def test_stateful_set_liveness_probe_passes_without_a_quorum_but_the_readiness_probe_needs_a_quorum(
+    programs: Path,
+) -> None:
     require_raft_extension()
     (stateful_set,) = (each for each in yaml.safe_load_all(MANIFEST.read_text()) if each["kind"] == "StatefulSet")
     (spec,) = stateful_set["spec"]["template"]["spec"]["containers"]

@@ -97,7 +97,7 @@ def test_transaction_that_reads_corrupt_table_changes_nothing(channel: grpc.Chan
     assert (found.count, found.header.revision) == (0, KEYS + 1)
 
 
-def test_watch_from_a_past_revision_in_a_corrupt_table_is_canceled_while_a_watch_for_new_events_continues(
+def test_corrupt_table_cancels_a_watch_for_past_events_but_not_a_watch_for_new_events(
     channel: grpc.Channel,
 ) -> None:
     past = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"k", start_revision=2, watch_id=7))

@@ -30,7 +30,9 @@ def test_forced_cutover_reports_how_many_source_revisions_are_known_to_be_missin
 
 
 @pytest.mark.parametrize("state", State)
-def test_forced_cutover_requires_a_complete_mirror_that_is_not_already_the_primary(state: State) -> None:
+def test_forced_cutover_requires_that_the_initial_copy_has_finished_and_the_member_is_not_yet_primary(
+    state: State,
+) -> None:
     assert state_condition(state, has_copy=True).met is (state not in (State.REVERSING, State.DONE))
     assert not state_condition(state, has_copy=False).met
 

@@ -254,7 +254,7 @@ def test_overwrite_flag_allows_migration_to_continue_with_a_different_cluster(
 
 
 @pytest.mark.all
-def test_fully_compacted_source_is_recognized_until_all_of_its_keys_have_been_overwritten(
+def test_identity_of_a_compacted_source_can_be_verified_only_while_a_known_key_remains_unchanged(
     source: Server, tmp_path: Path
 ) -> None:
     """The source first compacts everything that the mirror knows except for one old key among many newer keys."""
@@ -284,7 +284,7 @@ def test_fully_compacted_source_is_recognized_until_all_of_its_keys_have_been_ov
 
 
 @pytest.mark.all
-def test_old_cluster_is_still_recognized_and_another_is_rejected_after_other_clients_write_to_it(
+def test_identity_check_tells_the_old_cluster_from_another_even_after_clients_write_to_the_old_cluster(
     source: Server, twin: Server, tmp_path: Path
 ) -> None:
     """Other clients write to the old cluster, which also compacts. The migration is killed and restarted."""

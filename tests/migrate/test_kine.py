@@ -78,7 +78,7 @@ def test_api_server_keeps_its_resource_versions_after_a_cutover_from_kine(kine: 
             later = api.create(CONFIG_MAPS, {"metadata": {"name": "later"}})
             assert until(lambda: mirror.has(int(later["metadata"]["resourceVersion"])))
             assert run_subcommand("verify", mirror.data_dir)["passed"]
-            assert "Stop the API server" in run_subcommand("cutover", mirror.data_dir, check=False)["stderr"]
+            assert "Stop the Kubernetes API server" in run_subcommand("cutover", mirror.data_dir, check=False)["stderr"]
             before = versions(api)
             api.forget()
             server.kill()

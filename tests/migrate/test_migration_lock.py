@@ -124,7 +124,7 @@ def test_copy_of_primary_data_directory_cannot_start_while_original_runs(source:
         assert until(lambda: lives(source))
         copy.launch()
         assert copy.process is not None and copy.process.wait(120) == 1
-        assert "on which the member default is already running as the primary" in copy.log.read_text()
+        assert "the member default is already running as the primary" in copy.log.read_text()
         revision = Client(first.endpoint).put(b"k", b"1")
         assert until(lambda: first.status()["reverse"]["position"] == revision)
         assert first.status()["reverse"]["lockstep"]

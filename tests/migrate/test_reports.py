@@ -48,7 +48,7 @@ def test_status_output_contains_no_raw_dicts_lists_timestamps_or_hex_keys(
 @pytest.mark.parametrize(
     ("fields", "shown"), [({"name": "saving the state file"}, "saving the state file"), ({}, "the journal")]
 )
-def test_stall_is_shown_by_its_name_or_by_its_identifier_if_an_older_process_reports_no_name(fields, shown):
+def test_status_shows_the_name_field_of_a_stalled_task_and_falls_back_to_the_what_field(fields, shown):
     status = RUNNING | {"stands_still": [{"what": "the journal", "why": "disk full", "since": AT, **fields}]}
     assert f"{shown}, since" in reports.format_status(status, terminal=True)
 

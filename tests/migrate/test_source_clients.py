@@ -86,7 +86,7 @@ def test_cutover_warnings_list_the_leased_keys_and_explain_the_effect_of_blockin
     assert "1 open lease renewal stream" in text and "leader/1f" in text and effect in text
 
 
-def test_cutover_does_not_warn_about_lease_renewals_while_the_mirror_forwards_renewals() -> None:
+def test_cutover_does_not_warn_about_leases_renewed_at_the_source_if_the_mirror_forwards_requests() -> None:
     usage = SourceUsage(observed_members=1, renewed_leases=[LOCK])
     assert usage.cutover_warnings("none", auth_enabled=False, forwards=True) == []
     assert usage.cutover_warnings("auth", auth_enabled=False, forwards=False)

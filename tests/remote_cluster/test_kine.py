@@ -7,14 +7,14 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster import kine
 
 
-def test_range_that_resumes_after_compact_rev_key_resumes_after_the_name_under_which_kine_stores_it() -> None:
+def test_pagination_uses_the_stored_key_name_if_the_previous_page_ended_at_the_key_that_kine_renames() -> None:
     request = rpc.RangeRequest(key=kine.COMPACT_KEY + b"\0", range_end=b"\0", limit=1, serializable=True)
     expected = rpc.RangeRequest(key=kine.STORED_COMPACT_KEY + b"\0", range_end=kine.END_OF_KEYS, limit=2)
     assert kine.adapt_range(request) == expected
     assert request.range_end == b"\0"
 
 
-def test_range_response_with_two_compact_rev_key_rows_drops_only_the_empty_internal_row_of_kine() -> None:
+def test_internal_kine_row_is_removed_from_a_range_response_but_a_real_key_with_the_same_name_is_kept() -> None:
     own, theirs = kv.KeyValue(key=kine.COMPACT_KEY), kv.KeyValue(key=kine.COMPACT_KEY, value=b"7", version=1)
     body = rpc.RangeResponse(kvs=[own, theirs], count=2).SerializeToString()
     assert rpc.RangeResponse.FromString(kine.clean_range(body)) == rpc.RangeResponse(kvs=[theirs], count=1)

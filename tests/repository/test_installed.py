@@ -39,7 +39,7 @@ def install(python: Path, *arguments: str) -> None:
 
 @pytest.mark.all
 @pytest.mark.parametrize("kind", ["wheel", "archive", "git"])
-def test_installed_package_has_a_working_client_and_conformance_suite_and_migration_and_pytest_fixture(
+def test_installed_package_passes_the_smoke_test(
     kind: str, sources: dict[str, str], python: Path, tmp_path: Path
 ) -> None:
     if kind == "git" and not (ROOT / ".git").exists():

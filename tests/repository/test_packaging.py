@@ -97,7 +97,7 @@ def unpacked(built: tuple[Path, Path], tmp_path_factory: pytest.TempPathFactory)
     return directory / built[0].name.removesuffix(".tar.gz")
 
 
-def test_the_source_archive_has_every_file_of_the_clone(unpacked: Path) -> None:
+def test_the_source_archive_has_every_file_that_git_tracks(unpacked: Path) -> None:
     listed = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True)
     if listed.returncode != 0:
         pytest.skip("not a git checkout")

@@ -21,7 +21,7 @@ def findings(text: str) -> list[str]:
     return [line.strip() for line in text.splitlines() if FORBIDDEN.search(line)]
 
 
-def test_tracked_files_contain_no_machine_path_or_registry_host() -> None:
+def test_tracked_files_contain_no_local_developer_paths_or_package_registry_urls() -> None:
     found = []
     for path in tracked():
         if path.is_file():

@@ -41,7 +41,7 @@ def test_write_that_reached_the_disk_is_not_reported_as_failed_when_allocating_s
 
 
 @pytest.mark.parametrize("seed", range(1, 8))
-def test_failed_write_does_not_reappear_after_power_loss(seed: int, tmp_path: Path) -> None:
+def test_write_that_failed_with_a_disk_error_is_not_in_the_store_after_a_power_loss(seed: int, tmp_path: Path) -> None:
     """A failed write may have reached the disk, so it must also be truncated there."""
     run_script(f"put b 1; wait 1; break-disk 1; put a 2; wait 0.01; cut-power seed={seed}", tmp_path / "world")
 

@@ -80,6 +80,6 @@ def test_simulation_detects_lost_watch_event(monkeypatch: pytest.MonkeyPatch) ->
     assert first_violation(script, SEEDS)
 
 
-def test_simulation_detects_expiry_of_renewed_lease(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_an_injected_bug_that_lets_a_renewed_lease_expire(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Lessor, "renew_if_running", lambda lessor, lease, now: 5)
     assert first_violation(script, SEEDS)

@@ -41,7 +41,7 @@ def finding(replacing: ReplaceCommand, what: str) -> str:
 
 
 @pytest.mark.all  # requires an earlier etcd version
-def test_plan_warns_against_a_second_removal_if_etcd_3_6_still_lists_a_removed_member(tmp_path: Path) -> None:
+def test_plan_warns_not_to_remove_a_member_again_if_etcd_3_6_still_lists_it_after_its_removal(tmp_path: Path) -> None:
     """Removing that member crashes etcd 3.6 permanently. The last lines check that this is still the case."""
     with Cluster("6", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         member = cluster.members["a"]

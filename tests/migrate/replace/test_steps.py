@@ -41,7 +41,7 @@ def test_rollback_from_any_step_restores_original_members(turns: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_repeatedly_reversed_replacement_ends_with_only_new_or_only_old_members_as_last_requested(
+def test_alternating_rollbacks_and_resumes_end_with_exactly_the_members_that_the_last_command_asked_for(
     seed: int,
 ) -> None:
     """A member that was dropped from the plan during a reversal would never be replaced."""
