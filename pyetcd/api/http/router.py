@@ -61,8 +61,7 @@ def version_handler(status: StatusSource, server_version: str) -> Handler:
 def redirect(request: Request, location: str) -> Response:
     """Return a 307 redirect to ``location``, as Go's http.Redirect does.
 
-    A GET request gets a body and a Content-Type header. A HEAD request gets only the header. All other requests get
-    neither.
+    The response to a GET or HEAD request has a Content-Type header. Only the response to a GET request has a body.
     """
     headers = {"Location": location}
     if request.method in ("GET", "HEAD"):

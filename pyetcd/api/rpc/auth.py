@@ -182,7 +182,11 @@ class Login:
         service.member.propose("authenticate", request.SerializeToString(), request, self._applied, None, self.call)
 
     def _applied(self, result: Result) -> None:
-        """Respond with the token, or check the password again if users or roles have changed since the last check."""
+        """Respond to the client with the result of the applied Authenticate entry, which is an auth token or an error.
+
+        If the entry succeeded but users or roles have changed since ``check_password`` ran, the password may no longer
+        be valid. In that case, start again with ``check_password`` instead of responding.
+        """
         if isinstance(result, ApplyResult) and self._revision != self._service.auth.revision:
             self.check_password()
         else:

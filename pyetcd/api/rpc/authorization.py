@@ -138,7 +138,7 @@ class Guard:
             raise AuthOldRevision
 
     def check_read(self, call: Call, key: bytes, range_end: bytes) -> None:
-        """Raise an EtcdError unless the caller may read [key, range_end), or authentication is off."""
+        """If authentication is enabled, raise an EtcdError unless the caller may read the range [key, range_end)."""
         if self.auth.enabled:
             self.auth.check_read(self.caller(call) or ANONYMOUS, key, range_end)
 

@@ -150,9 +150,9 @@ class ClusterService:
     def member_update(self, call: Call, body: bytes) -> None:
         """Propose new peer URLs for a member.
 
-        If the request updates another member, the URLs are validated first, because invalid URLs would crash the etcd
-        members of the cluster. If the request updates this member, the URLs are stored without validation, because etcd
-        also accepts any URLs for the member that serves the request.
+        etcd does not validate the URLs. It accepts invalid URLs for the member that serves the request, but crashes on
+        invalid URLs for any other member. This method therefore validates the URLs only if the request updates another
+        member. That keeps etcd's behavior where it is harmless, and protects the etcd members of a mixed cluster.
         """
         r = decode(call, rpc.MemberUpdateRequest, body)
         if r is None or not self.guard.admits_root(call):

@@ -126,9 +126,10 @@ class Renewal:
         self._resume(error)
 
     def _settled(self) -> None:
-        """Retry the renewal of an expired lease, which has waited for the revocation or for a loss of leadership.
+        """Retry a renewal that was put on hold because its lease had expired.
 
-        The retry normally reports that the lease does not exist, or that this member is no longer the leader.
+        This method runs once the lease has been revoked or this member has lost leadership. The retry then normally
+        reports that the lease does not exist, or that this member is no longer the leader.
         """
         self._resume(None)
 

@@ -98,9 +98,11 @@ def changed_keys(ops: Sequence[rpc.RequestOp]) -> tuple[set[bytes], list[Interva
 
     Raises DuplicateKey if a key is put twice, or is both put and deleted.
 
-    The check reproduces two quirks of etcd. The puts of a nested transaction are checked only against the deletes that
-    have been collected so far, so those puts do not conflict with a delete in a later sibling transaction. A delete of
-    all keys from a given key onward counts as the literal interval [key, "\\0"), which overlaps nothing.
+    The check reproduces two quirks of etcd:
+
+    - Nested transactions are checked in order, so a put in one nested transaction does not conflict with a delete in a
+      later sibling transaction.
+    - A delete of all keys from a given key onward counts as the literal interval [key, "\\0"), which overlaps nothing.
     """
     puts: set[bytes] = set()
     deletes = [interval(op.request_delete_range) for op in ops if op.WhichOneof("request") == "request_delete_range"]

@@ -114,7 +114,7 @@ def test_without_the_raft_extension_a_second_voter_is_rejected_and_no_log_entry_
     assert cluster.entries() == before
 
 
-def test_without_the_raft_extension_a_second_voter_that_passed_the_first_check_is_rejected_on_apply() -> None:
+def test_without_the_raft_extension_adding_a_second_voter_fails_on_apply_even_if_valid_when_proposed() -> None:
     cluster = Cluster()
     cluster.update(MEMBER_ID, "abc")
     update, add = (RecordedCall(kind) for kind in (rpc.MemberUpdateResponse, rpc.MemberAddResponse))

@@ -59,7 +59,7 @@ def test_canceled_campaign_deletes_its_key() -> None:
     assert standing.hub.watcher_count == 0
 
 
-def test_waiting_candidate_is_elected_even_if_its_lease_was_revoked() -> None:
+def test_waiting_candidate_is_elected_even_if_its_lease_was_revoked_as_in_etcd() -> None:
     """etcd also does not check the lease again."""
     standing = ConcurrencyMember()
     first, second = standing.campaign(1), standing.campaign(2)

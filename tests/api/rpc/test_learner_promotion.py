@@ -30,7 +30,7 @@ def ask_both(world: AuthWorld, id: int) -> None:
 
 
 @pytest.mark.parametrize("error", REFUSED_CALLERS)
-def test_unauthorized_promotion_increments_the_failure_counter_for_its_auth_error(
+def test_unauthorized_promotion_is_counted_as_a_failure_with_the_auth_error_as_the_reason(
     error: type[errors.EtcdError], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*_: object) -> None:

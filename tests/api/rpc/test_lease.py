@@ -209,7 +209,7 @@ def test_server_can_close_either_all_keep_alive_streams_or_only_the_streams_whos
 
 
 @pytest.mark.parametrize("waiting", [1, 3])
-def test_keep_alive_stream_ends_with_one_error_if_a_disk_failure_blocks_the_ttl_checkpoint_reset(
+def test_keep_alive_stream_fails_exactly_once_if_a_checkpointed_lease_is_renewed_after_a_disk_failure(
     waiting: int,
 ) -> None:
     """The proposal is rejected immediately, and the renewals that are queued after it must also fail."""

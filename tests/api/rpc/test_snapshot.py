@@ -151,7 +151,7 @@ def test_disk_failure_fails_the_snapshot_stream_with_unavailable() -> None:
     assert call.status is not None and call.status[0] == Code.UNAVAILABLE
 
 
-def test_corrupt_table_fails_with_data_loss_instead_of_truncating_the_snapshot(backend: RocksBackend) -> None:
+def test_snapshot_of_a_corrupt_sst_file_fails_with_status_data_loss_and_sends_nothing(backend: RocksBackend) -> None:
     backend.flush()
     (table,) = Path(backend.path).glob("*.sst")
     data = bytearray(table.read_bytes())

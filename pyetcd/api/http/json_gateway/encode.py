@@ -32,8 +32,10 @@ def _escape(found: re.Match[str]) -> str:
 
 
 class Encoder:
-    """Converts protobuf messages to JSON in the unary or the stream style, and caches a writer function per message
-    type.
+    """Converts protobuf messages to JSON, and caches a writer function per message type.
+
+    There are two instances, which differ in spacing and escaping. ``UNARY`` formats the response of a unary RPC, and
+    ``STREAM`` formats the messages of a streaming RPC.
     """
 
     def __init__(self, comma: bytes, special: re.Pattern[str]) -> None:

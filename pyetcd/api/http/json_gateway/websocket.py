@@ -4,7 +4,8 @@ The incoming WebSocket messages are treated as the body of a POST request. Each 
 WebSocket message.
 
 WebSockets are useful only for the Watch and LeaseKeepAlive methods, which respond before the request body has ended. As
-in etcd, every other method waits for the end of the body, and the body ends only when the connection closes.
+in etcd, every other method waits for the end of the body. The body ends only when the connection closes, which is too
+late to send a response.
 """
 
 from __future__ import annotations

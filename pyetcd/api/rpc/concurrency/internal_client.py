@@ -173,7 +173,8 @@ def fail_request(call: Call, error: EtcdError | str) -> None:
 class QueueWait:
     """Waits until the caller is first in the queue of a lock or an election.
 
-    The caller is first when no remaining key under ``prefix`` was created before the revision ``revision``.
+    The queue consists of the keys under ``prefix``, in order of creation. ``revision`` is the create revision of the
+    caller's key. The caller is first when no older key remains.
 
     As in etcd, only the key directly ahead of the caller's key is watched.
 

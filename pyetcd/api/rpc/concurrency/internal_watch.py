@@ -51,7 +51,7 @@ class InternalWatch:
             self._stream.close()
 
     def drained(self) -> None:
-        """Resume delivering events. Call this when the remote client has read all pending responses of its RPC."""
+        """Resume delivering events. Call this when the full send buffer of the request ``call`` has drained."""
         self._stream.drained()
 
     # -- the sink of a watch stream ------------------------------------------------------------------------------
