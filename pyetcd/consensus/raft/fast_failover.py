@@ -22,10 +22,10 @@ class EarlyElection:
         self._every = self._term = self._ticks = 0
 
     def begin(self, before: int, voters: int, term: int) -> None:
-        """Schedule this member's early election. Each voter gets a different start time, which avoids a split vote.
+        """Schedule an election without waiting for the election timeout, because the leader's process has exited.
 
-        ``voters`` is the number of voters, and ``before`` is the number of voters that campaign before this member
-        does. ``term`` is the term of the leader that has exited.
+        Each voter gets a different start time, which avoids a split vote. ``voters`` is the number of voters, and
+        ``before`` is the number of voters that campaign before this member does. ``term`` is the exited leader's term.
         """
         self._ticks = 1 + _APART * before
         self._every = _APART * voters

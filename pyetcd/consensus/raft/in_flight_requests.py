@@ -45,8 +45,9 @@ class Requests:
     def attach(self, rows: list[tuple[int, int, int, bytes]]) -> list[Entry]:
         """Convert log rows, which are ``(term, index, type, data)`` tuples, to Entry objects.
 
-        If this member proposed an entry, the Entry object gets the request that was passed to ``add`` with the entry's
-        data. That request is then no longer tracked.
+        When this member proposes an entry, ``add`` saves the request object that is waiting for the entry's result.
+        This method moves each saved object into the ``request`` attribute of the Entry that has the same data. For all
+        other entries, ``request`` is None.
         """
         requests, entries = self._requests, []
         for term, index, kind, data in rows:
@@ -59,7 +60,7 @@ class Requests:
         return self._requests.pop(data, (0, None))[1] if self._requests else None
 
     def take_back(self, data: bytes) -> object:
-        """Stop tracking the entry ``data``, and return the request that proposed the entry.
+        """Stop tracking the entry whose payload is ``data``, and return the request that proposed the entry.
 
         Call this if the entry never reached the leader and will be proposed again.
         """

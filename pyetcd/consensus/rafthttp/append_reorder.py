@@ -66,7 +66,7 @@ class EarlyAppends:
             self._later(GAP_TIMEOUT, self._check_gap)
 
     def _release(self, messages: list[bytes]) -> None:
-        """Pass append messages that arrived too early to Raft, starting with the message that arrived last.
+        """Pass the held append messages ``messages`` to Raft, in reverse order of arrival.
 
         This restores the order of the log, because etcd 3.7 sends the appends of a batch in reverse order
         (docs/protocol/peers.md#faults-of-official-peers).

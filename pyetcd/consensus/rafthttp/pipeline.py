@@ -59,7 +59,7 @@ class Pipeline:
     async def _work(self, connection: PeerConnection) -> None:
         """Send the queued messages on ``connection``, and then return the connection to the pool of idle connections.
 
-        The peer may close the connection if it stays idle for a long time.
+        The connection stays open for reuse. If the peer closes the idle connection, the next request reconnects.
         """
         try:
             while self._waiting:

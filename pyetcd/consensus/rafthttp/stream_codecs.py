@@ -78,10 +78,9 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
 def _head(ends: bytes, term: int) -> bytes:
     """Encode the leading fields of an append message (MsgApp), up to and including the tag of the index field.
 
-    The ``msgapp`` stream has a short form for appends that omits these fields, so the receiver has to reconstruct them.
-    ``ends`` contains the encoded message type and the two endpoints (the recipient and the sender). ``term`` is the
-    term of the previous append on the stream. The short form implies that both the term and the log term have that
-    value.
+    The receiver of a ``msgapp`` stream uses this function to rebuild an append that was sent in the short form, which
+    omits these fields. ``ends`` contains the encoded message type, recipient ID and sender ID. ``term`` is the term of
+    the previous append on the stream. The short form implies that both the term and the log term have that value.
     """
     return b"%b\x20%b\x28%b\x30" % (ends, varint(term), varint(term))
 

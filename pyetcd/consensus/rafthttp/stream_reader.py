@@ -182,7 +182,11 @@ class StreamReader:
         self._log_event(self._local.log.info, "established TCP streaming connection with remote peer")
 
     def _failed(self, url: str, error: Exception) -> None:
-        """Record a failed attempt to read the stream. A repeated rejection is logged only once."""
+        """Record a failed attempt to read the stream.
+
+        If the peer rejected the request because of a cluster ID mismatch or an incompatible version, also log a
+        warning. Consecutive rejections for the same reason produce only one such warning.
+        """
         self._urls.failed(url)
         if isinstance(error, ConnectionRefusedError):
             self._process.refuses(url)

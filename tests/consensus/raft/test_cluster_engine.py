@@ -41,7 +41,7 @@ def test_new_cluster_has_the_same_term_and_indexes_as_etcd() -> None:
 
 
 @pytest.mark.parametrize("at", [1, 2])
-def test_committed_entries_carry_their_request_objects_only_on_the_member_that_proposed_them(at: int) -> None:
+def test_only_the_proposing_member_gets_its_pending_requests_back_when_the_entries_are_committed(at: int) -> None:
     """The proposing member is either the leader or a follower that forwards the proposals."""
     cluster = Cluster(3)
     cluster.elect(1)
@@ -116,7 +116,7 @@ def test_read_on_a_follower_makes_the_leader_send_its_new_commit_index() -> None
     assert {(one.to, one.commit) for one in told if one.type == raftpb.MsgApp} == {(2, 5), (3, 5)}
 
 
-def test_empty_append_gets_no_response_if_it_advances_the_commit_index_but_a_repeat_is_acknowledged() -> None:
+def test_follower_acknowledges_an_empty_append_only_if_it_does_not_advance_the_commit_index() -> None:
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     follower.step(message(raftpb.MsgApp, term=2, logTerm=2, index=3, commit=3, entries=[raftpb.Entry(Term=2, Index=4)]))
     news = message(raftpb.MsgApp, term=2, logTerm=2, index=4, commit=4)

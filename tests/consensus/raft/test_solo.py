@@ -120,7 +120,7 @@ def test_batches_in_flight_commit_in_order() -> None:
     assert repr(engine.ready()) == "Ready 7 hard=(3,7,5) committed=[3/5]"
 
 
-def test_persisting_a_ready_does_not_commit_a_proposal_that_was_made_after_that_ready() -> None:
+def test_proposal_is_not_committed_when_only_an_earlier_ready_batch_has_been_persisted() -> None:
     """If a Ready without entries received the next proposal, that proposal would wrongly count as persisted."""
     engine = candidate()
     while (ready := next_ready(engine)).must_sync:

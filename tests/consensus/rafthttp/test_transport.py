@@ -38,7 +38,7 @@ def run(request: pytest.FixtureRequest) -> Run:
     return chosen
 
 
-def test_messages_arrive_in_order_with_their_sender(run: Run) -> None:
+def test_messages_arrive_in_order_and_carry_the_id_of_the_sender(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             await until(lambda: streams(one, 2) == 2)
@@ -311,7 +311,7 @@ def test_number_of_tracked_non_member_senders_is_limited(run: Run) -> None:
     run(main())
 
 
-def test_latest_request_headers_from_a_peer_determine_whether_it_accepts_rocksdb_snapshots(
+def test_peer_support_for_rocksdb_snapshots_is_taken_from_its_latest_request_headers(
     run: Run,
 ) -> None:
     """The peer may restart as etcd, or as a pyetcd version with another table format."""
