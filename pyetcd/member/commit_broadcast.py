@@ -50,8 +50,9 @@ class CommitBroadcaster:
     def proposed(self) -> None:
         """Record that this member has submitted more proposals.
 
-        If the proposals closely follow the last commit, more proposals will probably follow the next commit. The
-        broadcaster then waits briefly, so that the next append message can carry the commit index.
+        If the proposals closely follow the last commit, more proposals will probably follow the next commit too. The
+        broadcaster then briefly delays its notification of the next commit, so that an append message can carry the
+        commit index instead.
         """
         self._is_followed = self._loop.now() < self._committed_at + WAIT
 

@@ -90,7 +90,7 @@ class Loop(EventLoop, Protocol):
 
         The function logs the exception and responds to the request with an error.
 
-        Code that serves several requests at once must call the function for each request that fails, so that the other
-        requests are still served. A callback that is scheduled for a single request does not have to, because the event
-        loop handles its exceptions (see event_loop.for_call).
+        Code that serves several requests at once must catch each request's exception and call the function, so that the
+        other requests are still served. A callback that is scheduled for a single request can let its exceptions
+        propagate, because the event loop handles them (see event_loop.for_call).
         """

@@ -66,7 +66,7 @@ class QuickReads:
 
     @property
     def seconds(self) -> float:
-        """The total duration of all counted reads in seconds, estimated from the mean of the timed reads."""
+        """The estimated total duration of all reads in seconds: ``count`` times the mean duration of the samples."""
         return self._seconds / self._sampled * self.count if self._sampled else 0.0
 
 
@@ -121,9 +121,8 @@ class RequestTimings:
     def applied(self, field: str, message: Any, outcome: Result, seconds: float) -> None:
         """Record the time that it took to apply an entry, and report the entry if it was slow or failed.
 
-        The attribute ``fast_below`` is a threshold in seconds. The member calls this method only for an entry that
-        failed or that reached the threshold. For all other entries, the member updates the counters itself, which is
-        cheaper.
+        The member skips this method for an entry that succeeded in less than ``fast_below`` seconds. For such an entry,
+        the member updates the counters directly, which is cheaper.
         """
         success = not isinstance(outcome, EtcdError) or isinstance(outcome, Compacted)
         self._applies.add(request_kind(field), success, seconds)

@@ -9,10 +9,13 @@ the member's event loop, so the server and the simulation can run the same code.
 An elected leader becomes the primary lessor (``primary``) once it has applied an entry of its own term. Only the
 primary lessor renews and expires leases.
 
-A lease always lasts for its full TTL after a renewal, for the following reason. Suppose that a quorum confirms a
-ReadIndex request that was made at time t. Every later leader is then elected after t, and gives each lease its full TTL
-plus one election timeout. The current leader acknowledges renewals only until half an election timeout after t. A new
-leader therefore cannot expire a lease within one TTL of an acknowledged renewal.
+A lease always lasts for its full TTL after a renewal, even if the leader changes. Suppose that a quorum confirms a
+ReadIndex request that was made at time t, and let E be the election timeout:
+
+1. The current leader acknowledges renewals only until t + E/2, so no client expects its lease to last beyond
+   t + E/2 + TTL.
+2. Every later leader is elected after t, and gives each lease its full TTL plus E. A later leader therefore expires no
+   lease before t + E + TTL.
 
 This guarantee does not depend on how long an election takes, or on how long the quorum's responses waited in a socket.
 If a renewal arrives more than half an election timeout after t, the current leader confirms its leadership with a new
@@ -142,8 +145,9 @@ class Leadership:
     def applied(self, term: int) -> None:
         """Handle newly applied entries. ``term`` is the term of the last applied entry.
 
-        A new leader may now become the primary lessor. A primary lessor serves the lease requests that waited for the
-        entries.
+        If this member is a new leader and has now applied an entry of its own term, promote it to primary lessor (the
+        member that renews and expires leases). If it is already the primary lessor, resume the lease requests that were
+        waiting for these entries (see ``when_current``).
         """
         if not self.is_primary:
             if self._is_ready_to_lead(term):
@@ -186,9 +190,9 @@ class Leadership:
         """Return the number of seconds that a new leader adds to every lease.
 
         The extension covers renewals that the previous leader may still acknowledge. An upstream etcd leader that is
-        cut off from the cluster keeps renewing leases for two election timeouts. A regular election starts only after
-        one election timeout, so the extension is normally the one remaining timeout. An early election (fast failover)
-        skips that wait, so the part of the wait that was skipped is added to the extension.
+        cut off from the cluster keeps renewing leases for two election timeouts. By the time of a regular election, the
+        first of those timeouts has passed, so the extension is one election timeout. An early election (fast failover)
+        happens sooner, so the time that is left until a regular election could have started is added.
         """
         return self._limits.election_timeout + max(self._regular_election_at - self._loop.now(), 0.0)
 
@@ -206,7 +210,10 @@ class Leadership:
     # -- lease expiry -----------------------------------------------------------------------------------------------
 
     def start_expiry(self) -> None:
-        """Enable lease expiry. From now on, this member revokes expired leases whenever ``is_primary`` is True."""
+        """Enable lease expiry. From now on, this member revokes expired leases whenever it is the primary lessor.
+
+        The primary lessor is a leader that has applied an entry of its own term.
+        """
         if self.is_primary and not self._expires_leases:
             self._revoker.start()
         self._expires_leases = True
@@ -220,14 +227,13 @@ class Leadership:
         self._revoker.stop()
 
     def _lease_time_limit(self) -> float:
-        """Return the latest lease deadline, in event loop time, for which this leader may revoke a lease now.
+        """Return a cutoff in event loop time. This leader may revoke only the leases that expired by the cutoff.
 
-        The limit is normally ``confirmed_until``, because after that time another member may be the leader and may have
-        renewed the lease.
+        The cutoff is normally ``confirmed_until``, the end of the period that a quorum's last confirmation of this
+        leader covers. After that time, another member may be the leader and may have renewed the lease.
 
-        A lease request, such as a renewal, may be waiting for a quorum or for entries to be applied. The limit is then
-        no later than the arrival of the oldest waiting request. Otherwise, a lease could be revoked although its
-        renewal arrived in time.
+        If lease requests are waiting for a quorum or for entries to be applied, the cutoff is no later than the arrival
+        of the oldest waiting request. Otherwise, a lease could be revoked although its renewal arrived in time.
         """
         waiters = self._waiters
         return min(self.confirmed_until, waiters[0].since) if waiters else self.confirmed_until
@@ -257,7 +263,9 @@ class Leadership:
     def when_current(self, action: Action, call: WaitingCall | None) -> None:
         """Call ``action`` once a quorum has confirmed this leader and every entry committed so far is applied.
 
-        ``when_confirmed`` does not wait for the entries. Both methods report errors in the same way.
+        This method is ``when_confirmed`` with an additional wait for the entries. As with that method, ``action``
+        receives None, NotPrimaryLessor or Timeout, and NotPrimaryLessor is raised if this member is not the primary
+        lessor to begin with.
         """
         self._wait(Waiter(action, call, self._loop.now(), True))
 

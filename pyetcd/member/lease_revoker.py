@@ -35,8 +35,8 @@ class LeaseRevoker:
     def __init__(self, lessor: Lessor, propose: Propose, loop: Loop, limit: Callable[[], float] = _no_limit) -> None:
         """Create a revoker for the leases in ``lessor``.
 
-        The function ``limit`` returns a cutoff in event loop time. A lease whose deadline is after the cutoff is not
-        revoked yet, even if the deadline has passed, because a renewal of that lease may still succeed (see
+        The function ``limit`` returns a cutoff in event loop time, which may be in the past. Only leases that expired
+        by the cutoff are revoked. For a lease that expired after the cutoff, a renewal may still succeed (see
         ``Leadership._lease_time_limit``).
         """
         self._limit = limit
@@ -66,7 +66,10 @@ class LeaseRevoker:
         self._cancel = self.loop.later(CLOCK_INTERVAL, self._update_clock)
 
     def _update_clock(self) -> None:
-        """Schedule an update of ``Lessor.read_until`` to the current time, so that leases due by now can expire.
+        """Schedule an update of ``Lessor.read_until`` to the current time.
+
+        ``read_until`` is the time up to which all incoming renewals have been read. A lease can expire only once that
+        time has reached the lease's deadline.
 
         A renewal that has already arrived may still be waiting in a socket. The update therefore runs at the end of the
         next event loop iteration, when the event loop is certain to have read the sockets again.

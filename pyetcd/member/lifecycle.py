@@ -1,9 +1,12 @@
 """The phases of a member, the events that change the phase, and the requests that each phase accepts.
 
-    ELECTING ──leader found──▶ SERVING ──fell behind──▶ OVERLOADED
-       ▲ ◀─────leader lost────────┘ ◀─────caught up─────────┘ │
-       └───────leader lost────────────────────────────────────┘
-    any of these ──disk failed──▶ READ_ONLY;  every phase ──stopped──▶ STOPPING
+    Phase                            Event           Next phase
+    ELECTING                         leader found    SERVING
+    SERVING                          fell behind     OVERLOADED
+    OVERLOADED                       caught up       SERVING
+    SERVING, OVERLOADED              leader lost     ELECTING
+    ELECTING, SERVING, OVERLOADED    disk failed     READ_ONLY
+    any                              stopped         STOPPING
 
 SERVING means that the cluster has a leader. Both the leader and its followers are in this phase.
 """
@@ -82,7 +85,7 @@ class Availability:
 
     @property
     def read_error(self) -> EtcdError | None:
-        """The error with which a single node currently rejects linearizable reads, or None if it serves them."""
+        """The error with which a single-node cluster rejects linearizable reads now, or None if it serves them."""
         return NoLeader() if self.phase is Phase.ELECTING else None
 
     def _refusal(self) -> EtcdError | None:

@@ -15,7 +15,7 @@ Answer = tuple[Proposal, Result]
 
 
 class Pending:
-    """The proposals of this member that have not been applied or failed yet, ordered by deadline.
+    """The proposals of this member that are still waiting for a result, ordered by deadline.
 
     A proposal is tracked from its creation, even while a slow disk or an election keeps it out of the Raft log. Until a
     proposal is submitted to Raft, its payload waits in the attribute ``requests``, or in the attribute ``changes`` if

@@ -52,7 +52,9 @@ def test_during_continuous_writes_the_leader_sends_the_commit_index_with_the_nex
 
 
 @pytest.mark.parametrize("entries", [[Entry(2, 5, 0, b"of another member's client")], OWN * 100])
-def test_commit_of_a_forwarded_proposal_or_large_batch_is_sent_immediately(entries: list[Entry]) -> None:
+def test_commit_index_is_broadcast_immediately_after_a_forwarded_proposal_or_a_large_batch(
+    entries: list[Entry],
+) -> None:
     world = World()
     world.news.committed(OWN)
     assert world.put(WAIT / 5, entries) == 0.0

@@ -92,7 +92,7 @@ def test_phase_is_serving_while_the_member_knows_a_leader_and_electing_otherwise
         assert (world.member.leader, world.member.availability.phase) == (leader, phase)
 
 
-def test_stopped_member_rejects_requests_as_stopped_but_keeps_its_earlier_disk_failure() -> None:
+def test_member_stopped_after_a_disk_failure_rejects_requests_as_stopped_and_still_reports_the_failure() -> None:
     assert bring(Availability(ignore), Phase.READ_ONLY).refusal is FULL
     stopping = bring(Availability(ignore), Phase.READ_ONLY)
     stopping.on(Event.STOPPED)
