@@ -62,9 +62,9 @@ def depth(transaction: bytes) -> int:
 
 
 def submessages(message: memoryview, *numbers: int) -> list[memoryview]:
-    """Return the values of the length-delimited fields whose field number is in ``numbers``, without copying.
+    """Return the values of selected length-delimited fields of an encoded protobuf message, without copying.
 
-    Raises DecodeError.
+    The arguments after ``message`` are the field numbers to select. Raises DecodeError if ``message`` is malformed.
     """
     found, at = [], 0
     try:
