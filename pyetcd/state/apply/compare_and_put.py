@@ -111,7 +111,8 @@ def parse(body: bytes) -> CompareAndPut | None:
 def _parse_put(body: bytes, at: int, end: int, key: bytes, expected: int) -> CompareAndPut | None:
     """Parse the put in the success branch, which spans ``body[at:end]``. Return None if the fast path does not apply.
 
-    ``at`` is the offset of the operation's length, and ``end`` is the offset of the failure branch.
+    ``at`` is the offset of the length prefix that precedes the encoded operation. ``end`` is the offset at which the
+    failure branch starts.
     """
     op_size, at = _length(body, at)
     if at + op_size != end or body[at] != 0x12:

@@ -91,9 +91,9 @@ def decode(data: bytes) -> tuple[str, Any, Caller]:
 def decode_to_apply(data: bytes) -> tuple[str, Any, Caller]:
     """Decode an entry's payload as ``decode`` does, but use the fast-path parsers for the two most frequent writes.
 
-    Those writes are a simple Put and the compare-and-put transaction that Kubernetes sends. A member does not have to
-    decode the entries that it proposed itself, because it still has their parsed requests. With the fast-path parsers,
-    the member applies such a write from another member just as quickly.
+    Those writes are a simple Put and the compare-and-put transaction that Kubernetes sends. The fast path matters for
+    entries that another member proposed. This member does not decode the entries that it proposed itself, because it
+    still has their parsed requests.
     """
     size = len(data)
     if size < _SHORTEST or (data[0] != _PUT and data[0] != _TXN):

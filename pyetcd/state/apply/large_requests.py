@@ -102,8 +102,8 @@ def _revoke(writes: KVApplier, lease_id: int, work: SlicedWork) -> Iterator[Appl
 def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
     """Run the iterator ``steps``, but no faster than the backend can write the resulting rows.
 
-    ``draft`` is the pending revision to which the steps add rows. After each step, this generator yields control to the
-    event loop, and does so again until the backend has accepted those rows.
+    ``draft`` is the pending revision to which the steps add rows. This generator yields to the event loop after each
+    step. It does not start the next step until the backend has accepted the rows.
     """
     for _ in steps:
         yield

@@ -89,11 +89,11 @@ def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
 
 
 def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
-    """Raise the error that a transaction would fail with, if any, before any of its operations is executed.
+    """Raise the error that the transaction ``r`` would fail with, if any, before any of its operations is executed.
 
-    The iterator ``path`` has one value for ``r`` and one for each nested transaction that runs. The value is True if
-    that transaction takes its success branch, and False otherwise. This function performs the same checks as txn.check,
-    but is a generator that yields periodically so that other requests can run.
+    ``path`` has the outcomes of the comparisons, first for ``r`` and then for each nested transaction that runs. True
+    selects the success branch. This function performs the same checks as txn.check, but is a generator that yields
+    periodically so that other requests can run.
     """
     store = writes.store
     for at, op in enumerate(txn.next_branch(r, path), start=1):
@@ -122,9 +122,11 @@ class LongExecution(txn.Execution):
         self.draft = draft
 
     def body_steps(self, r: Txn, path: Iterator[bool]) -> Generator[None, None, Body]:
-        """Execute the branch that ``path`` selects, yielding periodically.
+        """Execute the success or failure branch of the transaction ``r``, yielding periodically.
 
-        The generator's return value is the encoded TxnResponse without its header field.
+        ``path`` has the outcomes of the comparisons, first for ``r`` and then for each nested transaction that runs.
+        True selects the success branch. The generator's return value is the encoded TxnResponse without its header
+        field.
         """
         taken = next(path)
         body = Body(b"\x10\x01") if taken else Body()

@@ -65,10 +65,11 @@ class SlicedWork:
     """The work of applying one large request in short steps (time slices), so that other requests are not blocked.
 
     Attributes:
-        steps: A generator that yields None between time slices, and then the result. The generator raises EtcdError
-            only before anything has changed. Until the generator ends, reads see the previous state, and no other entry
-            may be applied.
-        rest: Iterators that free the request's memory in slices, after the result has been handled.
+        steps: A generator that applies the request. It yields None after each time slice, and its last item is the
+            result. The generator raises EtcdError only before anything has changed. Until the generator ends, reads see
+            the previous state, and no other entry may be applied.
+        rest: The cleanup that remains after the result has been handled, as iterators that free the request's memory in
+            slices.
         fits: False if the request exceeded the database size quota. As in etcd, such a request is still applied, but
             the client receives an error.
     """

@@ -37,7 +37,7 @@ class GrantTree:
         self._complete()
 
     def allows(self, key: bytes, end: bytes) -> bool:
-        """Return whether etcd would let a user with these grants access the range [key, end), where end <= key."""
+        """Return whether etcd would let a user with these grants access an inverted range (one with end <= key)."""
         wanted = as_end(end)
         first: bytes | None = None
         reached = as_end(b"")

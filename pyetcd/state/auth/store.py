@@ -55,8 +55,9 @@ class AuthStore(AuthRecords):
     def load(self) -> None:
         """Load the auth state from the backend, at startup or after a snapshot has been installed.
 
-        If the auth revision has changed, all simple tokens are invalidated. The snapshot replaces log entries that this
-        member never applied, so the member cannot tell which tokens those entries invalidated.
+        If the load changes the auth revision, all simple tokens are invalidated. This matters after a snapshot, which
+        replaces log entries that this member never applied. The member cannot tell which tokens those entries
+        invalidated.
         """
         before = self.revision
         super().load()

@@ -2,9 +2,12 @@
 
 The lifecycle, as a client observes it:
 
-    PAUSED ──promote──▶ RUNNING ──time──▶ EXPIRED ──revoke──▶ GONE
-       ◀──demote─────────┘  ▲ renew          │
-       ◀──demote─────────────────────────────┘
+    State               Event              Next state
+    PAUSED              promote            RUNNING
+    RUNNING             renew              RUNNING
+    RUNNING             deadline passes    EXPIRED
+    EXPIRED             revoke             GONE
+    RUNNING, EXPIRED    demote             PAUSED
 
 ``promote`` means that the member becomes the leader, and ``demote`` means that the member loses leadership. A lease is
 PAUSED on a member that is not the leader, and does not expire there. A lease is EXPIRED after its deadline while its

@@ -255,23 +255,23 @@ class Lessor:
     def has_checkpoint(self, id: int) -> bool:
         """Return whether this member is the leader and the lease ``id`` has a stored or proposed checkpoint.
 
-        A checkpoint saves the lease's remaining TTL on every member. If a lease has a checkpoint, the leader must
-        propose a Raft entry that resets the checkpoint before it renews the lease. A checkpoint that has only been
-        proposed counts, because the next leader may still apply the proposal. A stored checkpoint counts even if
-        checkpoints are disabled on this member.
+        A checkpoint saves the lease's remaining TTL on every member. Before the leader can renew a lease that has a
+        checkpoint, the leader must reset the checkpoint through the Raft log. Proposed checkpoints are included because
+        the next leader may still apply them. Stored checkpoints are included even if checkpoints are disabled on this
+        member.
         """
         lease = self._leases.get(id)
         return self.primary and lease is not None and (lease.checkpointed > 0 or lease.proposed_checkpoint > 0)
 
     def checkpoints_overwritten(self, id: int, serial: int) -> None:
-        """Record that the checkpoint of the lease ``id`` has been reset, which overrides earlier checkpoint proposals.
+        """Record that the checkpoint of the lease ``id`` has been reset, so that the lease can be renewed.
 
         A checkpoint saves a lease's remaining TTL on every member. Before a renewal, the leader proposes a Raft entry
         that resets the checkpoint. Call this method after that entry has been applied.
 
-        The attribute ``checkpoint_serial`` counts the checkpoint proposals. ``serial`` is the value that the counter
-        had when the reset was proposed. If another checkpoint of the lease was proposed after the reset, the reset does
-        not override that checkpoint, and ``has_checkpoint`` still returns True.
+        Checkpoint proposals are numbered by the counter ``checkpoint_serial``. ``serial`` is the value that the counter
+        had when the reset was proposed. The reset cancels only the checkpoints up to that number. If the lease has a
+        later checkpoint proposal, ``has_checkpoint`` still returns True.
         """
         lease = self._leases.get(id)
         if lease is not None and lease.proposed_checkpoint <= serial:

@@ -107,7 +107,7 @@ class Backend(Protocol):
         """Commit all writes since the previous commit as one atomic batch."""
 
     def commit_eventually(self) -> None:
-        """Commit as ``commit`` does, except that a few small changes may be postponed until the next commit."""
+        """Commit the pending changes. If they are few and small, the backend may leave them all for a later commit."""
 
     def early_batch(self, start: bytes) -> EarlyBatch:
         """Begin a batch of new revisions that is too large for one write.

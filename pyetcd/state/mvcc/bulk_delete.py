@@ -3,8 +3,9 @@
 In a benchmark that puts 2,000 keys and then deletes them (`make micro`), the total time per key is 4 µs with bulk
 deletion and 11 µs with individual deletions.
 
-The functions whose names end in ``_steps`` are generators that yield periodically. They must run on the separate Store
-of an unfinished revision (pending_revision.py), so that readers never see a partial deletion.
+The functions whose names end in ``_steps`` are generators that yield periodically. Readers must never see a partial
+deletion, so run these functions on ``RevisionDraft.store`` (pending_revision.py). That Store is a working copy whose
+changes stay invisible until the revision is complete.
 """
 
 from __future__ import annotations

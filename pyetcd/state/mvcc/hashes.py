@@ -62,8 +62,8 @@ class HashCache:
     def find(self, revision: int) -> HashResult | None:
         """Return the hash that was cached by the compaction at exactly ``revision``, or None if there is no such hash.
 
-        Revision 0 gets no special treatment, although it normally means the current revision in a HashKV request. After
-        a compaction at revision 0, a HashKV request for revision 0 gets the hash that this compaction cached.
+        In a HashKV request, revision 0 normally means the current revision. This method takes 0 literally, so it finds
+        a hash for revision 0 only if there was a compaction at revision 0. The HashKV request then gets that hash.
         """
         return next((r for r in self.results if r.hash_revision == revision), None)
 
@@ -71,9 +71,12 @@ class HashCache:
 class Hasher:
     """Computes the HashKV checksum of backend rows, which the caller passes to ``feed`` in ascending order.
 
-    ``compact_revision`` is the revision of the last compaction before the hash. ``skip`` has the backend keys that
-    compactions remove, in several sets because several compactions can be running. A row is left out of the checksum if
-    its key is in one of those sets and its main revision is at most ``compact_revision``.
+    ``compact_revision`` is the revision of the last compaction before the hash. Every row with a later main revision is
+    included in the checksum. Any other row is left out if its backend key is in ``skip``, or if the row is a tombstone
+    at exactly ``compact_revision``.
+
+    ``skip`` has the backend keys of the rows that compactions remove. It is a list of sets because several compactions
+    can be running.
     """
 
     __slots__ = ("_compacted", "_lower", "_skip", "crc")
@@ -133,15 +136,15 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
 def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
     """Return the sets of backend keys that the HashKV checksum at ``revision`` leaves out.
 
-    ``compacted`` is the revision of the store's last actual compaction. Only rows with a main revision of at most
-    ``compacted`` can be left out. To select those rows, etcd simulates a compaction at ``revision``, and leaves out the
-    rows that the simulated compaction would remove.
+    etcd chooses the rows to leave out by simulating a compaction at ``revision`` (see ``kept``). Unlike a real
+    compaction, the simulation also removes a tombstone at exactly ``revision``. The result has two kinds of rows:
 
-    The simulated compaction removes a tombstone at exactly ``revision``, whereas a real compaction keeps that
-    tombstone. If the simulated compaction would remove every row up to ``revision``, etcd leaves out nothing, so the
-    result is empty.
+    - Rows that the simulation would remove, if their main revision is at most ``compacted``. That argument is the
+      revision of the store's last real compaction.
+    - Rows that a running compaction has removed from the index but not yet from the backend.
 
-    The result also includes the keys that a running compaction has removed from the index but not yet from the backend.
+    There are two cases in which the result is empty instead: the store has never been compacted, or the simulation
+    would remove every row up to ``revision``.
     """
     skip = RevisionKeySet()
     if compacted < 0:
@@ -185,11 +188,11 @@ def kept(index: Index, key: bytes, revision: int) -> int:
 
 
 def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
-    """Return whether at least one key would keep a revision up to ``revision`` after a compaction at ``revision``.
+    """Return whether any row at or before ``revision`` survives the compaction that HashKV simulates.
 
-    HashKV simulates that compaction with slightly different rules than a real compaction has. The function ``kept``
-    describes those rules and applies them to one key. The search includes the keys that have been modified or deleted
-    since ``revision``.
+    To decide which rows to leave out of the checksum, HashKV simulates a compaction at ``revision``. The function
+    ``kept`` gives the outcome for one key, and this function searches all keys for a surviving row. The search includes
+    the keys that have been modified or deleted since ``revision``.
     """
     if (yield from live_at(index, revision - 1)):
         return True

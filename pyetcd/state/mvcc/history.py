@@ -1,7 +1,7 @@
 """The index of older data: superseded revisions, deleted keys and the list of changes since the last compaction.
 
-An existing key with only one stored revision needs no list of earlier revisions here. The keys of a bulk load or of a
-freshly compacted store therefore need no such lists.
+The key tree holds each key's current revision, so this index has a list of revisions only for keys that have an earlier
+revision or have been deleted. The keys of a bulk load or of a freshly compacted store need no such lists.
 """
 
 from __future__ import annotations

@@ -100,7 +100,8 @@ class LiveTree:
     def count(self, start: Position, stop: Position) -> int:
         """Return the number of keys from ``start`` up to, but not including, ``stop``.
 
-        A position is a pair of a leaf's index and an index within that leaf.
+        ``start`` and ``stop`` are positions in the tree. Each is a pair of a leaf's index and an index within that
+        leaf.
         """
         return sum(self.counts[start[0] : stop[0]]) - start[1] + stop[1]
 

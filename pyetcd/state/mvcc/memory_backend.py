@@ -85,8 +85,8 @@ class _EarlyBatch:
 class MemoryBackend:
     """A Backend that keeps all buckets in memory.
 
-    With ``crashable=True``, the backend keeps an undo log. ``crash(kept)`` then simulates a power loss with unsynced
-    writes. Of the commits since the last ``flush``, the first ``kept`` commits survive, and the others are undone.
+    With ``crashable=True``, the backend keeps an undo log, so that a test can simulate a power loss. ``crash(n)`` keeps
+    the first ``n`` commits since the last ``flush``, and undoes all later commits.
     """
 
     def __init__(self, *, crashable: bool = False) -> None:

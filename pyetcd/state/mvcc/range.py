@@ -69,9 +69,8 @@ def _interval(live: LiveTree, q: Query, current: int) -> RangeResult:
 def range_steps(index: Index, q: Query, current: int) -> Iterator[RangeResult | None]:
     """Execute a range query incrementally. Yield None periodically, and finally yield the result.
 
-    The result reflects the state of the store when the iteration began.
-
-    Writes between the slices do not affect the result.
+    The result reflects the state of the store when the iteration began. Writes that happen while this generator is
+    suspended do not affect the result.
     """
     q.check()
     revision = index.resolve(q.revision, current)
@@ -201,11 +200,12 @@ def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int 
 
 
 def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revision: int) -> list[Entry]:
-    """Return the entries that existed at ``revision`` in one small key range.
+    """Return the entries that existed at ``revision`` in one small part of a key range, in key order.
 
-    The key range has two groups of keys. The keys that exist now are ``keys[a:b]`` of leaf number ``i`` of the key
-    tree. The keys that have been deleted are in ``dead_keys``. A key of either group is returned only if it existed at
-    ``revision``.
+    Two groups of keys may have existed at ``revision``, and this function checks and merges both:
+
+    - The part's current keys, which are the slice ``[a:b]`` of leaf number ``i`` of the key tree.
+    - The part's deleted keys, which are in ``dead_keys``.
     """
     leaf, bound, at = index.live.leaves[i], after(revision), index.history.at
     keys = leaf.keys[a:b]
@@ -221,10 +221,12 @@ def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revisio
 
 
 def _fetched(index: Index, batches: Iterator[list[Entry]], wanted: int) -> Iterator[list[bytes]]:
-    """Yield the encoded KeyValues of the entries in ``batches``, as lists. ``wanted`` is the limit, or 0 for none.
+    """Yield lists of encoded KeyValues for the entries in ``batches``, reading from the backend where necessary.
 
-    An entry is either an encoded KeyValue or the revision of a KeyValue that must be read from the backend. A list ends
-    once about BATCH_BYTES bytes have been read from the backend.
+    An entry of type bytes is already an encoded KeyValue. An entry of type int is the revision under which the backend
+    stores the KeyValue. A list ends once about BATCH_BYTES bytes have been read from the backend.
+
+    ``wanted`` is the maximum total number of KeyValues, or 0 for no limit.
     """
     count = 0
     for entries in batches:

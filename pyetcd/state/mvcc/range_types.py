@@ -117,7 +117,8 @@ class Change:
         prev: The key's KeyValue before the transaction, in the same encoding, or None if the key did not exist or its
             previous version has been compacted.
         created: True for a put whose create revision equals its mod revision, which means that this revision created
-            the key. As in etcd, the watch event for such a put has no prev_kv, even if ``prev`` is set.
+            the key. As in etcd, the watch event for such a put has no prev_kv, even if ``prev`` is set. ``prev`` can
+            be set if the transaction deleted the key and then put it again.
     """
 
     __slots__ = ("created", "deleted", "key", "kv", "prev")

@@ -133,7 +133,8 @@ class _Loader:
     def fill(self, index: Index) -> None:
         """Move the loaded keys and revisions into ``index``.
 
-        The loader's lists of keys and revisions become the History's list of changes, without being copied.
+        The loader's list of keys and list of revisions are not copied. They become ``changed_keys`` and
+        ``changed_revs`` of ``index.history``.
         """
         history, newest = self._history, self._newest
         positions = range(len(self.keys)) if newest is None else newest.values()
@@ -172,7 +173,8 @@ def revisions(raws: Sequence[bytes], skip: int = 0) -> list[int]:
 
     The first ``skip`` bytes of each key are ignored. Raises ValueError for an invalid key.
 
-    A batch of 2,000 keys takes 90 µs, compared with 840 µs with from_key (`make micro`).
+    Converting 2,000 keys takes 90 µs, compared with 840 µs for calling ``revision.from_key`` on each key. The figures
+    are from the microbenchmarks (`make micro`).
     """
     count, row = len(raws), skip + 17
     joined = b"".join(raws)

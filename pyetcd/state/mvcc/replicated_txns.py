@@ -23,8 +23,12 @@ SLICE: Final = 200
 def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[list[Change], list[bytes]]:
     """Apply the events of revision ``main`` in sub-revision order, and make ``main`` the current revision.
 
-    Return the changes, and the keys whose state in ``store`` does not match their event from the source store. ``main``
-    may be more than one revision ahead of the store. Raises ValueError if ``main`` is not after the store's revision.
+    The events come from another store (the source). Return the changes, and the keys for which ``store`` has diverged
+    from the source. A key has diverged if a put produces a KeyValue that differs from the event's KeyValue, or if a
+    delete does not find the key.
+
+    ``main`` may be more than one revision ahead of the store. Raises ValueError if ``main`` is not after the store's
+    revision.
     """
     changes: list[Change] = []
     different: list[bytes] = []
@@ -38,9 +42,11 @@ def replay_steps(
 ) -> Iterator[None]:
     """Replay a revision as ``replay_revision`` does, but yield periodically so that other requests can run.
 
-    Readers must not see a partial revision, so pass the separate Store of a RevisionDraft (pending_revision.py) as
-    ``store``. Each applied change is appended to ``changes``. If a key's state does not match its event from the source
-    store, the key is appended to ``different``.
+    Each applied change is appended to ``changes``. Each key that has diverged from the source store (see
+    ``replay_revision``) is appended to ``different``.
+
+    Readers must not see a partial revision, so pass ``RevisionDraft.store`` (pending_revision.py) as ``store``. That
+    Store is a working copy whose changes stay invisible until the revision is complete.
 
     The ``prev`` of a change is the state before the transaction, even if the key changes twice in the transaction.
     """

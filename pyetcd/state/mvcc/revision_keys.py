@@ -1,6 +1,7 @@
-"""A set for the backend keys that a compaction will delete, possibly millions.
+"""A set type for the backend keys that a compaction will delete.
 
-The set avoids the long event loop pauses that resizing and garbage collection cause with a built-in set of that size.
+There can be millions of such keys. A built-in set of that size would block the event loop for a long time during
+resizing and garbage collection.
 """
 
 from __future__ import annotations
@@ -46,11 +47,11 @@ class RevisionKeySet:
         """Free the memory of backend keys that a compaction has already deleted from the backend.
 
         ``keys`` are the backend keys that the compaction has just deleted, and ``last`` is the last backend key that it
-        has processed. The compaction must already have deleted every member of this RevisionKeySet up to ``last``.
+        has processed. The compaction must already have deleted every key in this set up to ``last``.
 
-        Memory is freed one shard at a time, where a shard holds the backend keys that share a prefix. This method frees
-        the shards of ``keys`` that come before the shard of ``last``. The shard of ``last`` is kept, because it may
-        contain backend keys that have not been deleted yet.
+        Memory is freed one shard at a time, where a shard holds the backend keys that share a prefix. A shard is freed
+        if it contains one of ``keys`` and its prefix sorts before the prefix of ``last``. The shard that contains
+        ``last`` is kept, because it may contain backend keys that have not been deleted yet.
         """
         for start in {key[:_SHARED_PREFIX_BYTES] for key in keys}:
             if start < last[:_SHARED_PREFIX_BYTES]:

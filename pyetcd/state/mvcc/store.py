@@ -93,11 +93,11 @@ class Store(Index):
     def changes_in_parts(
         self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, most: int
     ) -> tuple[list[tuple[int, list[Change]]], int]:
-        """Return the past changes from the revision ``start`` to ``end`` - 1, but at most ``most`` changes.
+        """Return a limited number of past changes from the revision range [start, end).
 
-        Unlike the method ``changes``, this method can stop in the middle of a revision. This method returns fewer than
-        ``most`` changes if the values are large. Reading begins at the sub-revision ``sub`` of the revision ``start``.
-        The other arguments have the same meaning as for ``changes``.
+        ``most`` is the maximum number of changes. Fewer changes are returned if the values are large. Unlike the method
+        ``changes``, this method can stop in the middle of a revision. Reading begins at the sub-revision ``sub`` of the
+        revision ``start``. The other arguments have the same meaning as for ``changes``.
 
         The result is a pair: the changes grouped by revision, and the sub-revision at which the next read must resume.
         That sub-revision is 0 unless the read stopped inside a revision. The caller cannot derive the sub-revision by

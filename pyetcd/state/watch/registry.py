@@ -42,8 +42,8 @@ class WatchedStore(Protocol):
 def revision_header(revision: int) -> bytes:
     """Encode a response header that contains only the revision.
 
-    A watch hub uses this function only until ``Registry.connect`` sets another one. The server always sets a function
-    that encodes the complete header.
+    This function is the watch hub's default header encoder. The server always replaces it, through
+    ``Registry.connect``, with a function that encodes the complete header.
     """
     body = b"\x18" + varint(revision) if revision else b""
     return b"\x0a" + varint(len(body)) + body
@@ -112,7 +112,10 @@ class Registry:
         self.synced.add(watcher)
 
     def mark_victim(self, watcher: Watcher, next_revision: int) -> None:
-        """Record that a watcher's stream is full. The watcher later reads the history from ``next_revision``."""
+        """Pause a watcher whose client has too many unread responses. etcd calls such a watcher a victim.
+
+        Once the client has read the responses, the watcher catches up from the history, starting at ``next_revision``.
+        """
         watcher.state = WatcherState.VICTIM
         watcher.next_revision = next_revision
         watcher.stream.victims[watcher] = None

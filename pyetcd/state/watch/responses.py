@@ -1,7 +1,8 @@
 """Encodes WatchResponse messages (docs/protocol/watch.md#events).
 
-A response consists of the header (which the member encodes), the watch ID, the flags and the events, in field order.
-Each event is encoded once and shared by all of its watchers. Only the ID differs between watchers.
+A response consists of the header, the watch ID, status fields such as ``created`` and ``canceled``, and the events, in
+that order. The caller passes in the header already encoded. Each event is encoded once and shared by all of its
+watchers. Only the ID differs between watchers.
 """
 
 from __future__ import annotations

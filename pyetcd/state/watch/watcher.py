@@ -1,9 +1,11 @@
 """A watcher with its key range and progress, and the response stream that it shares with other watchers.
 
-    SYNCED ◀─────caught up────── UNSYNCED ◀──drained── VICTIM
-      │  └──its stream is full──────────────────────────▲ ▲
-      │                             └──stream is full──┘  │
-      └─(any)──cancel──▶ CANCELED       UNSYNCED ──compaction overtook──▶ COMPACTED ──cancel──▶ CANCELED
+    State               Event                                   Next state
+    UNSYNCED            the watcher catches up                  SYNCED
+    SYNCED, UNSYNCED    the stream is full                      VICTIM
+    VICTIM              the stream has drained                  UNSYNCED
+    UNSYNCED            a revision that it needs is compacted   COMPACTED
+    any                 the watcher is canceled                 CANCELED
 
 - SYNCED: The watcher is up to date. The watch hub (hub.py) has sent every matching event so far.
 - UNSYNCED: The watcher is behind. It catches up through a scan of the history, or waits for such a scan to start.
@@ -155,9 +157,10 @@ class Watcher:
 
     Attributes:
         end: None for a single key, b"" for all keys from ``key`` on, or else the exclusive end of the range.
-        has_options: Whether the watcher has filters or accepts fragments.
-        fast_path: Whether the hub may send every matching event without checking the watcher's options and start
-            revision. This is true only if ``has_options`` is false and the start revision is not in the future.
+        has_options: Whether the watcher has filters or a nonzero ``fragment``.
+        fast_path: Whether the WatchHub, which delivers new events, may send every matching event without checking the
+            watcher's options and start revision. This is true only if ``has_options`` is false and the start revision
+            is not in the future.
         fragment: The response size in bytes at which a response is split into fragments. 0 disables fragmentation.
         progress_due: Whether the watcher gets the next periodic progress notification. An event clears this flag.
     """

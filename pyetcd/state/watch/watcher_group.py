@@ -111,9 +111,10 @@ class Intervals:
             del table[bound]
 
     def _cut(self, bound: bytes) -> None:
-        """Add ``bound`` to ``bounds``, which splits one segment of the keyspace in two.
+        """Insert the key ``bound`` into the sorted list ``bounds``, unless it is already there.
 
-        The same watched ranges cover both halves, so the new segment inherits the cached list of those ranges.
+        The keys between two adjacent bounds form a segment, so the new bound splits one segment in two. The same
+        watched ranges cover both halves, so the new segment inherits the cached list of those ranges.
         """
         bounds = self.bounds
         at = bisect_left(bounds, bound)

@@ -103,7 +103,7 @@ def test_quota_check_is_skipped_unless_the_database_is_nearly_full(flag: int, si
     assert quota.near or quota.fits(txn_cost(r))
 
 
-def test_refreshing_the_quota_detects_that_the_database_has_become_nearly_full() -> None:
+def test_quota_detects_a_nearly_full_database_when_it_rereads_the_database_size() -> None:
     sizes = [0]
     quota = Quota(lambda: sizes[0], 1 << 30, 1000)
     assert not quota.near

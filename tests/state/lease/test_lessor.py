@@ -94,7 +94,7 @@ def test_renewal_postpones_expiry() -> None:
     assert lessor.expired(9.0) == [1]
 
 
-def test_renewal_with_an_uncleared_checkpoint_restores_the_checkpointed_ttl_instead_of_the_full_ttl() -> None:
+def test_renewing_a_lease_that_still_has_a_checkpoint_restores_the_checkpointed_ttl_not_the_full_ttl() -> None:
     """etcd behaves the same way when checkpoints have been disabled and an old checkpoint remains."""
     lessor = primary()
     lessor.grant(1, 10, 0.0)
@@ -113,7 +113,7 @@ def test_repeated_renewals_do_not_grow_the_expiry_queue() -> None:
     lessor.check()
 
 
-def test_renewal_that_waits_on_an_expired_lease_resumes_when_the_lease_is_revoked() -> None:
+def test_renewal_deferred_until_the_lease_is_revoked_finds_that_the_lease_no_longer_exists() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[int | None] = []
@@ -122,7 +122,7 @@ def test_renewal_that_waits_on_an_expired_lease_resumes_when_the_lease_is_revoke
     assert heard == [None]
 
 
-def test_renewal_that_waits_on_an_expired_lease_resumes_when_the_member_loses_leadership() -> None:
+def test_deferred_renewal_is_retried_as_soon_as_the_member_loses_leadership() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[bool] = []
@@ -200,7 +200,7 @@ def test_many_simultaneous_expirations_are_spread_out_after_a_leader_change() ->
     assert max(ends) <= 3 * REVOKE_RATE // 4 + 1
 
 
-def test_new_leader_delays_no_expiration_if_all_leases_can_be_revoked_within_one_second() -> None:
+def test_new_leader_does_not_spread_out_expirations_if_all_leases_can_be_revoked_within_one_second() -> None:
     lessor = Lessor(MemoryBackend())
     for id in range(1, REVOKE_RATE):
         lessor.grant(id, 30, 0.0)
