@@ -35,9 +35,11 @@ SMALL: Final = _FILL - _HEADER - _ENTRY + 1  # SHARES has the precomputed share 
 def share(size: int) -> int:
     """Estimate how many bytes of a bbolt leaf an entry occupies, if its key and value have ``size`` bytes in total.
 
-    The estimate assumes that the leaf contains only entries of this size. A leaf with large entries spans several
-    pages. Each page counts as ``_FILL`` bytes, because bbolt fills a page only up to that size. The result is the
-    leaf's total, divided by the leaf's number of entries.
+    The estimate is the size of a full leaf of such entries, divided by the number of entries in that leaf.
+
+    bbolt fills a page only to 90% (``_FILL`` bytes). A full leaf has as many entries as fit in that space, but at least
+    two, so a leaf of large entries spans several pages. The size of the leaf is taken to be its number of pages times
+    ``_FILL``.
     """
     need = _ENTRY + size
     entries = max((_FILL - _HEADER) // need, _MIN_ENTRIES)

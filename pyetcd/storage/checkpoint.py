@@ -10,9 +10,9 @@ A checkpoint at the Raft log index A has four steps:
 A crash between any two steps loses no data. The next start only has to replay more of the WAL.
 
 In measurements, a restart took 4 µs to read each WAL record and about 30 µs to apply each entry again. There is a
-checkpoint every 50,000 entries or 32 MiB of WAL, and 50,000 entries take about 1.7 seconds. A restart after kill -9
-therefore takes at most two seconds longer than after a clean shutdown. More frequent checkpoints would make RocksDB
-write a larger number of smaller table files.
+checkpoint every 50,000 entries or 32 MiB of WAL, and replaying 50,000 entries takes about 1.7 seconds. A restart after
+kill -9 therefore takes at most two seconds longer than after a clean shutdown. More frequent checkpoints would make
+RocksDB write a larger number of smaller table files.
 """
 
 from __future__ import annotations
@@ -121,8 +121,8 @@ class Checkpointer:
     def _save(self, snapshot: SnapshotRecord) -> None:
         """Flush the database and write the .snap file, on the background thread.
 
-        The .snap file is not written as part of a WAL write. The WAL may be on another disk, and must not fail because
-        the database's disk is full.
+        The .snap file is written here, separately from the WAL, because the two may be on different disks. A WAL write
+        must not fail just because the database's disk is full.
         """
         self._state.flush()
         start_time = perf_counter()

@@ -18,9 +18,9 @@ _UNKNOWN_HERE = frozenset((EINVAL, ENOSYS, ENOTTY, EOPNOTSUPP, EPERM))
 class Files:
     """File operations on a real disk. ``durable=False`` (--unsafe-no-fsync) skips every sync.
 
-    ``may_change`` is called before a file is created, renamed or removed. That callback raises OSError if the data
-    directory has been removed or replaced, because its path may then belong to another server (see
-    ``DataDirectory.check_in_place``).
+    ``may_change`` is a check that runs before a file is created, renamed or removed. The check returns nothing, but
+    raises OSError if the data directory has been removed or replaced (see ``DataDirectory.check_in_place``). Another
+    server may then be using a directory at the same path.
     """
 
     def __init__(self, *, durable: bool = True, may_change: Callable[[], None] = lambda: None) -> None:

@@ -44,7 +44,10 @@ def current_state(directory: str) -> str:
 
 
 def accept(directory: str, files: Files) -> None:
-    """Replace the current database, which may still be open, with the loaded snapshot. This function blocks."""
+    """Replace the current database with the new database in ``rocks.partial``, which was loaded from a snapshot.
+
+    The current database may still be open. This function blocks.
+    """
     files.sync_directory(os.path.join(directory, PARTIAL))
     files.rename(os.path.join(directory, PARTIAL), os.path.join(directory, RECEIVED))
     files.sync_directory(directory)

@@ -267,8 +267,11 @@ class RocksBackend:
     def _join_early(self, rows: dict[bytes, bytes], size: int) -> None:
         """Add ``rows``, the last rows of a large batch, to the next commit.
 
-        The other rows of the batch are already in RocksDB, but a crash before that commit would discard them
-        (staged_batch.py). ``size`` is the number of bytes that the entire batch adds to the estimated database size.
+        The other rows of the batch are already in RocksDB, together with a marker that makes crash recovery discard
+        them (staged_batch.py). This method also makes the next commit delete the marker, so the whole batch becomes
+        valid at once.
+
+        ``size`` is the number of bytes that the entire batch adds to the estimated database size.
         """
         self._pending.update(rows)
         self._pending[_UNFINISHED] = None
@@ -341,7 +344,8 @@ class RocksBackend:
     def retire(self, unused: Callable[[], object]) -> None:
         """Close a database that has been replaced.
 
-        The callback ``unused`` is called, on any thread, once no snapshot reads the database's files anymore.
+        Readers may still hold a RocksSnapshot (a read-only view) of the old database, which needs the database's files.
+        The callback ``unused`` is called, on any thread, once the last such view is gone.
         """
         self.abandon()
         finalizer: Any = weakref.finalize(self._in_use, unused)

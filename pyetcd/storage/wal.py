@@ -197,14 +197,16 @@ class WriteAheadLog:
     def _note_state(self, entries: Sequence[Entry]) -> None:
         """Queue a Raft hard state record, to be written after ``entries`` in the same WAL write.
 
-        Crash recovery (recovery.check_nothing_committed_after) requires that the commit index in a WAL write never
-        covers the entries of the same write. However, some of ``entries`` may already be committed, for example on a
-        follower that is catching up. In that case, the record gets a lower commit index, which is the index just before
-        the first of ``entries``. A commit index of 1 is not lowered, and crash recovery makes an exception for that
-        value.
+        Crash recovery treats a commit index in the WAL as proof that the entries up to that index were completely
+        written (recovery.check_nothing_committed_after). The proof holds only if the commit index is stored in a later
+        write than those entries.
 
-        If the commit index was lowered, the WAL adds the actual commit index to the next synced write. The WAL must
-        remember to do so, because the Raft engine does not report the same commit index again.
+        Some of ``entries`` may already be committed, for example on a follower that is catching up. The record then
+        gets the index just before ``entries`` as its commit index. The WAL remembers to store the actual commit index
+        in the next synced write, because the Raft engine does not report the same commit index again.
+
+        A commit index of 1 is never lowered. A single-node cluster stores and commits its first entry in the same
+        write, so crash recovery ignores that value.
         """
         term, vote, commit = self._hard_state
         self._commit_withheld = bool(entries) and commit >= entries[0].index and commit > 1

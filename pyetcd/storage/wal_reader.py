@@ -311,10 +311,11 @@ class LogReplay:
     def _add_snapshot(self, snapshot: SnapshotRecord) -> None:
         """Add a snapshot record, which describes either a local checkpoint or a snapshot received from a leader.
 
-        A local checkpoint means that the member saved its own database, and leaves the log unchanged. A snapshot from a
-        leader discards all log entries that were read so far. However, the member may have crashed after it wrote the
-        record and before it installed the snapshot. The database is then older than the snapshot, so the entries are
-        kept.
+        A checkpoint record only says that the member saved its own database, so the log entries read so far are kept. A
+        snapshot from a leader replaces the log, so those entries are discarded.
+
+        The exception is a snapshot that is newer than the database. The member then crashed after it wrote the record
+        but before it installed the snapshot, so the entries are kept.
         """
         contents = self.contents
         contents.snapshots.append(snapshot)

@@ -146,7 +146,7 @@ def test_compaction_stops_at_a_corrupt_block_without_skipping_it(good: Path, tmp
     backend.abandon()
 
 
-def test_defragmenting_corrupt_sst_files_fails_and_later_writes_are_rejected(good: Path, tmp_path: Path) -> None:
+def test_defragmentation_fails_on_a_corrupt_sst_file_and_later_writes_are_rejected(good: Path, tmp_path: Path) -> None:
     shutil.copytree(good, path := tmp_path / "state")
     flip(table_of(path), 200_000)
     backend = RocksBackend(str(path))

@@ -247,7 +247,7 @@ def test_disk_failure_at_any_operation_keeps_exactly_the_acknowledged_entries(tm
     assert acknowledged == 40 and fatal > 50
 
 
-def test_wal_does_not_contain_entries_whose_sync_failed_when_it_is_read_again(tmp_path: Path) -> None:
+def test_rereading_the_wal_after_a_failed_sync_does_not_return_the_unsynced_entries(tmp_path: Path) -> None:
     """The kernel keeps these pages but never writes them. A power loss would then lose later acknowledged entries."""
     log = SteppedLog(tmp_path / "wal", FaultyFiles(OPENED + 2, 1.0, errno.EIO), segment_size=SEGMENT)
     log.save(value(1))

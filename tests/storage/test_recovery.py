@@ -152,7 +152,7 @@ def test_reading_the_wal_also_returns_already_applied_entries_for_sending_to_lag
     assert log.read(7).earlier == [*entries(2, 1, 3), *entries(3, 4, 7)]
 
 
-def test_new_leader_can_overwrite_uncommitted_entries_with_an_entry_from_an_earlier_term(tmp_path: Path) -> None:
+def test_entry_from_an_earlier_term_can_replace_uncommitted_entries_after_a_leader_change(tmp_path: Path) -> None:
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 2), *entries(3, 3, 5), state=HardState(3, 0, 0))
     log.save(*entries(2, 3, 3), *entries(4, 4, 4), state=HardState(4, 0, 0))
@@ -171,7 +171,7 @@ def test_wal_is_reported_as_corrupt_if_the_term_decreases_from_one_entry_to_the_
         log.read()
 
 
-def test_overwritten_entries_are_not_replayed_when_recovery_starts_after_the_entries_that_replaced_them(
+def test_overwritten_entries_are_not_replayed_even_if_their_replacements_are_already_applied(
     tmp_path: Path,
 ) -> None:
     log = open_log(tmp_path / "wal")

@@ -82,7 +82,7 @@ def test_crash_before_the_commit_discards_all_staged_writes(
     last.abandon()
 
 
-def test_part_of_a_large_batch_that_could_not_be_written_early_is_written_at_the_commit(
+def test_if_writing_part_of_a_large_batch_before_the_commit_fails_the_commit_writes_all_rows(
     backend: RocksBackend, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def full(rows: object) -> bool:

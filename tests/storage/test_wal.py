@@ -113,7 +113,7 @@ def test_saved_entries_and_hard_state_are_read_back(stepped: OpenLog) -> None:
     assert not contents.is_blank and stepped().contents == contents
 
 
-def test_commit_index_that_covers_entries_in_the_same_write_is_stored_in_the_next_write(
+def test_commit_index_is_stored_in_a_later_write_than_the_entries_that_it_commits(
     stepped: OpenLog,
 ) -> None:
     log = stepped()
@@ -358,7 +358,7 @@ def test_uncommitted_entries_may_be_overwritten(stepped: OpenLog) -> None:
     assert log.read().entries == [value(1), Entry(5, 2, 0, b"other")]
 
 
-def test_wal_reports_its_size_bytes_written_and_number_of_syncs(stepped: OpenLog) -> None:
+def test_wal_reports_its_size_and_counts_written_bytes_and_syncs(stepped: OpenLog) -> None:
     log = stepped()
     assert isinstance(log.wal, WriteAheadLog) and log.wal.size < 200
     log.wal.save(Ready(1, None, [value(1)], [], True), log.heard.append)

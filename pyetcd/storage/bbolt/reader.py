@@ -159,7 +159,10 @@ class BboltReader:
                 yield from self._leaves(child, key, next_key, flags, depth + 1, backwards, since)
 
     def _node(self, page: int) -> tuple[int, int, bytes]:
-        """Return the kind, element count and body of a node. The node must not have been visited before."""
+        """Return the kind, element count and body of the node at ``page``, and mark the node's pages as visited.
+
+        Raises ValueError if the file is corrupt, for example if one of the pages has already been visited.
+        """
         data = self._pages(page, 1)
         number, kind, count, overflow = HEADER.unpack_from(data)
         if number != page:
@@ -201,7 +204,7 @@ class BboltReader:
             for page in free:
                 if not 2 <= page < self.meta.pages or self._seen[page]:
                     raise ValueError(
-                        f"page {page}: the page is in the freelist, but is in use, listed twice or out of range"
+                        f"page {page}: invalid freelist entry (the page is in use, out of range, or listed twice)"
                     )
                 self._seen[page] = 1
             lost = self._seen.find(0, 2)

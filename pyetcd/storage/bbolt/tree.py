@@ -108,7 +108,11 @@ class _Level:
         self._used = HEADER.size
 
     def add(self, child: Child) -> list[Child] | None:
-        """Add a child. Return the children of a branch that is now finished, or None."""
+        """Add a child to the current branch node, or start a new node if the current node is full.
+
+        A full node is held back until the next node is also full. At that point, return the children of the earlier
+        node. Otherwise, return None.
+        """
         need = ELEMENT_BYTES + len(child[0])
         finished = None
         if self._used + need > FILL_BYTES and len(self._children) >= MIN_KEYS:

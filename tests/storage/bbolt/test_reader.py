@@ -255,7 +255,7 @@ def test_two_buckets_sharing_a_root_page_are_rejected(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("free", "words"),
     [
-        ([3], "page 3: the page is in the freelist, but is in use"),
+        ([3], "page 3: invalid freelist entry"),
         ([], "page 4: the page is neither in use nor free"),
         ([4, 4], "listed twice"),
     ],
