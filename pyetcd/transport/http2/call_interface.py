@@ -18,9 +18,12 @@ Handlers then postpone their responses, or send them lazily instead of copying t
 
 
 class Observed(Protocol):
-    """The interface of an observer that is notified when a call ends (see transport/http2/call_observer.py).
+    """The record of a call that is being timed. ObservedCall (call_observer.py) implements this interface.
 
-    If the call is a range request, the attribute ``count`` is the number of keys that the request found.
+    The transport calls ``ended`` when the call ends.
+
+    Attributes:
+        count: For a range request, the number of keys that the request found.
     """
 
     count: int

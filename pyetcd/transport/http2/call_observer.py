@@ -31,7 +31,8 @@ class ObservedCall:
 
     Attributes:
         began: The loop time at which the call started.
-        message: The encoded or decoded request, or None for a stream.
+        message: The request, or None for a bidirectional stream. The request is encoded if the call was observed from
+            its start. If the call was selected later because it was slow, the request is already parsed.
         count: The number of keys that a range found, or -1 if it is unknown.
     """
 
@@ -57,7 +58,8 @@ class CallObserver:
     """Measures the duration and the outcome of selected calls, and reports both to listeners when a call ends.
 
     A selected call is said to be observed. Calls of a method that is wrapped with ``intercept`` are observed from their
-    start. Any other read request is observed only if it takes longer than ``slow_threshold`` seconds.
+    start. A call of any other method is observed only if it turns out to be slow. ``counted`` selects a read that takes
+    longer than ``slow_threshold`` seconds, and the server passes a slow write to ``adopt``.
     """
 
     def __init__(self, now: Callable[[], float], slow_threshold: float = 0.3) -> None:

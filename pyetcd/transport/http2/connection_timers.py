@@ -41,9 +41,12 @@ def age(state: ConnectionState) -> None:
 
     When a client resets a long-lived stream, the reset does not count against the client's rate limit.
 
-    This function runs before received data is parsed, at most once every LONG_LIVED_SECONDS. It marks the streams that
-    were already open at its previous run. No stream can have been opened since the current run became due. If that was
-    at least LONG_LIVED_SECONDS ago, the function therefore marks all open streams.
+    The connection calls this function before it parses received data, if the time ``state.aging_at`` has been reached.
+    Each run sets ``aging_at`` to LONG_LIVED_SECONDS in the future. The streams that were open at the previous run are
+    therefore old enough, and are marked.
+
+    If ``aging_at`` passed at least LONG_LIVED_SECONDS ago, all open streams are marked. Any data after ``aging_at``
+    would have triggered an earlier run, so every stream must have been opened before that time.
     """
     state.lasting = state.last_stream if state.now >= state.aging_at + LONG_LIVED_SECONDS else state.recent
     state.recent = state.last_stream

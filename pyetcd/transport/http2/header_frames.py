@@ -160,8 +160,8 @@ def _open(state: ConnectionState, stream: int, head: RequestHead, timeout: float
 def _record_content_length(state: ConnectionState, stream: int, length: int) -> None:
     """Record a stream's content-length in ``state.lengths``.
 
-    A stream that is closed before its whole body has arrived can leave its length behind. Such lengths are removed when
-    too many have accumulated.
+    If a stream is closed before its whole body has arrived, its entry can stay in ``state.lengths``. This function
+    removes such stale entries when too many have accumulated.
     """
     lengths = state.lengths
     lengths[stream] = length

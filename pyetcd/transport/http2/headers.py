@@ -185,8 +185,9 @@ class HeaderDecoder:
     def _literal(self, block: bytes, position: int, prefix: int, full: int, index: int, fields: list[Field]) -> int:
         """Read one literal header field at ``position``, append it to ``fields``, and return its end offset.
 
-        ``prefix`` is the number of bits in the prefix of the field's name index. A 6-bit prefix means that the field is
-        also added to the dynamic table. A grpc-timeout field is stored in ``timeout`` instead of ``fields``.
+        The low bits of the field's first byte hold the table index of the field's name. ``prefix`` is the number of
+        those bits, which is 4 or 6. With 6 bits, the field is also added to the dynamic table. A grpc-timeout field is
+        stored in ``timeout`` instead of ``fields``.
         """
         if index == 0:
             name, position = _string(block, position + 1)

@@ -154,9 +154,11 @@ def _enqueue(output: Output, call: Stream) -> None:
 def take(output: Output) -> bytes | list[Piece]:
     """Remove and return the queued frames, plus up to BURST bytes of buffered response data.
 
-    The result is one byte string, unless it includes buffered response data. In that case, the result is a list of up
-    to MAX_PIECES byte strings, and only a longer list is joined. Joining is avoided because the kernel would have to
-    allocate and zero several hundred kilobytes each time, which costs more than sending the data.
+    If the output includes buffered response data and has at most MAX_PIECES pieces, the result is the list of pieces.
+    Otherwise, the pieces are joined into one byte string.
+
+    Buffered response data is large, so joining it is expensive. The kernel would have to allocate and zero several
+    hundred kilobytes each time, which costs more than sending the data.
     """
     large = bool(output.waiting)
     if large:

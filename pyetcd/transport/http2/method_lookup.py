@@ -96,9 +96,11 @@ class RequestResolver:
     def resolve(self, fields: tuple[Field, ...], timeout: bytes | None = None) -> RequestHead:
         """Validate a request's header fields, and return a RequestHead with either the method to call or a rejection.
 
-        ``fields`` normally lacks the grpc-timeout header, because the decoder separates that header, which differs on
-        every call (``HeaderDecoder.decode``). The caller handles a valid timeout itself. The caller passes only a
-        malformed value as ``timeout``, so that the request is rejected.
+        ``fields`` normally lacks the grpc-timeout header. Its value differs on every call, so ``HeaderDecoder.decode``
+        stores it separately, and the caller parses it.
+
+        ``timeout`` is None unless the caller failed to parse that header. The caller then passes the malformed value,
+        so that this method rejects the request.
         """
         head = RequestHead()
         try:

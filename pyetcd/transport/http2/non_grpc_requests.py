@@ -50,7 +50,7 @@ class PlainStream:
 
     @property
     def held(self) -> int:
-        """The number of request body bytes received so far, all of which count as held in memory.
+        """The number of request body bytes received so far. They all count toward the connection's memory limit.
 
         The handler of the request (its Receiver) limits the size of this body. The connection limits the total size of
         all request bodies on the connection.
@@ -142,7 +142,7 @@ class MixedResolver(RequestResolver):
 
 
 class PlainResolver(MixedResolver):
-    """The resolver for a port without gRPC, which treats a gRPC request as a plain HTTP request."""
+    """Routes the requests on a port that does not serve gRPC. A gRPC request is treated as a plain HTTP request."""
 
     def is_grpc(self, fields: tuple[Field, ...]) -> bool:
         return False

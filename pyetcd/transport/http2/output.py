@@ -92,9 +92,9 @@ class Output:
     only one number. ``room`` is the number of DATA bytes that may still be queued before the next socket write.
     ``room`` is zero while the transport's write buffer is full.
 
-    ``room`` is computed again whenever either limit changes, and whenever the transport pauses or resumes. The
-    attribute ``_granted`` stores the result, so ``_granted - room`` is the number of bytes queued since the last
-    computation. The next computation first deducts that number from both limits.
+    ``room`` is computed again whenever either limit changes, and whenever the transport pauses or resumes. ``_granted``
+    is the value that ``room`` had right after the last computation. ``_granted - room`` is therefore the number of
+    bytes queued since then, which the next computation deducts from both limits.
 
     A call that has data to send is in the queue ``waiting``. If the call's stream window is exhausted, the call is in
     ``stalled`` instead.
@@ -232,7 +232,7 @@ class Output:
             self.announce()
 
     def acknowledge(self) -> None:
-        """Queue the pending PING acknowledgments now."""
+        """Stop delaying the PING acknowledgments in ``acks``, and put them at the front of the next socket write."""
         acks, self.acks = self.acks, b""
         if acks:
             self.frames.insert(0, acks)

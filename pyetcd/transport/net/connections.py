@@ -31,7 +31,7 @@ class GRPCConnection(OpenConnection, TimerTarget, Protocol):
     """The interface that a port needs from each of its gRPC connections."""
 
     def flush(self) -> None:
-        """Write all output of this event loop iteration."""
+        """Write the output that was buffered during this event loop iteration to the socket."""
 
 
 class Connections:

@@ -109,7 +109,7 @@ def test_http_and_grpc_requests_share_one_connection() -> None:
 
 
 @pytest.mark.parametrize("path", ["/empty", "/trailers", "/reset", "/large"])
-def test_non_grpc_client_receives_the_empty_body_large_body_trailers_or_reset_that_the_handler_sends(path: str) -> None:
+def test_non_grpc_client_receives_each_kind_of_response_that_the_handler_sends(path: str) -> None:
     pair = Pair()
     stream = pair.ask(path, method="POST", body=b"0123456789")
     if path == "/empty":

@@ -77,7 +77,7 @@ def test_observer_is_notified_once_of_a_failed_or_canceled_call(code: int) -> No
         (lambda call: call.expire(), (4, -1, None)),
     ],
 )
-def test_observer_is_notified_exactly_once_however_a_json_gateway_call_ends(
+def test_observer_is_notified_exactly_once_for_every_way_that_a_json_gateway_call_can_end(
     leave: Any, end: tuple[int, int, bytes | None]
 ) -> None:
     watched = Watched()

@@ -82,7 +82,7 @@ def test_large_read_is_delivered_in_chunks_over_several_iterations(connection: C
     assert connection.below.said == ["pause_reading", "resume_reading"]
 
 
-def test_received_data_is_passed_to_a_fast_protocol_in_chunks_no_larger_than_the_size_limit() -> None:
+def test_chunks_of_received_data_stay_within_the_size_limit_even_if_they_are_processed_quickly() -> None:
     connection = Connection(Reader())
     connection.transport.data_received(SENT)
     while connection.turns:
