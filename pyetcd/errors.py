@@ -314,7 +314,10 @@ class ProposalDropped(Unavailable):
 
 
 class DeadlineExceeded(Unavailable):
-    """No leader was elected before the request timed out."""
+    """A proposal timed out before it could be submitted to Raft, because the cluster has no leader.
+
+    The name is that of the gRPC status code that the client receives. ``Timeout`` is the general timeout error.
+    """
 
 
 class Stopped(Unavailable):

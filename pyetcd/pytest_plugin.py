@@ -1,7 +1,8 @@
 """The pytest fixtures (docs/guides/testing/pytest.md). The server is not imported until a test uses a fixture.
 
 pytest loads this plugin into every project that has pyetcd installed. A project's fixture overrides a plugin's fixture
-of the same name, possibly by accident. This plugin therefore defines no fixtures for internal use.
+of the same name. If the public fixtures depended on internal fixtures, a project could break them by reusing a name by
+accident. This plugin therefore defines no internal fixtures.
 """
 
 from __future__ import annotations
@@ -91,10 +92,10 @@ class PluginOptions:
             self._parser.optparser._option_string_actions.pop(flag, None)
 
     def pytest_plugin_registered(self) -> None:
-        """Stop using an ``--etcd-NAME`` option if a conftest.py file defines the same name during test collection.
+        """Give up this plugin's ``--etcd-NAME`` option if a conftest.py file loaded during collection defines it too.
 
-        The option then belongs to the project under test. If the user did not pass the option, the option gets the
-        default value from the conftest.py file.
+        From then on, this plugin ignores ``--etcd-NAME`` and reads only ``--pyetcd-NAME``. If the user did not pass
+        ``--etcd-NAME``, its value is set to the default that the conftest.py file declares.
         """
         for name in list(self._short_names):
             if self._config is not None and (option := self._option_of_project(name)) is not None:
