@@ -233,7 +233,7 @@ class ObjectRecovery:
             raise RequestRefused(
                 HTTPStatus.CONFLICT, f"volume {name} is being deleted or belongs to another PersistentVolumeClaim"
             )
-        return f"the claim reuses its original volume {name}"
+        return f"the claim reuses its original PersistentVolume {name}"
 
     # -- The second pass ---------------------------------------------------------------------------------------------
 
