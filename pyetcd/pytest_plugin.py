@@ -185,7 +185,7 @@ def _skip_with_existing_server(request: pytest.FixtureRequest) -> None:
 
 
 def _existing(url: str) -> Iterator[Any]:
-    from pyetcd.testing.existing import ExistingEtcd
+    from pyetcd.testing.existing_server import ExistingEtcd
 
     with ExistingEtcd(
         url,

@@ -12,7 +12,7 @@ from pathlib import Path
 from pyetcd.errors import naming
 
 from .cipher import Cipher
-from .cluster_ownership import METADATA_FILE, create_cipher, require_metadata
+from .cluster_id_check import METADATA_FILE, create_cipher, require_metadata
 from .directory import DirectoryStorage
 from .storage import Storage, StorageWrapper
 from .temp_snapshots import temporary_copy

@@ -7,6 +7,8 @@ See docs/guides/python-client.md for a guide. For example:
         print(client.get("greeting").text)
 """
 
+import sys
+
 from pyetcd.errors import (
     AuthFailed,
     AuthNotEnabled,
@@ -42,6 +44,7 @@ from pyetcd.errors import (
     UserEmpty,
 )
 
+from .aio import cancel_on_lock_loss as _cancel_on_lock_loss
 from .aio.client import AsyncClient, AsyncTxn
 from .aio.context_managers import (
     AsyncLease,
@@ -73,8 +76,13 @@ from .core.transactions import (
     version,
 )
 from .core.unacquired_lock_warning import LockNotAcquiredWarning
+from .sync import coroutine_runner as _coroutine_runner
 from .sync.client import Client, Txn
 from .sync.context_managers import Lease, LiveMapping, Lock, Observation, Office, Registration, Watch
+
+# These modules can still be imported under their earlier names.
+sys.modules[f"{__name__}.aio.bodies"] = _cancel_on_lock_loss
+sys.modules[f"{__name__}.sync.running"] = _coroutine_runner
 
 # Each alias is the same class object as the original, so ``except``, ``isinstance`` and ``__name__`` are unaffected.
 Leadership = Office

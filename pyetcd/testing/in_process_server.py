@@ -16,7 +16,6 @@ from pyetcd.operations.config.config import Config
 from pyetcd.server.bootstrap import open_member
 from pyetcd.testing.background_loop import BackgroundLoop
 from pyetcd.testing.base_server import AnyEtcd
-from pyetcd.testing.contents import read_contents
 from pyetcd.testing.embedded_member import EmbeddedMember, launch
 from pyetcd.testing.faults.faults import Faults
 from pyetcd.testing.faults.leases import advance, tell_ended
@@ -24,6 +23,7 @@ from pyetcd.testing.fork_safety import running
 from pyetcd.testing.in_process_requests import demand_password, put_all
 from pyetcd.testing.memory_storage import MemoryDisk
 from pyetcd.testing.python_log import PythonLog
+from pyetcd.testing.seed_data import read_contents
 from pyetcd.testing.settings import client_flags, config_from_flags, peer_flags
 from pyetcd.testing.tls_files import CLIENT_AUTH, client_files, server_flags
 

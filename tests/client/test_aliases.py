@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -82,3 +84,17 @@ def test_async_client_supports_put_if_absent_delete_prefix_and_lease_remaining(s
             await asyncio.wait_for(lease.lost.wait(), 10)
 
     asyncio.run(scenario())
+
+
+@pytest.mark.parametrize(
+    ("module", "name"),
+    [
+        ("client.aio.bodies", "Body"),
+        ("client.sync.running", "run"),
+        ("testing.contents", "read_contents"),
+        ("testing.etcd", "Etcd"),
+        ("testing.existing", "ExistingEtcd"),
+    ],
+)
+def test_renamed_module_can_be_imported_under_its_earlier_name_in_a_new_process(module, name):
+    subprocess.run([sys.executable, "-c", f"from pyetcd.{module} import {name}"], check=True)

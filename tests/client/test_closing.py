@@ -11,7 +11,7 @@ import pytest
 from pyetcd.client import AsyncClient, Client, ClientClosed
 from pyetcd.client.channels import Places
 from pyetcd.client.core.transport import Target
-from pyetcd.client.sync.running import run
+from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.client.sync.transport import SyncTransport
 from pyetcd.launch.etcd_process import EtcdProcess
 

@@ -18,7 +18,7 @@ from pyetcd.client.core.kv_operations import Store
 from pyetcd.client.core.rpc_methods import GRANT, PUT
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transport import DEADLINE_EXCEEDED, UNAVAILABLE, CallFailed, NotSent, Stream, Target, Task
-from pyetcd.client.sync.running import run
+from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.client.conftest import FakeTransportBase
 

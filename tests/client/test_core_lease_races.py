@@ -18,7 +18,7 @@ from pyetcd.client.core.rpc_methods import Message
 from pyetcd.client.core.service_registration import Instance, RegisteredKey
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transport import UNAVAILABLE, CallFailed, Stream, Target, Task
-from pyetcd.client.sync.running import run
+from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.client.conftest import FakeTransportBase, UnstartedTask

@@ -12,7 +12,7 @@ from pyetcd.client.core.key_codec import KeyCodec, Range
 from pyetcd.client.core.session import Namespace, Session
 from pyetcd.client.core.transport import UNAVAILABLE, CallFailed, Target, Task
 from pyetcd.client.core.watching import ResumingWatch
-from pyetcd.client.sync.running import run
+from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.client.conftest import FakeTransportBase, UnstartedTask

@@ -12,7 +12,7 @@ from random import Random
 import pytest
 
 from pyetcd.client import AsyncClient, Client, LeaseLost, NotAcquired, NotHeld
-from pyetcd.client.aio.bodies import Body
+from pyetcd.client.aio.cancel_on_lock_loss import Body
 from pyetcd.launch.etcd_process import EtcdProcess
 from tests.servers import etcdctl
 from tests.upstream_tools import require_tool

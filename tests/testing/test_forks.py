@@ -18,7 +18,7 @@ import pytest
 from pyetcd.client import Client
 from pyetcd.launch.ports import free_port
 from pyetcd.testing import Etcd, EtcdCluster, EtcdProcess
-from pyetcd.testing.existing import ExistingEtcd
+from pyetcd.testing.existing_server import ExistingEtcd
 from tests.upstream_tools import require_raft_extension
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from pyetcd.pb.invalid_strings import is_invalid_string
+from pyetcd.pb.utf8_errors import is_invalid_string
 from pyetcd.pb.varint_overflow import overflows
 from pyetcd.transport.http2.grpc_method import Code
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from pyetcd.cli.migrate.flags import build_migrate_parser
-from pyetcd.cli.migrate.replace_flags import build_replace_parser
+from pyetcd.cli.migrate.replacement_flags import build_replace_parser
 from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints

@@ -24,7 +24,7 @@ from pyetcd.client.core.session import Namespace
 from pyetcd.client.core.transactions import Condition
 from pyetcd.client.core.watching import ResumingWatch
 
-from .bodies import Body
+from .cancel_on_lock_loss import Body
 from .local_mutex import TaskGate, running_task
 
 V = TypeVar("V")

@@ -13,7 +13,7 @@ from collections.abc import Coroutine
 
 from pyetcd.client.core.failures import ClientClosed
 
-from .running import run
+from .coroutine_runner import run
 
 _current = threading.local()  # the ``task`` attribute is the SyncTask of the current thread
 

@@ -21,7 +21,7 @@ from pyetcd.client.core.transactions import LeaseOrId, Outcome, TxnBuilder
 from pyetcd.client.core.watching import ResumingWatch
 
 from .context_managers import Lease, LiveMapping, Lock, Observation, Office, Registration, Watch
-from .running import run
+from .coroutine_runner import run
 from .transport import SyncTransport
 
 L = TypeVar("L")

@@ -20,8 +20,8 @@ from pyetcd.client.core.session import Namespace
 from pyetcd.client.core.transactions import Condition
 from pyetcd.client.core.watching import ResumingWatch
 
+from .coroutine_runner import run
 from .local_mutex import ThreadGate
-from .running import run
 
 V = TypeVar("V")
 

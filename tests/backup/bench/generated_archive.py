@@ -16,7 +16,7 @@ from pyetcd.backup.recording.indexing import needs_index
 from pyetcd.backup.recording.manifest_updater import ManifestUpdater
 from pyetcd.backup.recording.merge import COUNT
 from pyetcd.backup.recording.retention import BASE_REVISIONS
-from pyetcd.backup.storage.cluster_ownership import lock_archive
+from pyetcd.backup.storage.cluster_id_check import lock_archive
 from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 

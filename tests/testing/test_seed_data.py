@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.testing.contents import read_contents
+from pyetcd.testing.seed_data import read_contents
 
 
 def contents(folder: Path, text: str | bytes) -> dict[str, str]:
