@@ -72,9 +72,9 @@ def entries() -> tuple[AllowedDifference, ...]:
 def apply_allowed_differences(
     recorded: Message, actual: Message, context: ComparisonContext
 ) -> list[AllowedDifference]:
-    """Copy each field that is allowed to differ from ``recorded`` to ``actual``, so that the field compares equal.
+    """Make the fields that may differ compare equal, by copying their values from ``recorded`` into ``actual``.
 
-    The file declared.toml lists the fields that are allowed to differ. Return the entries of that file that were used.
+    The file declared.toml lists those fields. Return the entries of that file that were used.
     """
     known = {entry.path: entry for entry in entries() if entry.applies(context)}
     used: list[AllowedDifference] = []

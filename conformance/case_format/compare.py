@@ -51,9 +51,11 @@ def compare(
     Each outcome consists of response messages and a status. ``kind`` is the message class, or None for HTTP bodies. If
     ``any_order`` is true, the actual messages are sorted by watch ID before they are compared.
 
-    Set ``live`` if both outcomes come from running servers. A number that is allowed to be slightly lower than expected
-    may then also be slightly higher. Set ``tls`` if a server was reached over TLS. The comparison then ignores the gRPC
-    headers that etcd's gateway copies into HTTP responses.
+    Set ``live`` if both outcomes come from running servers. The file declared.toml allows some numbers to be slightly
+    lower than expected. With ``live``, those numbers may also be slightly higher.
+
+    Set ``tls`` if a server was reached over TLS. The comparison then ignores the gRPC headers that etcd's gateway
+    copies into HTTP responses.
     """
     several = bool(numbers.members) or numbers.one_of_several
     where = ComparisonContext(numbers.shifted, bool(numbers.variables), live, several, tls)

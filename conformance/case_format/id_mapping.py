@@ -125,7 +125,10 @@ class NumberMapping:
         )
 
     def constants(self) -> dict[str, int | str]:
-        """Return this server's values for the ``$name`` variables in requests."""
+        """Return the values to substitute for the placeholders in a test case's requests, such as ``$member``.
+
+        The values are the IDs of the running cluster and its members, and the variables that the case has saved.
+        """
         known: dict[str, int | str] = {"cluster": self.cluster_id, "member": self.member_id}
         known |= {f"m{number}": id for number, id in enumerate(self.members, 1)}
         return known | {name: variable.actual for name, variable in self.variables.items()}
@@ -166,9 +169,9 @@ class NumberMapping:
         return message.SerializeToString()
 
     def text(self, text: str) -> str:
-        """Replace the server's values in a JSON body or a status message with those in etcd's recorded responses.
+        """Translate a JSON body or a status message so that it can be compared with etcd's recorded response.
 
-        The replaced values are IDs, cluster member names, and the values of the case's variables, such as lease IDs.
+        Each ID, member name and saved variable (such as a lease ID) is replaced with its equivalent in the recording.
         """
         for actual, recorded in self._texts():
             text = text.replace(actual, recorded)
@@ -242,7 +245,10 @@ def _hex(value: int) -> str:
 
 
 def scalar_fields(message: Message) -> list[tuple[Message, FieldDescriptor, object]]:
-    """Return all scalar values in a message, each with the message and the field that hold it."""
+    """Return ``(parent, field, value)`` for each scalar value in a protobuf message, including nested messages.
+
+    ``parent`` is the message that directly contains the field. Map fields are skipped.
+    """
     found: list[tuple[Message, FieldDescriptor, object]] = []
     for descriptor, value in message.ListFields():
         if descriptor.message_type is not None and descriptor.message_type.GetOptions().map_entry:

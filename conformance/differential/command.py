@@ -114,7 +114,8 @@ def run_random_script(
 ) -> tuple[Blocks, Divergence | None]:
     """Run up to ``count`` random steps on both servers, and stop as soon as their responses differ.
 
-    Return the steps that ran and the difference, or None if there was no difference. Raises UnexpectedElection.
+    Return ``(steps, divergence)``, where ``steps`` lists the steps that ran. ``divergence`` is None if all responses
+    matched. Raises UnexpectedElection.
     """
     grammar = ScriptGenerator(
         Random(seed), groups, servers.members, servers.permits if servers.external_surveys else None
@@ -160,7 +161,7 @@ def minimize_script(
 ) -> tuple[Blocks, Divergence]:
     """Remove steps from a script for as long as the two servers still respond differently.
 
-    Return the shortened script, and the difference from the most recent run that showed a difference.
+    Return the shortened script and the last Divergence that was observed.
     """
     last = divergence
 

@@ -82,10 +82,11 @@ class SideBySideRunner:
     def _mapping_to_reference(self) -> NumberMapping:
         """Return the mapping that makes the responses of the server under test comparable with the reference server's.
 
-        The two servers have different cluster IDs, member IDs and counters, such as the revision. The responses of both
-        servers are therefore translated to the same fixed values, which are the values that the recorded cases use. A
-        value that the script has saved in a variable, such as a lease ID, is translated to the value that the reference
-        server returned.
+        The mapping translates two kinds of values:
+
+        - Cluster IDs, member IDs and counters, such as the revision, become the fixed values that the recorded cases
+          use. The reference server's responses are translated in the same way.
+        - A value that the script has saved in a variable, such as a lease ID, becomes the reference server's value.
         """
         numbers = self._endpoint.numbers
         for name, variable in numbers.variables.items():

@@ -1,4 +1,4 @@
-"""The RequestGenerator class, which holds the state that all functions that generate random requests share.
+"""RequestGenerator, the shared state for generating random requests.
 
 That state consists of a source of random field values, a model of the store's contents, and the users' auth tokens.
 """
@@ -45,7 +45,7 @@ class RequestGenerator:
         return [f"{name} settle" for name in sorted(self.world.watchers)]
 
     def client(self) -> str:
-        """Return the prefix of a script line that selects a random client and a random running member.
+        """Choose a random client and a random running member, and return the choice as a prefix for a script line.
 
         For example, ``@b2`` sends the request from client b to member 2.
         """

@@ -108,8 +108,8 @@ def _create(g: RequestGenerator, name: str, start: int, watch_id: int) -> Lines:
 def _unsynced(g: RequestGenerator, name: str) -> Lines:
     """Generate steps that create a watcher on a future or compacted revision, and cancel the watcher soon afterward.
 
-    The watcher must be canceled before the ``settle`` step. That step waits for a progress response, and a stream with
-    such a watcher does not respond to progress requests.
+    The last step, ``settle``, requests a progress response and waits for it. The watcher must be canceled first,
+    because a stream with such a watcher does not respond to progress requests.
     """
     start = g.random.choice([g.world.revision + 2, g.world.revision + 50, max(1, g.world.compacted - 1), -1])
     lines = _create(g, name, start, 500)

@@ -13,8 +13,8 @@ MIN_MEMBERS_FOR_KILL = 3
 """The smallest cluster that keeps its quorum when one member is down."""
 NEEDS_ALL_MEMBERS = {
     "Auth.Authenticate": "a restarted member may have lost auth tokens, depending on when it last saved its database",
-    "Cluster.MemberAdd": "the added member is never started, so killing another member could cost the quorum",
-    "Cluster.MemberRemove": "removing a member can leave only two, and killing either would then cost the quorum",
+    "Cluster.MemberAdd": "the test does not start the new member, so a kill could leave too few members for a quorum",
+    "Cluster.MemberRemove": "the cluster may shrink to two members, and a quorum then needs both members",
 }
 """The requests that rule out killing a member during their case, with the reasons."""
 
@@ -42,10 +42,10 @@ def distribute_steps(steps: list[Step], members: int, random: Random) -> list[St
 
 
 def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
-    """Find the runs of consecutive steps during which no streaming RPC, such as a watch, is open on ``member``.
+    """Yield each stretch of steps in which no streaming RPC, such as a watch, is open on ``member``.
 
-    The caller kills and restarts the member within one run. Yield a list of step indexes for each run of at least two
-    steps. The first step of the case is never included, so the member is never killed before that step.
+    A stretch is a list of at least two consecutive step indexes. The caller kills and restarts the member within one
+    stretch. The first step of the case is never included, so the member is never killed before that step.
     """
     streams: set[str] = set()
     busy: list[bool] = []

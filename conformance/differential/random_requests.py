@@ -11,8 +11,8 @@ TARGETS = ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"]
 def range_request(v: Values, sorting: bool = True) -> str:
     """Generate a RangeRequest.
 
-    A request with a sort order covers only the few keys that start with ``k``. If a range has more than twelve keys,
-    etcd returns keys with equal sort values in an unspecified order.
+    When etcd sorts more than twelve keys, the order of keys with equal sort values is unspecified. To stay within that
+    limit, a request with a sort order covers only the few keys that start with ``k``.
     """
     if sorting and v.chance(0.25):
         return f'key: "k" range_end: "l"{_sort(v)}{_range_options(v)}'

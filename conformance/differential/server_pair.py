@@ -33,9 +33,11 @@ class UnexpectedElection(Exception):
 class ServerPair:
     """The two servers of a differential test: the reference server and the server under test.
 
-    Before each run, each server is either newly started or emptied. Other clients may depend on a server that was
-    already running before the test, so steps that could harm that server are skipped. ``left_out`` counts the skips for
-    each reason. Steps that were generated together count as one skip.
+    Before each run, each server is either newly started or emptied.
+
+    If a server was already running before the test, it may have other clients, so the test skips steps that could harm
+    that server. ``left_out`` counts how often steps were skipped for each reason. Steps that were generated together
+    count once.
     """
 
     reference: Target

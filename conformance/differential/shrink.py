@@ -1,4 +1,4 @@
-"""Shrink a long script on which two servers respond differently to a short script on which they still do."""
+"""Minimize a script that makes two servers respond differently, so that fewer steps reproduce a difference."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ ALL_KEYS_EXIST = rpc_pb2.Compare(key=b"full-load/", range_end=b"full-load0", tar
 
 
 class BackgroundLoad:
-    """A process that writes continuously to load the cluster. It exits on ``close`` or after LOAD_SECONDS."""
+    """A process that keeps the cluster busy with continuous writes. It exits on ``close`` or after LOAD_SECONDS."""
 
     def __init__(self, address: str, *, transactions: bool) -> None:
         self._command = [*python_module(__name__), address, "transactions" if transactions else "puts"]

@@ -8,9 +8,9 @@ DURABLE, CONSISTENT, LINEARIZABLE, RELIABLE, STARTS = "durable", "consistent", "
 LEASE_TTL, LEASE_REVOKED, LEASE_FOUND, LEASE_EXPIRES = "lease_ttl", "lease_revoked", "lease_found", "lease_expires"
 MUTUAL_EXCLUSION = "mutual_exclusion"
 LEASE_MEANINGS = {
-    LEASE_TTL: "a lease lasts at least its TTL, counted from the sending of the last acknowledged renewal",
+    LEASE_TTL: "a lease lasts at least its TTL, measured from when the last acknowledged renewal was sent",
     LEASE_REVOKED: "a revoked or expired lease cannot be renewed",
-    LEASE_FOUND: "a live lease is not reported as missing",
+    LEASE_FOUND: "a request for a live lease always finds the lease",
     LEASE_EXPIRES: "a lease that is not renewed expires",
     MUTUAL_EXCLUSION: "two clients never hold the same lock at the same time",
 }
@@ -25,10 +25,10 @@ MEANINGS = {
     "atomic": "a watch delivers all events of a revision in one response",
     RELIABLE: "a watch delivers exactly the events that occurred",
     "resumable": "a resumed watch misses no event",
-    "bookmarkable": "a watch sends progress responses, each only after all events up to the response's revision",
+    "bookmarkable": "a watch reports progress, and reports a revision only after delivering all events up to it",
     "filtered": "a watch delivers only the requested events",
     "prev_kv": "the prev_kv of a watch event is the key-value pair from before the change",
-    "is_create": "a watch event shows correctly whether the put created the key",
+    "is_create": "a put event distinguishes a new key from an updated key",
     **LEASE_MEANINGS,
 }
 

@@ -98,7 +98,7 @@ class HuntRunner:
             violation.rounds += 1
 
     def _reproduces(self, violation: Violation, plan: Plan) -> bool:
-        """Run ``plan`` once on new servers, and return whether the guarantee of ``violation`` is violated again."""
+        """Run ``plan`` once on new servers, and return whether the run breaks the same guarantee as ``violation``."""
         self._executor.close()
         with closing(self._executor):
             return any(broken.guarantee == violation.guarantee for broken in self._play(plan).broken)

@@ -117,7 +117,7 @@ class Workload:
         return self._cluster.retry(lambda: self._cluster.nodes[0].put(self.load.mark), "no write was acknowledged")
 
     def read_to(self, last: int) -> int:
-        """Add the store's events up to revision ``last`` to this workload's revision history. Return ``last``.
+        """Extend this workload's revision history through revision ``last`` with the store's events. Return ``last``.
 
         Revision ``last`` must contain exactly one event, because the read stops at the first event of that revision.
         Raises NotReady or Violated.

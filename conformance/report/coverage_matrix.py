@@ -20,9 +20,11 @@ class Cell:
 def matrix(report: Report) -> tuple[dict[str, Cell], dict[str, str], dict[tuple[str, str], Cell]]:
     """Count the test steps in a matrix with one row for each RPC and one column for each page of docs/protocol.
 
-    Return three dictionaries. The first has one Cell for each RPC, which counts all steps and the steps whose responses
-    matched. The second lists, for each page, the section headings that the test cases name in their ``rule`` headers.
-    The third has one Cell for each (RPC, page) pair.
+    Return ``(rows, columns, cells)``. A Cell holds the total number of steps and the number that matched.
+
+    - ``rows`` maps each RPC to a Cell.
+    - ``columns`` maps each page to the section headings that the test cases cite in their ``rule`` headers.
+    - ``cells`` maps each (RPC, page) pair to a Cell.
     """
     rows: dict[str, Cell] = {}
     columns: dict[str, set[str]] = {}

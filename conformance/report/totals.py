@@ -21,7 +21,7 @@ class Report:
     command: str = ""  # the command that repeats the run
 
     def effects(self) -> list[tuple[str, str, str]]:
-        """For each failed case, return its name, its effect on Kubernetes and the command that repeats it."""
+        """Return ``(name, effect on Kubernetes, command to rerun the case)`` for each failed case."""
         cases = [result.case for result in self.results if self.kubernetes and not result.same]
         return [(case.name, case.kubernetes, f"{self.command} --only {case.name}") for case in cases]
 

@@ -24,8 +24,8 @@ def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
 def write_reports(arguments: argparse.Namespace, result: Result, **writers: Callable[[Result], str]) -> None:
     """Write each report that the command line requests.
 
-    Each keyword argument (``**writers``) is named after an option, such as ``json``. Its value is the function that
-    formats that report.
+    Pass one keyword argument for each report option. For example, ``json=write_json`` formats the result with
+    ``write_json`` if the command line has ``--json``.
     """
     for flag, writer in writers.items():
         name = getattr(arguments, flag)

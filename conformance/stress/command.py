@@ -136,9 +136,9 @@ def revision(members: Members, load: Load) -> int:
 def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> int:
     """Write the key that marks the end of the workload, and return the revision of that write.
 
-    A watcher stops when a progress response shows that it has reached the last revision. However, etcd sends no
-    progress response until the store has reached the watcher's start revision. A watcher that resumed after the last
-    change starts at the next revision, so that watcher could not stop without this extra write.
+    This extra write lets every watcher finish. A watcher finishes when it receives a progress response for the last
+    revision. A watcher that resumed after the last change is waiting for a future revision, and etcd sends it no
+    progress response until that revision exists.
 
     The function closes the cluster client ``members`` afterward.
     """

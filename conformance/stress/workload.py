@@ -210,7 +210,7 @@ class Watcher:
             self._call.cancel()
 
     def run(self, stop: threading.Event, last: list[int]) -> None:
-        """Watch until the event ``stop`` is set and a progress response confirms that all events have arrived.
+        """Watch until ``stop`` is set and a progress response confirms that all watch events have arrived.
 
         ``last`` is a list whose only element is the final revision of the workload. The method reconnects whenever the
         stream ends.

@@ -78,7 +78,7 @@ def empty_store(channel: grpc.Channel, spared: Callable[[bytes], bool] = lambda 
 
 
 def _revoke(channel: grpc.Channel, lease: int, left: list[bytes]) -> None:
-    """Revoke a lease, unless it is attached to a key that must stay in the store. ``left`` lists those keys."""
+    """Revoke a lease, unless any of its keys is in ``left``, the list of keys that must stay in the store."""
     if left:
         request = rpc.LeaseTimeToLiveRequest(ID=lease, keys=True)
         if set(call_rpc(channel, "Lease/LeaseTimeToLive", request, rpc.LeaseTimeToLiveResponse).keys) & set(left):

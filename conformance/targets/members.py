@@ -123,7 +123,8 @@ class ClusterSession:
     def _catch_up(self, address: str) -> None:
         """Send a linearizable read to the member at ``address``, so that the member applies all committed writes.
 
-        Errors are ignored. A member catches up before it rejects a read, for example for lack of an auth token.
+        Errors are ignored, because the member catches up even if it then rejects the read (for example, because the
+        request has no auth token).
         """
         with suppress(grpc.RpcError):
             call_rpc(

@@ -39,7 +39,7 @@ class Session(Protocol):
     numbers: NumberMapping
 
     def address_of(self, client: str) -> str:
-        """Return the address that the client named ``client`` connects to."""
+        """Return the server address for a client, given the client's name."""
 
     def before(self, step: Step, client: str) -> None:
         """Run before each step, for example to check that the step is safe or to let a member catch up."""
@@ -219,9 +219,10 @@ def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget
 
 @contextmanager
 def restore_external_servers(*targets: Target) -> Iterator[None]:
-    """Print a summary of each already running server, and check its state after the ``with`` block.
+    """Check that the ``with`` block leaves external servers (servers that the test did not start) unchanged.
 
-    The check also runs after Ctrl-C. Raises CannotTest if the state of a server has changed.
+    On entry, print a summary of each external server. On exit, even after Ctrl-C, raise CannotTest if the state of a
+    server has changed.
     """
     external_servers = [
         each.borrowed for each in targets if isinstance(each, RemoteTarget) and each.borrowed is not None

@@ -103,8 +103,8 @@ def call_rpc(
 ) -> Answer:
     """Send a unary request, and return the response as a message of the class ``kind``.
 
-    If the request fails with a status code in ``none_if``, return an empty message (not None). Any other failure raises
-    grpc.RpcError.
+    ``none_if`` lists the status codes that mean "no result". For those codes, the function returns an empty message of
+    that class. Any other failure raises grpc.RpcError.
     """
     metadata = [("token", token)] if token else []
     call = channel.unary_unary("/etcdserverpb." + path)

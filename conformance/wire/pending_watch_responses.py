@@ -45,11 +45,11 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
 def next_response(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
     """Return the next message of a watch stream, or None if no message arrives within ``timeout`` seconds.
 
-    The stream can contain late responses to the progress requests that ``settle()`` sent earlier. ``call.unanswered``
-    counts the requests that have had no response yet. Up to that many progress responses are skipped.
+    The test runner sends progress requests of its own (see ``settle()``), and their responses can arrive late. This
+    function therefore skips up to ``call.unanswered`` progress responses, one for each unanswered request.
 
-    A skipped response might really be the response to a progress request of the test case. Therefore, if ``or_late`` is
-    true and no other message arrives, the last skipped response is returned.
+    If ``or_late`` is true and nothing else arrives, the last skipped response is returned instead of None, because it
+    may be the response that the test case is waiting for.
     """
     late = None
     while (body := call.next(timeout)) is not None and call.unanswered and is_progress(body):

@@ -274,7 +274,7 @@ def with_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExternalClust
         yield cluster
 
 
-def test_run_with_a_root_user_certificate_skips_the_cases_that_could_lock_other_clients_out_of_the_cluster(
+def test_cases_that_could_lock_out_clients_are_skipped_when_using_a_root_certificate(
     with_tls: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """When a case enables authentication, requests that should be denied would succeed with a root certificate."""
@@ -292,7 +292,7 @@ def test_run_with_a_root_user_certificate_skips_the_cases_that_could_lock_other_
 
 
 @pytest.mark.all
-def test_upstream_etcd_matches_its_own_http_recordings_over_tls(
+def test_upstream_etcd_passes_the_http_cases_over_tls(
     with_tls: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     names = [case.name for case in load_all() if any(step.verb is StepKind.HTTP for step in case.steps)]

@@ -116,7 +116,7 @@ def test_error_message_says_which_fault_injection_option_is_invalid(
     assert said in capsys.readouterr().err
 
 
-def test_has_private_namespace_is_false_if_the_marker_variable_is_set_but_the_pid_is_not_1(
+def test_namespace_environment_variable_is_ignored_unless_the_pid_is_1(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv(MARK, "mounts network")

@@ -156,7 +156,7 @@ def test_lease_that_expires_early_is_reported_as_a_ttl_violation_and_not_also_as
         pytest.param(Action.READ, 250, 0.1, 250, [], id="during faults"),
     ],
 )
-def test_overdue_lease_is_a_violation_only_if_frequent_polls_see_it_long_after_its_ttl_in_one_raft_term(
+def test_unexpired_lease_is_a_violation_only_if_long_overdue_under_a_stable_leader(
     action: Action, count: int, interval: float, polls_per_term: int, expected: list[str]
 ) -> None:
     polls = (call(action, 1 + number * interval, True, term=2 + number // polls_per_term) for number in range(count))

@@ -122,7 +122,7 @@ def test_summary_and_reports_name_the_faults_that_were_not_tried() -> None:
     assert json.loads(as_json(verdict)) == []
 
 
-def test_lease_guarantees_are_reported_as_not_checked_without_the_lease_workload() -> None:
+def test_disabling_the_lease_workload_marks_lease_guarantees_as_unchecked() -> None:
     verdict = run_hunt(replace(SMALL, leases=False), lambda plan: False)
     states = json.loads(as_json_summary(verdict))["guarantees"]
     assert (states["durable"], states["lease_ttl"], states["mutual_exclusion"]) == ("held", *["not checked"] * 2)

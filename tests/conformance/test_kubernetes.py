@@ -70,7 +70,7 @@ def test_report_shows_how_a_difference_affects_kubernetes_and_how_to_reproduce_i
 
 
 @pytest.mark.all
-def test_server_that_takes_no_etcd_flags_passes_the_restart_case_and_skips_a_case_that_needs_flags(
+def test_runner_can_restart_a_server_without_etcd_flags_but_skips_cases_that_need_flags(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     assert main(["run", "--server", placeholder_command(), "--only=kubernetes/restart", "--only=kv/quota"]) == 0

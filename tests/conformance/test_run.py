@@ -33,7 +33,7 @@ def test_etcd_matches_its_recorded_responses(capsys: pytest.CaptureFixture[str])
 
 
 @pytest.mark.all  # This tests upstream etcd. test_endpoint.py tests pyetcd in the same way.
-def test_long_lived_etcd_passes_the_cases_although_its_revisions_and_terms_differ_from_the_recordings(
+def test_cases_pass_on_a_reused_etcd_whose_revisions_differ_from_the_recordings(
     official: EtcdProcess, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """One member runs many cases, so its revisions, terms and log indexes differ from the recordings."""

@@ -39,7 +39,7 @@ def test_correct_event_stream_has_no_violations() -> None:
     assert check_watch(watcher(caught_up), LOG, 6) == {}
 
 
-def test_checker_does_not_require_events_that_the_watch_filters_out_or_a_prev_kv_that_was_not_requested() -> None:
+def test_checker_accepts_a_watch_that_opts_out_of_deletes_or_previous_values() -> None:
     puts = [WatchReport(revision, LOG[revision]) for revision in (2, 3, 5)]
     assert check_watch(watcher(puts, deletes=False), LOG, 6) == {}
     bare = [

@@ -76,9 +76,10 @@ def _token(node: Node, user: str) -> str:
 def _retry_request(
     target: FaultTarget, path: str, request: Message, *, user: str = "", done: str = "already exist"
 ) -> None:
-    """Retry a request through another member until it succeeds or fails with an error that contains the text ``done``.
+    """Send a request to a member other than the target member, and retry on failure.
 
-    That error counts as success, because it shows that an earlier attempt was applied and its response was lost.
+    An error counts as success if its message contains the string passed as ``done``. Such an error shows that an
+    earlier attempt was applied and its response was lost.
     """
     node = target.others[0]
 

@@ -38,7 +38,7 @@ def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
     """Delete a key, compact at the deletion's revision, and kill and restart the member during the compaction.
 
     The member is killed before it has recorded the end of the compaction on disk. After the restart, the function
-    watches from the deletion's revision.
+    starts a watch at the deletion's revision. That watch is checked like the workload's other watches.
     """
     with target.crowd.silent():
         target.crowd.leases.revoke_all(target.node)
@@ -52,9 +52,9 @@ def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
 
 
 def _fill_a_batch(target: FaultTarget, but: int) -> None:
-    """Write keys so that the last batch of etcd's next compaction is full after ``but`` more revisions.
+    """Write enough keys to make etcd's next compaction end with a full batch.
 
-    The caller writes those remaining revisions.
+    The argument ``but`` is the number of revisions to leave unwritten, because the caller will write them.
 
     etcd compacts revisions in fixed-size batches, and sleeps after each full batch. The sleep leaves time to kill the
     member before the compaction finishes.
@@ -85,7 +85,7 @@ def _watch_from(target: FaultTarget, delete_revision: int) -> None:
 
 
 def compacted_read_in_transaction(target: FaultTarget) -> None:
-    """Send one member a transaction that contains a read at a compacted revision and a put.
+    """Send one member a transaction that first reads at a compacted revision and then puts a key.
 
     The read must fail, so no member may apply the put.
     """

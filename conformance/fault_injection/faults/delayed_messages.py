@@ -1,15 +1,15 @@
 """A fault that tests whether a former leader serves a stale read when it receives delayed Raft messages.
 
-Before a leader serves a linearizable read (a ReadIndex request), the leader asks its followers to confirm its
-leadership. The fault has these steps:
+For each linearizable read (a ReadIndex request), the leader asks its followers to confirm that it is still the leader.
+The fault has these steps:
 
-- A follower sends the same ReadIndex request twice. The fault delays the second copy, and also the follower's
-  confirmation for the first copy.
-- The fault pauses the leader until another member is elected.
-- The former leader resumes, and receives a client read and the two delayed messages.
+1. A follower sends a ReadIndex request to the leader, and later retries the request.
+2. The fault delays two of the follower's messages: the retry, and the confirmation for the original request.
+3. The fault pauses the leader until another member is elected.
+4. The former leader resumes, and receives a client read and the two delayed messages.
 
-A faulty server mistakes the old confirmation for a confirmation of the repeated request. That server then assumes that
-it is still the leader, and serves a stale read.
+A faulty server accepts the old confirmation as a confirmation for the retry. That server then assumes that it is still
+the leader, and serves a stale read.
 """
 
 from __future__ import annotations
@@ -46,11 +46,13 @@ def pause_with_late_messages(target: FaultTarget) -> None:
 
 
 def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:
-    """Make a follower send the same ReadIndex request twice, and delay the follower's later messages to the leader.
+    """Make ``follower`` retry a ReadIndex request, and delay two of its messages to ``leader``.
 
-    The leader reacts to the first request by asking the follower to confirm its leadership. Two messages are delayed:
-    the repeated request, and then that confirmation. The delay lasts until the caller restores the link or closes the
-    exit stack ``links``.
+    The first delayed message is the retry. The second is the follower's confirmation, for the original request, that
+    ``leader`` is still the leader.
+
+    The delay is registered on the ExitStack ``links``. It lasts until the caller closes that stack or restores the
+    network link.
     """
     with cut([(leader, follower)], Machine.delay_packets_to):
         send_in_background(follower.get)

@@ -63,9 +63,9 @@ def stall_leader_disk(target: FaultTarget) -> None:
 def _stalled(target: FaultTarget, node: Node, *, large_write: bool) -> Iterator[None]:
     """Stall the disk of a member for the duration of the ``with`` block.
 
-    Some servers write small entries on their main thread and large entries in the background. If ``large_write`` is
-    true, this function sends a large value before any other client can write. The stall then blocks the background
-    write first, and the main thread of such a server keeps running.
+    If ``large_write`` is true, the first write to reach the stalled disk is a large value. Some servers write large
+    entries in the background and small entries on their main thread. A large first write leaves the main thread of such
+    a server running.
     """
     target.cluster.wait_for(node)
     with ExitStack() as stall:

@@ -65,8 +65,8 @@ def pause_leader(target: FaultTarget) -> None:
 def slow_first_commit(target: FaultTarget) -> None:
     """Force an election in which the new leader needs a lagging follower on a slow link to form a quorum.
 
-    The first entry of the new term then takes longer than a request timeout to commit. The fault checks that leases
-    still expire after such an election.
+    The first entry of the new term then takes longer than a request timeout to commit. Leases must still expire after
+    such an election.
     """
     cluster, leases = target.cluster, target.crowd.leases
     with target.crowd.silent():

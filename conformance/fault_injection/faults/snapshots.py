@@ -69,13 +69,13 @@ def _send_snapshots_while_defragmenting(target: FaultTarget, count: int) -> None
 def _send_a_snapshot(target: FaultTarget) -> None:
     """Make the target member fall behind, and then have a newly elected leader send the member a snapshot.
 
-    The caller keeps a defragmentation running on the member, and may call this function twice to send two snapshots.
-    The leader must change for two reasons:
+    The caller keeps a defragmentation running on the member, and may call this function twice to send two snapshots. A
+    new leader is needed for two reasons:
 
-    - The change discards the log entries that the old leader had queued for the member. Otherwise, those entries would
-      arrive first and wait for the defragmentation, and the snapshot would have to wait behind them.
-    - An etcd leader keeps its Raft log for 30 seconds after sending a snapshot. On a second call, the same leader would
-      therefore send log entries instead of another snapshot.
+    - The old leader has log entries queued for the member. Those entries would block until the defragmentation ends,
+      and would hold up the snapshot. A leader change discards the queue.
+    - On a second call, the old leader could send log entries instead of a snapshot, because an etcd leader keeps its
+      Raft log for 30 seconds after it sends a snapshot.
     """
     leader = target.cluster.leader(besides=target.node)
     rest = [other for other in target.others if other is not leader]

@@ -37,9 +37,9 @@ class FaultTarget:
     def start(self, *nodes: Node, told: int = 0) -> None:
         """Start the given members, and check that no member has lost an acknowledged revision.
 
-        Each member must have the latest revision that the workload's clients have seen. If the caller has made an
-        acknowledged write of its own, pass the revision of that write as ``told``. The members must have that revision
-        too. Raises Violated or NotReady.
+        Raises Violated if a member restarts below the latest revision that the workload's clients have seen, and
+        NotReady if a member does not become ready. If the caller has made an acknowledged write of its own, pass the
+        revision of that write as ``told`` to include it in the check.
         """
         told = max(told, self.crowd.latest_revision_seen())
         for node in nodes:

@@ -110,9 +110,8 @@ class _Lease:
         renewal is a violation if either condition is true:
 
         - The responding member had already applied the deletion.
-        - A former leader responded, although it must have stepped down by then. That is, the response's Raft term is
-          older than the deletion's term, and the renewal was sent more than ``step_down_seconds`` after the
-          confirmation.
+        - The response came from a former leader that should already have stepped down. Such a response has an older
+          Raft term than the deletion, and its request was sent more than ``step_down_seconds`` after the confirmation.
         """
         deletion = next((call for call in self._deletions if call.term), None)
         if deletion is None:
@@ -155,11 +154,10 @@ class _Lease:
                 yield call.lock, _Hold(call.end, min(lost, expiry - TICK_SECONDS - self._history.lag), call.lease)
 
     def _contradicted_renewal(self, absence: LeaseCall) -> LeaseCall | None:
-        """Find a grant or renewal that shows that this lease expired too early.
+        """Return the latest grant or renewal whose TTL was still running when the lease was reported as missing.
 
-        The argument ``absence`` is a recorded request whose response reported the lease as missing. The result is the
-        latest grant or renewal whose TTL had not run out at the time of that response. The result is None if there is
-        no such grant or renewal, or if a revoke request can explain why the lease is missing.
+        ``absence`` is the request that found the lease missing. A result means that the lease expired too early. Return
+        None if every TTL had run out, or if a revoke request can explain why the lease is missing.
         """
         if self._revoke_sent < absence.end and not self._is_the_first_revoke(absence):
             return None
@@ -170,25 +168,24 @@ class _Lease:
         return None
 
     def _is_the_first_revoke(self, absence: LeaseCall) -> bool:
-        """Return whether the given request is the first LeaseRevoke for this lease and failed with "lease not found".
+        """Return whether ``absence`` is a LeaseRevoke that found the lease missing, with no revoke sent before it.
 
         In that case, no earlier revocation can explain why the lease is missing.
         """
         return absence.action is Action.REVOKE and absence.start == self._revoke_sent and not absence.exists
 
     def _must_know_the_grant(self, call: LeaseCall) -> bool:
-        """Return whether the leader that responded to the request ``call`` must have known that the lease was granted.
+        """Return whether the history proves that the leader knew about this lease when it responded to ``call``.
 
-        A leader can be unaware of a lease for two reasons. A former leader does not know the leases that its successor
-        granted. A new leader can respond to LeaseTimeToLive before it has learned which entries are committed.
-
-        For a renewal, the method returns True if the response's Raft term is not older than the grant's term, which
-        rules out a former leader. For LeaseTimeToLive, the response must have the grant's term. A later request that
-        the leader cannot serve from memory must also have a response in that term, which shows that the leader had not
-        changed.
+        ``call`` is a renewal or a LeaseTimeToLive request. A leader responds to both from memory, and may not know
+        about a recent grant.
         """
         if call.action is Action.RENEW:
+            # A former leader does not know the leases that its successor granted.
             return call.term >= self._grant.term
+        # A new leader can respond to LeaseTimeToLive before it has learned which entries are committed. To rule out a
+        # leader change, require the grant's term in this response and in the response to any one later request that
+        # is not served from memory.
         later = (each for each in self._calls if each.start > call.end and each.action not in _FROM_MEMORY)
         return any(each.term == call.term == self._grant.term for each in later)
 
@@ -211,6 +208,7 @@ def _proves_deletion(call: LeaseCall) -> bool:
 
 
 def _describe_early_absence(absence: LeaseCall, renewal: LeaseCall) -> str:
+    """Return the end of a message about a missing lease. The caller's text says how the lease was found missing."""
     request = "grant" if renewal.action is Action.GRANT else "renewal"
     return (
         f"{absence.end - renewal.start:.1f} s after a {request} was sent; member {renewal.member} "

@@ -69,9 +69,9 @@ class LeaseClient:
         return self._record(node, lease, Action.REVOKE, send).exists
 
     def attach(self, node: Node, lease: int) -> bool | None:
-        """Put a key with the lease ``lease``, so that the ``read`` method can check whether the lease still exists.
+        """Attach a key to ``lease``, so that later calls to ``read()`` can tell whether the lease still exists.
 
-        Return whether the lease exists according to the response to the put, or None if the outcome is unknown.
+        Return True if the put succeeded, False if the lease was not found, and None if the outcome is unknown.
         """
 
         def send() -> tuple[Any, dict[str, Any]]:

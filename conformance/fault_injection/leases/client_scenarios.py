@@ -67,7 +67,7 @@ class Scripts:
         return self._lock(self._client.lock_by_transaction, "transaction")
 
     def _lock(self, acquire: Callable[[Node, int, str], bool], name: str) -> Steps:
-        """Try to acquire a lock and hold it. Sometimes never release the lock, like a client that has crashed."""
+        """Try to acquire a lock, hold it, and release it. Occasionally skip the release, like a crashed client."""
         if not (lease := self._client.grant(self._any(), LONG_TTL)):
             return
         yield 0.0

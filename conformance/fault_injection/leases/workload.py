@@ -23,7 +23,8 @@ LONG_TIMEOUT_SECONDS, EXPIRY_WAIT_SECONDS = 10.0, 60.0
 class LeaseWorkload:
     """The clients that use leases and locks during a test round.
 
-    Faults send their own requests through ``client``, so that those requests are also checked.
+    The ``client`` attribute records each request for the lease checker. Fault injection code also uses that client, so
+    that its lease requests are checked too.
     """
 
     def __init__(self, cluster: Cluster, seed: int, namespace: bytes) -> None:
@@ -105,10 +106,10 @@ class LeaseWorkload:
                 ttl *= 2
             return lease if exists else None
 
-        return self._cluster.retry(attempt, f"member {node.name} did not grant a lease, or did not attach a key to it")
+        return self._cluster.retry(attempt, f"attempts to create a lease with a key on member {node.name} failed")
 
     def await_expiry(self, node: Node, leases: Iterable[int]) -> None:
-        """Wait for ``leases``, which no client renews, to expire. The method polls their keys through ``node``.
+        """Poll ``node`` until the given leases have expired. No client may be renewing these leases.
 
         The wait ends early if a lease has outlived its TTL by so much that the checker will report a violation. The
         wait also ends after EXPIRY_WAIT_SECONDS. That limit is needed because each election restarts the TTLs, and

@@ -85,13 +85,13 @@ class Machine:
 
     @contextmanager
     def refused_by(self, other: Machine) -> Iterator[None]:
-        """Make ``other`` appear to reject this machine's connections, like a firewall's REJECT rule.
+        """Simulate a firewall REJECT rule for connections from this machine to the machine passed as ``other``.
 
-        Inside the ``with`` block, existing connections to ``other`` are reset, and new connections are refused. The
-        method routes the address of ``other`` to this machine's loopback interface, where no process listens. Packets
-        from ``other`` still arrive. However, this machine's replies go to the loopback interface, where the kernel
-        responds with a TCP reset.
+        Inside the ``with`` block, existing connections are reset and new connections are refused.
         """
+        # Route the other machine's address to the loopback interface, where no process listens, so the kernel responds
+        # with a TCP reset. The other machine's packets still arrive, but the replies to them take the same route and
+        # are reset too.
         run(*self.prefix, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/conf/eth0/accept_local")
         self._run(f"ip route add local {other.address} dev lo")
         try:

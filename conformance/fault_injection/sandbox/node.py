@@ -67,7 +67,7 @@ class Node(ServerProcess):
 
     @property
     def log_entries(self) -> int:
-        """The lag, in Raft log entries, at which a peer needs a snapshot from this member to catch up."""
+        """The number of Raft log entries that a peer must miss before it needs a snapshot from this member."""
         return SHORT_LOG_ENTRIES if set(SHORT_LOG) <= set(self.flags) else USUAL_LOG_ENTRIES
 
     @property

@@ -66,9 +66,11 @@ def _users(survey: Survey, request: Message | None) -> str:
 def _toggle_auth(survey: Survey, request: Message | None) -> str:
     """Return the reason for skipping an AuthEnable or AuthDisable request, or "" if the request may be sent.
 
-    The request may be sent only if nobody else uses the server and the test connects without a client certificate. With
-    authentication enabled, the server would derive the user from that certificate. The responses would then differ from
-    the recordings, which were made without a certificate.
+    The request is skipped in two cases:
+
+    - The server may have other clients, because it has keys, leases, users or other members.
+    - The test connects with a client certificate. With authentication enabled, the server would take the user name from
+      the certificate, and its responses would differ from the recordings.
     """
     return "" if survey.unused and not survey.credentials.certificate else skip_reasons.LOCKED_OUT
 

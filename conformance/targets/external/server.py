@@ -82,10 +82,10 @@ class ExternalServer:
             )
 
     def sent(self, step: Step) -> str:
-        """Record that a case is about to send ``step``, so that the cleanup can undo the step.
+        """Record ``step`` so that the cleanup can undo it. Call this method just before sending the step.
 
-        If the step blocks other clients, return a warning that contains the command to undo the step. Otherwise, return
-        an empty string. The same warning is not returned twice in a row for the same RPC.
+        If the step blocks other clients, return a warning that contains the command to undo the step. Return an empty
+        string for any other step, or if the last warning for this RPC gave the same command.
         """
         self._created.note(step)
         if "authenticate" not in step.method.lower():
@@ -142,8 +142,8 @@ class ExternalServer:
             self.clean_up()
         if wrong := list(changes(self._baseline, self._with_retries(read_baseline))):
             raise CannotTest(f"{self.survey.address} changed during the test: {'; '.join(wrong)}")
-        store = f"contains {self._baseline.contents}" if self._baseline.contents else "is empty"
-        return f"{self.survey.address}: members, users, roles and alarms are unchanged, and the store {store}"
+        store = f"the store contains {self._baseline.contents}" if self._baseline.contents else "the store is empty"
+        return f"{self.survey.address}: members, users, roles and alarms are unchanged, and {store}"
 
     def _with_retries(self, work: Callable[[grpc.Channel], Result]) -> Result:
         """Run ``work``, and retry it if the server is restarting. Raises CannotTest."""
