@@ -36,7 +36,7 @@ def test_exported_alias_refers_to_the_original_class_and_does_not_rename_it(alia
     assert kind.__name__ == original
 
 
-def test_errors_module_exports_not_supported_for_learner_as_an_alias_of_learner_refuses() -> None:
+def test_both_names_of_the_learner_error_refer_to_the_same_class() -> None:
     assert errors.NotSupportedForLearner is errors.LearnerRefuses
 
 
@@ -71,7 +71,7 @@ def test_keep_alive_detects_an_expired_lease(server: Etcd) -> None:
     assert lease.remaining == 0
 
 
-def test_async_client_supports_put_if_absent_delete_prefix_and_lease_remaining(server: Etcd) -> None:
+def test_async_client_supports_the_convenience_methods_for_keys_and_leases(server: Etcd) -> None:
     async def scenario() -> None:
         async with server.async_client() as client:
             lease = await client.lease(60)

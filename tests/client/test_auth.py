@@ -121,7 +121,7 @@ def test_client_logs_in_only_once_when_many_watches_start_with_an_expired_token(
     asyncio.run(story())
 
 
-def test_all_waiting_requests_fail_when_authentication_fails_and_the_next_request_authenticates_again(
+def test_failed_login_fails_all_waiting_requests_but_not_a_later_request(
     member: Member,
 ) -> None:
     async def story() -> None:

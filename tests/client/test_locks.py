@@ -191,7 +191,7 @@ def test_canceled_waiters_are_removed_from_lock_queue(client: Client, etcd: Etcd
         asyncio.run(story())
 
 
-def test_async_with_block_is_canceled_when_lock_is_lost(client: Client, etcd: EtcdProcess) -> None:
+def test_losing_an_async_lock_cancels_the_code_that_holds_it(client: Client, etcd: EtcdProcess) -> None:
     require_tool("etcdctl")
 
     async def story() -> None:
@@ -263,7 +263,7 @@ async def just_done(body: Body) -> None:
         (just_done, type(None)),
     ],
 )
-def test_losing_an_async_lock_raises_lease_lost_unless_the_with_block_has_finished_or_raises_another_error(
+def test_lost_async_lock_raises_an_error_unless_the_block_already_finished(
     work: Callable[[Body], object], kind: type
 ) -> None:
     async def story() -> None:

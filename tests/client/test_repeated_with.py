@@ -19,7 +19,7 @@ def server() -> Iterator[Etcd]:
         yield running
 
 
-def test_mapping_and_registration_that_are_entered_twice_stay_open_until_the_outer_block_exits(server: Etcd) -> None:
+def test_nested_context_does_not_close_a_mapping_or_a_service_registration(server: Etcd) -> None:
     client = server.client()
     with client.mapping("app/") as config, client.register("web", "10.0.0.1:80") as registration:
         with config as inner, registration:
@@ -39,7 +39,7 @@ def test_with_statement_on_a_closed_watch_succeeds_but_yields_no_changes(server:
         assert list(again) == []
 
 
-def test_nested_async_with_keeps_a_live_mapping_open_and_reusing_a_closed_watch_yields_no_changes(
+def test_entering_again_neither_closes_an_async_mapping_nor_reopens_a_closed_watch(
     server: Etcd,
 ) -> None:
     async def scenario() -> None:
@@ -60,7 +60,7 @@ async def enter(lock: AsyncLock) -> int:
 
 
 @pytest.mark.parametrize("through_gather", [False, True])
-def test_lock_acquired_with_await_can_be_used_in_async_with_only_by_the_task_that_holds_it(
+def test_only_the_task_that_awaited_a_lock_can_enter_it_as_a_context_manager(
     server: Etcd, through_gather: bool
 ) -> None:
     async def scenario() -> None:

@@ -84,7 +84,7 @@ def test_no_warning_is_issued_after_an_attempt_to_acquire_the_lock(server: Etcd,
     assert not issued
 
 
-def test_write_from_another_thread_triggers_the_unacquired_lock_warning_only_after_the_grace_period(
+def test_recently_created_lock_causes_no_warning_when_another_thread_writes(
     server: Etcd, issued: Warnings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = server.client()
@@ -97,7 +97,7 @@ def test_write_from_another_thread_triggers_the_unacquired_lock_warning_only_aft
     assert not lock.locked()
 
 
-def test_unacquired_async_lock_warns_when_its_client_writes_or_when_the_lock_is_garbage_collected(
+def test_unacquired_async_lock_causes_a_warning_on_a_write_or_on_garbage_collection(
     server: Etcd, issued: Warnings
 ) -> None:
     async def scenario() -> None:
@@ -113,7 +113,7 @@ def test_unacquired_async_lock_warns_when_its_client_writes_or_when_the_lock_is_
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_lost_event_of_an_unacquired_lock_is_not_set_and_reading_it_issues_a_warning(
+def test_checking_whether_an_unacquired_lock_was_lost_returns_false_and_warns(
     kind: type[Client | AsyncClient], issued: Warnings
 ) -> None:
     lock = kind("127.0.0.1:1").lock("jobs")

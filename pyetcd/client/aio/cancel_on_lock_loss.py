@@ -23,14 +23,14 @@ class Body:
         await self._time.__aenter__()
 
     def cancel(self) -> None:
-        """Cancel the ``async with`` block if it is still running."""
+        """Interrupt the code inside ``async with lock:`` because the lock was lost, unless that code has ended."""
         with suppress(RuntimeError):
             self._time.reschedule(0)
 
     async def leave(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        """End the ``async with`` block, and raise LeaseLost if a call to ``cancel()`` interrupted the block.
+        """End the ``async with lock:`` block. Raises LeaseLost if the loss of the lock interrupted the block.
 
         LeaseLost is raised even if the block suppressed the CancelledError.
         """

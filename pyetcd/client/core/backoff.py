@@ -28,8 +28,8 @@ def backoff_delays(chance: Callable[[], float], longest: float = LONGEST) -> Ite
 class Outage:
     """The state that the requests of one client share while no member responds.
 
-    The requests wait for a single background probe instead of retrying individually. The callback ``answers`` probes
-    the members and returns whether any member is usable.
+    The requests wait for a single background probe instead of retrying individually. The ``answers`` argument is the
+    probe: an async function that returns whether any member is usable.
     """
 
     def __init__(self, transport: Transport, answers: Callable[[], Awaitable[bool]]) -> None:
@@ -38,7 +38,7 @@ class Outage:
         self._deadline = 0.0  # the latest deadline of any waiting request
 
     async def over(self, until: float) -> None:
-        """Wait until a member responds or the deadline ``until`` passes."""
+        """Wait until a member responds. The ``until`` argument is the deadline for the wait."""
         self.is_active = True
         self._deadline = max(self._deadline, until)
         with suppress(TimeoutError):

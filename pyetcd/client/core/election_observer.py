@@ -36,10 +36,13 @@ class LeaderWatch:
             self._watching.close()
 
     async def next(self) -> tuple[Item | None] | None:
-        """Wait for the next leader, and return ``(leader,)``. The first call returns the current leader.
+        """Return the current leader on the first call. On later calls, wait for the leader to change. Raises EtcdError.
 
-        The result is a tuple so that two cases can be distinguished. ``(None,)`` means that the election has no leader,
-        and None means that ``close`` was called. Raises EtcdError.
+        The result is one of these values:
+
+        - ``(leader,)`` if the election has a leader.
+        - ``(None,)`` if the election has no leader.
+        - None if ``close`` was called.
         """
         if self._is_first and not self._closed:
             self._is_first = False

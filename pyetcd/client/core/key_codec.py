@@ -25,7 +25,7 @@ def to_bytes(text: Text) -> bytes:
         return text.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError as error:
         reason = (
-            "the string contains a surrogate character, but valid keys and values are text that UTF-8 can express. "
+            "the string contains a surrogate character. Valid str keys and values are text that UTF-8 can express. "
             "Remove the character, or pass bytes"
         )
         raise UnicodeEncodeError("utf-8", text, error.start, error.end, reason) from None
@@ -38,8 +38,8 @@ def _copy_buffer(argument: object) -> bytes:
     except TypeError:
         what = f"{short(argument)} ({type(argument).__name__})"
         raise TypeError(
-            f"valid keys and values are str or bytes, not {what}: "
-            "str(…) or json.dumps(…) makes text that you can pass instead"
+            f"wrong argument type: valid keys and values are str or bytes, not {what}: "
+            "str(…) or json.dumps(…) makes text from other types"
         ) from None
 
 

@@ -24,8 +24,8 @@ def require_granted(grant: Grant | None) -> Grant:
     """Return ``grant``. Raises NotHeld if the lease has not been granted yet."""
     if grant is None:
         raise NotHeld(
-            "this lease's TTL has not begun, because the server has not granted the lease yet. "
-            "Use it in a `with` or `async with` statement, or call `open`"
+            "this lease has not been granted yet, so its TTL has not begun. "
+            "Use the lease in a `with` or `async with` statement, or call `open`"
         )
     return grant
 
@@ -52,8 +52,8 @@ class Grant:
     async def open(self, ttl: int, *, patient: bool = False) -> None:
         """Ask the server to grant the lease. The server may grant a longer TTL than requested. Raises EtcdError.
 
-        Background tasks set ``patient`` to true. A patient request is not retried repeatedly during an outage. Instead,
-        the request waits until the client's background check finds a member that responds.
+        If ``patient`` is true, a failed request is retried only after the client has found a member that responds.
+        Background tasks use this option, so that they do not each keep retrying during an outage.
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseGrantRequest(TTL=validate_int(ttl, "ttl"))
@@ -68,9 +68,8 @@ class Grant:
     async def renew(self, within: float | None = None) -> None:
         """Reset the lease to its full TTL. Raises EtcdError, such as LeaseLost if the lease no longer exists.
 
-        Background renewals pass ``within``, a timeout in seconds that replaces the client's timeout. During an outage,
-        such a renewal is not retried repeatedly. It waits until the client's background check finds a member that
-        responds.
+        Background renewals pass ``within``, a timeout in seconds that replaces the client's timeout. If such a renewal
+        fails, it is retried only after the client has found a member that responds.
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseKeepAliveRequest(ID=self.id)

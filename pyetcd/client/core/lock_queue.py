@@ -1,4 +1,4 @@
-"""Queue for a lock or an election with etcd's own algorithm (docs/protocol/concurrency.md#standing-in-line).
+"""The wait queue for locks and elections, using etcd's own algorithm (docs/protocol/concurrency.md#standing-in-line).
 
 Each candidate puts a leased key under a shared prefix, and the oldest key holds the lock. These locks are therefore
 mutually exclusive with those of ``etcdctl lock``, Go's ``concurrency`` package and etcd's Lock service.
@@ -82,7 +82,7 @@ class Candidate:
 
     def _check_open(self) -> None:
         if self._closed:
-            raise NotAcquired("the lock or campaign was closed while it was waiting for the lock or for leadership")
+            raise NotAcquired("stopped waiting for the lock or leadership: the lock or campaign object was closed")
 
     async def close(self) -> None:
         """Leave the queue or release the lock. A waiting ``open`` call is interrupted, even if it runs on another
@@ -150,11 +150,13 @@ class Candidate:
         return found if found.kvs else None
 
     async def _wait_for_deletion(self, older: rpc.RangeResponse, until: float | None) -> None:
-        """Wait until the key directly ahead of this candidate is deleted. The response ``older`` contains that key.
+        """Wait until the key directly ahead of this candidate is deleted.
+
+        The ``older`` argument is the Range response that contains that key.
 
         The method also returns if the watch on that key may have missed the deletion, for example after a compaction.
-        The caller must therefore check the queue again. Raises NotAcquired at the deadline ``until``, and can raise any
-        other EtcdError.
+        The caller must therefore check the queue again. Raises NotAcquired when the deadline (``until``) passes, and
+        can raise any other EtcdError.
         """
         key, revision = Range(older.kvs[0].key), older.header.revision
         self._watching = watching = ResumingWatch(self._space, key, after=revision, until=until)

@@ -34,10 +34,7 @@ class Gate(Protocol):
 
 
 E = TypeVar("E", bound=Event)
-NEVER_TAKEN = (
-    "this lock was never taken, so it is not held. To acquire it, use a `with` or `async with` statement or call "
-    "`acquire`"
-)
+NEVER_TAKEN = "this lock was never taken. To take the lock, use a `with` or `async with` statement or call `acquire`"
 
 
 def resolve_timeout(blocking: bool, timeout: float | None, default: float | None) -> float | None:

@@ -49,8 +49,8 @@ class Selection(NamedTuple):
     def request(self, names: KeyCodec, prefix: Text) -> rpc.RangeRequest:
         """Return the Range request for the keys under ``prefix``. Raises TypeError or ValueError.
 
-        The argument ``names`` is the client's key codec. If the client has a key prefix of its own, the codec puts that
-        prefix in front of ``prefix``.
+        ``names`` is the client's key codec. For a client that was created with ``prefix="app/"``, a request for
+        ``"jobs/"`` covers the keys under ``"app/jobs/"``.
         """
         if self.order not in get_args(Order):
             raise ValueError(
@@ -120,8 +120,8 @@ class Pages:
     def _prepare_next_page(self, pairs: Sequence[kv.KeyValue]) -> Sequence[kv.KeyValue]:
         """Set up the request for the next page, and return the items to keep from the current page.
 
-        When items are sorted by revision, the items of the last revision may continue on the next page. Those items are
-        therefore dropped from the current page and read again with the next page.
+        When items are sorted by revision, a page can end partway through the items that share one revision. The items
+        with the page's final revision are therefore dropped and read again with the next page.
         """
         last, field, is_descending = pairs[-1], self._selection.field, self._selection.is_descending
         if field == "key":

@@ -37,10 +37,13 @@ class SkipValue(ValueError):
 class PrefixCache(Generic[V]):
     """A cache of all keys with a prefix.
 
-    ``data`` maps each key, without the prefix, to the value that the function ``load`` decoded. Each update replaces
-    this dictionary instead of modifying it, and then calls the callback ``changed``. The callback ``on_change``
-    receives each changed key and its new value, which is None for a deletion. If ``on_change`` returns an awaitable,
-    the cache awaits it.
+    ``data`` maps each key, without the prefix, to its decoded value. Each update replaces this dictionary instead of
+    modifying it. The constructor takes three callbacks:
+
+    - ``load(raw)`` decodes a value.
+    - ``changed()`` is called once after each update.
+    - ``on_change(key, value)`` is then called for each changed key. ``value`` is None for a deletion. If the callback
+      returns an awaitable, the cache awaits it.
     """
 
     def __init__(
@@ -72,7 +75,7 @@ class PrefixCache(Generic[V]):
         self._watch(revision)
 
     def follow(self) -> None:
-        """Start a background task that applies all changes made since ``open`` to the cache."""
+        """Start a background task that keeps the cache up to date, starting from the revision that ``open`` read."""
         self._task = self._space.session.transport.start(self._follow())
 
     def present(self) -> dict[str, V]:

@@ -25,8 +25,8 @@ ANY_KEY = rpc.RangeRequest(key=b"\0", limit=1, keys_only=True).SerializeToString
 class Session:
     """Sends requests, with failover between members and renewal of expired auth tokens.
 
-    ``timeout`` limits each request, including all retries, in seconds. The function ``caller`` returns a number that
-    identifies the current thread or task.
+    ``timeout`` limits each request, including all retries, in seconds. The ``caller`` argument is a function that
+    returns the ID of the current thread or task.
     """
 
     def __init__(
@@ -155,8 +155,8 @@ class Session:
         """Call ``attempt`` repeatedly to send one request, and return the first successful result.
 
         Raises EtcdError if the request cannot be retried or the deadline ``end`` is reached. For a write that the
-        server may have applied, the exception class is ``Unanswered`` (exported as ``OutcomeUnknown``). The method
-        ``call`` documents ``repeatable`` and ``patient``.
+        server may have applied, the exception class is ``Unanswered`` (exported as ``OutcomeUnknown``). For
+        ``repeatable`` and ``patient``, see ``Session.call``.
         """
         self.check_process()
         attempts = 0
@@ -240,7 +240,7 @@ class Session:
 
 
 class Namespace(NamedTuple):
-    """The Session that sends the requests of one client, paired with the KeyCodec that adds its key prefix."""
+    """A client's Session, which sends requests, and its KeyCodec, which adds the client's prefix to keys."""
 
     session: Session
     names: KeyCodec

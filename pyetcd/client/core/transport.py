@@ -69,7 +69,7 @@ class Transport(Protocol):
     async def pause(self, seconds: float) -> None: ...
 
     def start(self, work: Coroutine[object, object, None]) -> Task:
-        """Run ``work`` in the background until it finishes or is cancelled, or until the client is closed."""
+        """Start the coroutine as a background task, and return without waiting. Closing the client cancels the task."""
 
     async def share(self, key: Hashable, work: Callable[[], Coroutine[object, object, A]], seconds: float) -> A:
         """Run ``work`` once for all concurrent callers with the same ``key``. Wait up to ``seconds`` for the result.
