@@ -90,7 +90,7 @@ def test_compaction_fault_removes_old_revisions(etcd: Etcd, raw: Raw) -> None:
     assert raw.get("a").result().kvs[0].value == b"2"
 
 
-def test_watches_that_a_fault_cancels_receive_a_compact_revision(etcd: Etcd, raw: Raw) -> None:
+def test_injected_watch_cancellation_includes_a_compact_revision(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a")
     etcd.faults.cancel_watches()
     response = next(watch)
@@ -108,7 +108,7 @@ def test_delayed_progress_fault_withholds_watch_progress_notifications(etcd: Etc
     assert next(watch).header.revision == 3
 
 
-def test_disconnect_fault_fails_open_streams(etcd: Etcd, raw: Raw) -> None:
+def test_cutting_connections_ends_a_watch_stream_with_status_unavailable(etcd: Etcd, raw: Raw) -> None:
     watch = raw.watch("a")
     etcd.faults.cut_connections()
     with pytest.raises(grpc.RpcError) as cut:

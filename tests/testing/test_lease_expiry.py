@@ -82,7 +82,7 @@ def test_client_marks_its_lock_lost_and_registers_its_service_again_when_their_l
                 assert [next(changes).deleted, next(changes).deleted] == [True, False]
 
 
-def test_keepalive_stream_is_notified_of_expiry_only_for_the_leases_that_it_renews() -> None:
+def test_lease_expiry_is_reported_only_on_streams_that_renew_that_lease() -> None:
     with Etcd() as etcd, Raw(etcd.endpoint) as raw:
         for id, ttl in ((1, HOUR), (2, HOUR), (3, 3 * HOUR)):
             grant(raw, id, ttl)

@@ -51,7 +51,7 @@ def test_grpc_and_http_clients_reach_the_test_servers_although_http_proxy_is_set
         assert put(b"\\n\\x01a", timeout=60)
         assert urllib.request.urlopen(each.url + "/version", timeout=60).status == 200
 
-def test_no_proxy_variables_have_their_original_values_after_a_test_that_used_the_fixtures():
+def test_fixtures_restore_the_proxy_bypass_environment_variables():
     import os
     assert "no_proxy" not in os.environ and os.environ["NO_PROXY"] == "a.example"
 """
@@ -135,7 +135,7 @@ def pytest_addoption(parser):
     parser.getgroup("etcd").addoption("--etcd-endpoint", default="the default of the project")
 """
 READ_OWN_OPTION = """
-def test_etcd_endpoint_option_defined_in_conftest_keeps_its_value_and_the_fixture_starts_its_own_server(etcd, request):
+def test_etcd_fixture_ignores_an_endpoint_option_that_the_project_defines(etcd, request):
     assert request.config.getoption("--etcd-endpoint") == {expected!r}
     etcd.restart()
 """
@@ -168,7 +168,7 @@ def test_pyetcd_endpoint_option_works_when_the_project_defines_its_own_etcd_endp
 
 
 @pytest.mark.all
-def test_conftest_options_are_still_recognized_if_the_etcd_command_option_is_followed_by_a_file_path(
+def test_passing_a_file_path_as_the_etcd_command_does_not_prevent_loading_conftest(
     tmp_path: Path,
 ) -> None:
     (tmp_path / "conftest.py").write_text(OWN_OPTION)

@@ -33,7 +33,7 @@ class CallGate:
         self.chance: Callable[[str], Act | None] | None = None
 
     def intercept(self, method: Method, start: Start) -> Start:
-        """Wrap the handler of ``method`` so that each request is checked for a fault."""
+        """Wrap the handler of ``method`` so that injected faults apply to its requests."""
         return partial(self._start, method.path.rpartition(b"/")[2].decode(), start)
 
     def _start(self, name: str, start: Start, call: Call, *message: bytes) -> Any:

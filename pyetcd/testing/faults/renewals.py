@@ -25,8 +25,8 @@ PATH = b"/etcdserverpb.Lease/LeaseKeepAlive"
 class RenewalStream:
     """A wrapper around a keep-alive stream. The wrapper records which leases the client renews on the stream.
 
-    A client may assume that every response on its stream is for its own lease. The test server must therefore report an
-    expiry only on the streams that renew the expired lease.
+    The test server uses this record to report an expiry only on the streams that renew the expired lease. A client that
+    received the expiry of an unrelated lease might conclude that its own lease had expired.
     """
 
     def __init__(self, session: KeepAliveSession) -> None:
