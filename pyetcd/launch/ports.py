@@ -28,8 +28,9 @@ def free_port() -> int:
 class _Ports:
     """Allocates free ports from blocks that stay reserved until the process exits.
 
-    A server's ports are unbound before it listens and while it is stopped, and no other process may take them during
-    that time. A process reserves a block by keeping a socket bound to the first port of the block.
+    A server does not hold its ports before it starts or while it is stopped, so another process could allocate the same
+    ports. To prevent that, each process keeps a socket bound to the first port of each of its blocks. Other processes
+    that use this class skip those blocks.
     """
 
     def __init__(self) -> None:

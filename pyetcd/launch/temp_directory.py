@@ -12,8 +12,8 @@ from weakref import finalize
 class TemporaryFolder:
     """A directory that exists until ``remove`` is called or the process exits.
 
-    A forked child has a copy of this object and can exit first. With Python's TemporaryDirectory, the child would then
-    delete the directory that the parent still uses.
+    Unlike with Python's TemporaryDirectory, only the process that created the directory deletes it. A forked child that
+    exits first therefore leaves the parent's directory in place.
     """
 
     def __init__(self, prefix: str) -> None:
