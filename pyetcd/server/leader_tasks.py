@@ -1,4 +1,7 @@
-"""Lease expiry, auto-compaction and corruption checks, which run on every member except the mirror of a migration."""
+"""The leader's periodic tasks: lease expiry, auto-compaction and corruption checks.
+
+These tasks are stopped while the member mirrors another cluster during a migration.
+"""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ class Publisher:
         self._attributes()
 
     def stop(self) -> None:
-        """Stop publishing the member's attributes if that has not finished yet."""
+        """Cancel the publication of the member's attributes if it is still in progress."""
         self._end(Stopped())
 
     def _end(self, error: EtcdError | None) -> None:
@@ -54,12 +54,10 @@ class Publisher:
             done(error)
 
     def _attributes(self) -> None:
-        """Propose the member's name and client URLs. If the local member list lacks this member, retry later.
-
-        The wait matters for a joining member, which might receive no log entries until the leader's snapshot arrives.
-        An earlier proposal could come back inside that snapshot instead of as a log entry. The member would then never
-        apply the proposal, and would wait until the proposal timed out.
-        """
+        """Propose the member's name and client URLs. If the local member list lacks this member, retry later."""
+        # A joining member may receive no log entries until the leader's snapshot arrives, so it must not propose before
+        # then. If the snapshot already included the proposal, the member would never see the proposal as a log entry,
+        # and would wait for it until the timeout.
         if self.member.id not in self.member.membership.members:
             self._retry(NoLeader(), self._attributes)
             return

@@ -18,7 +18,7 @@ from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped_cluster import TICK, SteppedCluster
 
 
-def test_isolated_follower_write_raises_timeout_if_a_leader_was_known_and_otherwise_deadline_exceeded() -> None:
+def test_timeout_error_of_an_isolated_follower_depends_on_whether_it_knew_a_leader() -> None:
     cluster = SteppedCluster()
     follower = cluster.third
     cluster.isolated = {3}

@@ -20,7 +20,7 @@ def test_raft_log_is_not_compacted_while_a_lagging_member_loads_a_snapshot() -> 
     assert tail.next_cut(1000, 102.0, lambda: matched) == 990
 
 
-def test_raft_log_compaction_resumes_after_a_snapshot_transfer_fails_or_times_out_or_its_receiver_is_removed() -> None:
+def test_raft_log_compaction_resumes_when_a_snapshot_transfer_is_abandoned() -> None:
     tail = LogTail(10)
     tail.state_begins(2, 1.0)
     tail.state_sent(2, False, 2.0)
@@ -41,7 +41,7 @@ def test_raft_log_is_kept_longer_for_a_member_whose_snapshot_took_longer_to_tran
     assert tail.next_cut(2000, 5000.0, lambda: {2: 3}) == 1990
 
 
-def test_leader_stops_keeping_its_log_for_a_dead_follower_30_seconds_after_sending_it_a_snapshot() -> None:
+def test_leader_keeps_its_log_for_a_dead_follower_for_only_30_seconds_after_a_snapshot() -> None:
     tail = LogTail(10, is_connected=lambda _: False)
     tail.state_begins(2, 0.0)
     tail.state_sent(2, True, 1.0)

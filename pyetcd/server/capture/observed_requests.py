@@ -99,9 +99,9 @@ class CapturedCall:
             self._report(NO_STATUS if code == Code.CANCELLED else int(code), _SERVER_ERRORS.get(code, ""))
 
     def _detach(self, code: int, size: int = -1) -> bool:
-        """Stop observing the request, and pass the status ``code`` to the observer that this wrapper replaced, if any.
+        """Stop observing the request. Return True if this wrapper has yet to report the request's outcome.
 
-        Return True if the outcome has not been reported to the CaptureSink yet.
+        If the request had another observer before it was wrapped, that observer receives the status ``code``.
         """
         was_waiting = self._call.observed is self
         self._call.observed = None

@@ -66,7 +66,7 @@ class ChangeFeed:
             self._events, self._since = [], 0.0
 
     def poll(self) -> None:
-        """Write the collected events, and then record the state that watch events do not include.
+        """Write the collected watch events, and then record the state that is missing from those events.
 
         That state consists of the store's revision, the compact revision, the auth revision, and the leases that were
         granted or have ended since the last call.

@@ -98,8 +98,8 @@ class CorruptionChecks:
     def _hash_again(self, first: HashResult, done: Callable[[], None], peers: PeerHashes) -> None:
         """Confirm that this member is still the leader, and then hash the store again for the periodic check.
 
-        The confirmation is a linearizable read, which brings the store up to date. After the second hash, no peer's
-        revision or compact revision may be higher than this member's.
+        The confirmation is a linearizable read, which brings the store up to date. A peer whose revision or compact
+        revision is still higher than this member's is then treated as corrupt.
 
         ``first`` is this member's first hash, and ``peers`` has the hashes that the other members reported.
         """

@@ -47,9 +47,12 @@ def peer_hash(log_fields: dict[str, Any]) -> PeerHash:
 def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes, log: Logger) -> Iterable[int]:
     """Yield the IDs of the members whose data is inconsistent with the leader's data.
 
-    The leader hashes its store twice: ``own`` is the hash from before it requested the hashes of the peers, and the
-    argument ``now`` is the hash from afterward. The second hash supplies the leader's latest compact revision, because
-    a compaction may have run in between. ``revision`` is the leader's revision after the second hash.
+    The arguments are collected in this order:
+
+    1. ``own`` is the leader's first hash, which is compared with the peers' hashes.
+    2. ``peers`` has the peers' hashes.
+    3. ``now`` is the leader's second hash. It supplies the latest compact revision, in case a compaction has run.
+    4. ``revision`` is the leader's revision after the second hash.
     """
     for member, peer in peers.items():
         if peer is None:

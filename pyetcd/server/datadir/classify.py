@@ -62,7 +62,7 @@ class Contents(NamedTuple):
 
     - ``member`` is the path of the member's directory, whether or not it exists.
     - ``has_member`` is true if there is a pyetcd member with a WAL.
-    - ``why`` is set if ``kind`` is DirKind.UNCLEAR, and explains the problem and what to do.
+    - ``why`` explains the problem and what to do. It is set only for DirKind.UNCLEAR.
     """
 
     path: str

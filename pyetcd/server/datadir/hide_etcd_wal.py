@@ -25,9 +25,9 @@ def require_raft_extension(data_dir: str) -> None:
         raise UnusableDirectory(f"cannot import {data_dir}: {error}. The directory was not modified") from None
     except ImportError:
         raise UnusableDirectory(
-            f"cannot import {data_dir}, which was not modified: the member belongs to a multi-node cluster, and "
+            f"cannot import {data_dir}: the member belongs to a multi-node cluster, and "
             "pyetcd's Raft extension is not installed. Install Rust 1.85 or later and then reinstall pyetcd, or "
-            "pass --force-new-cluster to start a single-node cluster"
+            "pass --force-new-cluster to start a single-node cluster. The directory was not modified"
         ) from None
 
 

@@ -95,10 +95,9 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
 def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
     """Raise UnusableDirectory if etcd has modified its database since the database was imported into ``import_dir``.
 
-    The check is skipped for a member that belonged to a multi-node cluster at the time of the import. The import hid
-    that member's WAL from etcd, so etcd cannot have applied more entries.
-
-    Return True for such a member, so that the caller can make sure that the WAL is hidden. Otherwise, return False.
+    Return True if the check was skipped, and False if it passed. The check is skipped for a member that was imported
+    from a multi-node cluster. Such an import hides the WAL from etcd, so etcd cannot have applied more entries. In that
+    case, the caller hides the WAL again, in case the import was interrupted before that step.
     """
     database = etcd_directory.database
     try:

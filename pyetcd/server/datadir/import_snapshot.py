@@ -100,10 +100,10 @@ class MirrorBuilder:
 
 
 def latest_changes(snapshot: Path) -> dict[bytes, int]:
-    """Return the snapshot's most recently modified keys, mapped to their mod revisions, oldest first.
+    """Return a mapping of key to mod revision for the last RECENT_CHANGES keys that were modified in the snapshot.
 
-    These changes identify the cluster's revision history. At most RECENT_CHANGES keys are returned. Keys that were
-    later deleted and keys that have a lease are skipped.
+    The mapping is in ascending revision order, and serves as a fingerprint of the cluster's revision history. Deleted
+    keys and keys that have a lease are skipped, so the mapping can have fewer entries.
     """
     found: dict[bytes, int] = {}
     changed: set[bytes] = set()

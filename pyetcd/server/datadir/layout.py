@@ -55,8 +55,8 @@ def _check_contents(config: Config, log: Logger) -> None:
     """Reject a data directory whose contents are not suitable for a normal server start.
 
     For example, the directory of a mirror is rejected, because a mirror must be started with ``pyetcd migrate start``.
-    ``identify()`` cannot detect such contents. Like etcd, ``identify()`` looks only at the names of the subdirectories.
     """
+    # identify() cannot detect such contents because, like etcd, it looks only at the names of the subdirectories.
     found = classify_directory(config.data_dir, config.wal_dir)
     if problem := found.refusal(SERVED):
         raise _startup_error(log, problem)

@@ -120,17 +120,19 @@ def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
 class PastState:
     """The state of a cluster at a past revision.
 
-    - ``snapshot`` is the snapshot file to start from. The snapshot may be newer than ``revision``, provided that
+    Attributes:
+
+    - ``snapshot``: The snapshot file to start from. The snapshot may be newer than ``revision``, provided that
       ``revision`` has not been compacted in the snapshot.
-    - ``changes`` is a function that returns the revisions after the snapshot, if any, in ascending order. Each revision
+    - ``changes``: A function that returns the revisions after the snapshot, if any, in ascending order. Each revision
       comes with its events (mvccpb.Event).
-    - ``revision`` and ``compacted`` are the revision and the compact revision to reconstruct.
-    - ``seconds`` maps lease IDs to granted TTLs. The TTLs of other leases come from the snapshot.
-    - ``living`` is a function that receives the lease IDs in the snapshot, and returns the IDs of the leases that
-      existed at ``revision``.
-    - If ``is_dense`` is true, the database rows that a compaction at ``compacted`` would remove are omitted.
-    - ``bump`` is added to ``revision``. If it is nonzero, all earlier revisions are marked as compacted, as etcdutl
-      does.
+    - ``revision``: The revision to reconstruct.
+    - ``compacted``: The compact revision to reconstruct.
+    - ``seconds``: The granted TTLs, by lease ID. The TTLs of other leases come from the snapshot.
+    - ``living``: A function that takes the snapshot's lease IDs and returns the lease IDs that existed at ``revision``.
+    - ``is_dense``: Whether to omit the database rows that the compaction would remove.
+    - ``bump``: A number to add to ``revision``. If it is nonzero, all earlier revisions are marked as compacted, as
+      etcdutl does.
     """
 
     snapshot: Path
@@ -166,8 +168,9 @@ class PastState:
     def _dense_keys(self) -> Iterator[Row]:
         """Yield only the rows of the ``key`` bucket that would remain after a compaction.
 
-        The compact revision is ``compacted``, or ``revision`` if ``bump`` is set. The remaining rows are all rows after
-        the compact revision, and the latest row of each key that existed at the compact revision.
+        Those rows are all rows after the compact revision, and the latest row of each key that existed at the compact
+        revision. The method uses ``self.compacted`` as the compact revision, or ``self.revision`` if ``self.bump`` is
+        set.
         """
         compacted = self.revision if self.bump else self.compacted
         begin, stop = main_key(compacted), main_key(compacted + 1)

@@ -120,8 +120,7 @@ class DiscoveryService:
     def _check(self, key: str) -> tuple[int, dict[str, str]]:
         """Return the expected cluster size and the members that have registered so far.
 
-        Raises ConfigError if the expected number of members has registered, and the member with the key ``key`` is not
-        among them.
+        ``key`` is this member's registration key. Raises ConfigError if other members have already filled the cluster.
         """
         size, members = self._size(), self._members()
         if len(members) >= size and key not in list(members)[:size]:

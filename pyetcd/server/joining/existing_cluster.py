@@ -37,7 +37,7 @@ UNREACHABLE = "cannot fetch cluster info from peer urls: could not retrieve clus
 
 
 class JoinInfo(NamedTuple):
-    """The identity of a new member in a running cluster, and the members of that cluster."""
+    """What a new member learns when it joins a running cluster: its own ID, the cluster ID and the member list."""
 
     own_id: int
     cluster_id: int

@@ -30,7 +30,10 @@ class NotFound(Exception):
 
 
 def find_members(config: Config, log: Logger) -> tuple[list[str], str]:
-    """Look up the SRV records, and return ``name=URL`` for each member and the text of any errors. This call blocks."""
+    """Find the cluster's members in DNS SRV records. This call blocks.
+
+    Return ``(members, errors)``: a list of ``name=URL`` strings, and the text of any lookup errors.
+    """
     nodes: list[str] = []
     problems = []
     suffix = f"-{config.discovery_srv_name}" if config.discovery_srv_name else ""

@@ -90,8 +90,8 @@ class Forwarding:
     def end_waiting(self) -> None:
         """Cancel the forwarded requests, such as Lock, that are blocked until another client acts.
 
-        After a cutover, clients can no longer write to the source cluster, so the holder of a lock cannot release the
-        lock there. The waiting requests would then wait forever.
+        After a cutover, these requests would never complete on their own. Clients can no longer write to the source
+        cluster, so the holder of a lock cannot release the lock there.
         """
         for path, cancel in list(self._in_flight.values()):
             if path in WAITS_FOR_OTHERS:
@@ -118,7 +118,7 @@ class Forwarding:
             heappush(self._waiting, (revision, self._order, action))
 
     def arrived(self) -> None:
-        """Run the actions that were waiting for a revision that this member has now replicated."""
+        """Run each waiting action if this member has now replicated the revision that the action needs."""
         revision = self.member.store.revision
         while self._waiting and self._waiting[0][0] <= revision:
             action = heappop(self._waiting)[2]

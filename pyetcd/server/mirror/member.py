@@ -20,11 +20,11 @@ from pyetcd.transport.http2.call_interface import Call
 
 MEMBER_ADD = b"/etcdserverpb.Cluster/MemberAdd"
 HANDED_OVER = "etcdserver: the migration has moved writes to another cluster; retry the request"
-TAKEN_OVER = "etcdserver: the migration has moved writes to this member; open a new stream to renew leases"
+TAKEN_OVER = "etcdserver: lease renewals are no longer forwarded after the cutover; open a new keep-alive stream"
 
 
 class MirroredMember:
-    """A wrapper around a mirror member that controls whether this member or the other cluster accepts writes.
+    """Switches a member between mirroring a migration's source cluster and accepting writes itself.
 
     All methods run on the event loop.
     """
@@ -45,8 +45,8 @@ class MirroredMember:
     def _add_member(self, start: Callable[[Call, bytes], object], call: Call, message: bytes) -> None:
         """Handle a MemberAdd request. The request is rejected until the migration allows other members to join.
 
-        After a rollback of the migration, this member mirrors the source cluster again. Only a single-node cluster can
-        be a mirror. This member must therefore stay a single node for as long as a rollback is possible.
+        This member must stay a single node while a rollback is possible. A rollback turns the member back into a
+        mirror, and only a single node can be a mirror.
         """
         if self.admits_others:
             start(call, message)

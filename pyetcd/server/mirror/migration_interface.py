@@ -1,7 +1,7 @@
 """The interface through which ``pyetcd migrate`` controls a mirror member from other threads.
 
-Each method runs its work on the event loop, and blocks the calling thread until the work has finished. Changes that a
-call reports as applied are on disk.
+Each method runs its work on the event loop, and blocks the calling thread until the work has finished. When a method
+reports that changes were applied, those changes are already on disk.
 """
 
 from __future__ import annotations

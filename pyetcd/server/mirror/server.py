@@ -39,10 +39,10 @@ class MirrorServer:
     ) -> None:
         """Wrap ``server`` so that it can mirror another cluster.
 
-        - ``takes_writes`` says whether the member accepts writes from the start.
-        - ``serving`` is called with the member's MirrorControl when the member begins to serve.
-        - ``stopping`` is called on a separate thread before anything is stopped.
-        - ``end`` is called to stop the server when the migration calls MirrorControl.stop().
+        - ``takes_writes``: Whether the member accepts writes from the start.
+        - ``serving``: A callback that receives the member's MirrorControl when the member begins to serve.
+        - ``stopping``: A callback that runs on a separate thread before anything is stopped.
+        - ``end``: A callback that stops the server. It runs when the migration calls MirrorControl.stop().
         """
         self._server = server
         self._mirror = MirroredMember(server.parts, server.duties, takes_writes=takes_writes)

@@ -86,7 +86,8 @@ def _raise(error: Exception, _call: WaitingCall | None) -> None:
 class WriteGate:
     """An interceptor that applies the current WritePolicy to each client write.
 
-    If a held request raises an exception when it is released, ``failed`` is called with the exception and the request.
+    Some policies make writes wait. If the handler of a waiting write later raises an exception, the ``failed`` callback
+    receives the exception and the request.
     """
 
     def __init__(

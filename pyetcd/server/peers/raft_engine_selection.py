@@ -67,10 +67,11 @@ def next_engine(
 ) -> Engine:
     """Create the engine of a restarting or joining member. Raises ConfigError.
 
-    ``entries`` are the entries after the applied index of ``backend``. A joining member has no entries yet, and
-    receives everything from the leader. ``earlier`` are the most recent entries that have already been applied. The
-    engine keeps those entries so that it can send them to a peer that is slightly behind, instead of sending a full
-    snapshot.
+    ``entries`` holds the log entries that ``backend`` has not applied yet. A joining member has no entries yet, and
+    receives everything from the leader.
+
+    The ``earlier`` argument holds the applied entries that directly precede ``entries``. The engine keeps those entries
+    so that it can send them to a peer that is slightly behind, instead of sending a full snapshot.
     """
     membership = Membership(backend, 0, config.max_learners)
     membership.load()
@@ -108,7 +109,7 @@ def _settings(config: Config, chance: Chance) -> _Settings:
 
 
 def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> bool:
-    """Return whether the cluster has other members, or any membership change in ``entries`` names another member.
+    """Return whether another member appears in ``known`` or in a membership change in ``entries``.
 
     ``known`` contains the IDs of the current members. ``known`` is empty for a joining member that has learned the Raft
     term but has not received any entries yet. The result is True in that case as well, so that the member waits for the
@@ -132,13 +133,13 @@ def _cluster_engine() -> type[ClusterEngine]:
 
 
 def is_only_voter(own_id: int, applied: Membership, entries: Sequence[Entry], commit: int) -> bool:
-    """Return whether this member is the only voter at the commit index ``commit``, and stays so in all later entries.
+    """Return whether this member is the only voter from the commit index (``commit``) to the end of the log.
 
     If so, the member can serve its data without the native Raft extension, even if its log mentions other members. The
     log can mention a learner, a member whose MemberAdd request was rejected, or members that --force-new-cluster has
     removed.
 
-    ``applied`` is the membership before ``entries``, and is not modified.
+    The ``applied`` argument holds the membership from before ``entries``. The function does not modify it.
     """
     trial = Membership(MemoryBackend(), 0, applied.max_learners, False, dict(applied.members), set(applied.removed))
     for entry in (entry for entry in entries if entry.type == EntryType.CONF_CHANGE):

@@ -36,12 +36,9 @@ class ReceivedFiles:
 
     @property
     def _storage(self) -> DiskStorage:
-        """The member's on-disk storage.
-
-        Only a member that receives a snapshot uses this property, and only a member with on-disk storage can install a
-        snapshot. An in-memory member never joins an existing cluster. It is always the first member, which sends
-        snapshots to the members that join later.
-        """
+        """The member's on-disk storage, into which a received snapshot is installed."""
+        # An in-memory member never receives a snapshot, because it is always the first member of its cluster. It only
+        # sends snapshots to the members that join later.
         storage = self._parts.state.storage
         assert isinstance(storage, DiskStorage), "an in-memory member cannot install a snapshot"
         return storage

@@ -34,8 +34,9 @@ class Copied(NamedTuple):
 def copy_state(backend: RocksBackend, directory: str, message: bytes) -> Copied:
     """Copy the member's database into a new directory. This call blocks, and may run on any thread.
 
-    ``message`` is the encoded Raft snapshot message. Return the copied files, and that message updated with the log
-    index of the copy. The index can be higher than the index in ``message``, because the member keeps applying entries.
+    ``message`` is the encoded Raft snapshot message. Return the copied files and a new version of that message, which
+    has the log index of the copy. That index can be higher than the index in ``message``, because the member keeps
+    applying entries.
 
     Raises DiskFailure, or LookupError if the membership has changed.
     """
@@ -69,7 +70,7 @@ def _with_position(message: bytes, directory: str) -> bytes:
         sorted(metadata.conf_state.voters),
         sorted(metadata.conf_state.learners),
     ):
-        raise LookupError("cannot send the snapshot, because the cluster membership has changed since it was requested")
+        raise LookupError("cannot send the snapshot: the cluster membership changed after the snapshot was requested")
     metadata.index, metadata.term = int.from_bytes(index), int.from_bytes(term)
     decoded.snapshot.data = FORMAT.encode()
     return decoded.SerializeToString()

@@ -148,7 +148,7 @@ class Listeners:
                 raise
 
     def _bind_peer(self, listener: BoundListener, info: TLSInfo) -> None:
-        """Bind a peer socket without listening yet, so that early connections are refused instead of queued."""
+        """Bind a peer socket, but do not listen on it yet. Early connections are then refused instead of queued."""
         self._bind(listener, listen=False)
         if listener.url.is_secure:
             if info.empty:

@@ -63,8 +63,8 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
 def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | None]) -> dict[str, int]:
     """Return how many snapshots this member has rejected from each sender.
 
-    A single node has no peer transport, but another process can still send a snapshot to its peer port. The counts
-    include those snapshots.
+    The counts combine two sources: the peer transport, and the handler that serves the peer port of a single node,
+    which has no peer transport.
     """
     refused, transport = Counter(parts.member.refused.snapshots), current()
     if transport is not None:

@@ -63,8 +63,8 @@ class InheritedAddresses:
     def _are_free(self) -> bool:
         """Return whether this member may listen on the client URLs of a removed member (--inherited-client-urls).
 
-        This member must be a voter and not a learner, and the previous owner of the URLs must have been removed from
-        the cluster. An owner that is only down will need its addresses again.
+        The result is True if this member is a voter, and the member that used the URLs has been removed from the
+        cluster. A member that is down but not removed will need its URLs when it restarts.
         """
         members = self._member.membership.members
         own = members.get(self._member.id)

@@ -280,7 +280,7 @@ def test_startup_fails_if_the_encryption_key_for_the_recording_is_missing(direct
     assert not directory.exists()
 
 
-def test_large_response_counts_against_the_recorder_memory_limit_until_the_unsent_response_is_dropped(
+def test_discarding_an_unsent_large_response_frees_its_share_of_the_recorder_memory_limit(
     directory: Path,
 ) -> None:
     recording, origin = writer.RecordingWriter(directory), Origin("/etcdserverpb.KV/Range")

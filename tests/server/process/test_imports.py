@@ -34,7 +34,7 @@ def test_default_startup_does_not_import_optional_modules(tmp_path: Path) -> Non
     assert {name for name in WHEN_NEEDED for module in loaded if f"{module}.".startswith(f"{name}.")} == set()
 
 
-def test_modules_of_a_cluster_member_do_not_import_the_dns_http_or_jwt_libraries() -> None:
+def test_importing_the_cluster_code_loads_no_libraries_for_dns_or_http_or_jwt() -> None:
     modules = "pyetcd.server.peers.peers, pyetcd.server.joining.discovery, pyetcd.server.authentication"
     program = f"import sys, {modules}; print(*sys.modules)"
     loaded = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())

@@ -132,9 +132,9 @@ def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
 
 
 class _Pages:
-    """Receives progress updates while etcd's bbolt database is copied into RocksDB.
+    """Tracks progress while etcd's bbolt database is copied into RocksDB, where the check runs faster.
 
-    The updates go to the report and the progress display. The copy is made because rows are faster to check in RocksDB.
+    The size of the pages in use goes into the check's report. The number of bytes copied goes to the progress display.
     """
 
     def __init__(self, part: Part, progress: Progress) -> None:
