@@ -56,13 +56,13 @@ class Archive:
         self.timeline = Timeline(self.sizes, idle_marker, manifest)
 
     def _read_idle_marker(self) -> tuple[IdleMarker | None, bool]:
-        """Return the idle marker (or None), and whether the archive is expected to have a manifest.
+        """Return the idle marker (or None), and whether the archive should have a manifest.
 
-        The idle marker records the latest time at which the source still had no new changes. A manifest is expected if
-        the marker has a checksum, because the pyetcd versions that write this checksum also write a manifest.
+        The idle marker records the latest time at which the source cluster still had no new changes.
         """
         try:
             fields = decode_json(self.storage.read(LATEST), self.path_of(LATEST), set(IdleMarker._fields))
+            # Every pyetcd version that writes a checksum in the marker also writes a manifest.
             return IdleMarker(*(int(fields[name]) for name in IdleMarker._fields)), CHECKSUM in fields
         except ArchiveFileMissing:
             pass

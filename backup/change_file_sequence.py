@@ -18,7 +18,7 @@ class Segment(NamedTuple):
 
 
 def list_segments(timeline: Timeline) -> list[Segment]:
-    """Return which revisions to read from which archive file, as a list of segments with the oldest first.
+    """Return the archive's segments, oldest first. A segment is a range of revisions to read from one file.
 
     If a revision is in both a snapshot and a change file, the revision is read from the change file.
     """

@@ -12,7 +12,7 @@ from .restorable_ranges import RestorableRange, Timeline
 
 
 class GapKind(StrEnum):
-    """The reason why an archive has a gap, which is a period that cannot be restored by time."""
+    """The cause of a gap in an archive. A restore to a time inside a gap is impossible."""
 
     COMPACTED = "compacted"
     LATE = "late"
@@ -24,7 +24,7 @@ class GapKind(StrEnum):
 
 
 CAUSES = {
-    GapKind.COMPACTED: "they were compacted before the backup received them",
+    GapKind.COMPACTED: "the source cluster compacted the revisions before the backup received them",
     GapKind.LATE: (
         "the backup did not receive the changes in this period as they happened, so their times are unknown; "
         "restore with --revision"
@@ -88,24 +88,19 @@ def _next_mark(run: list[ChangeFile], start: int) -> int:
     """Return the time at which the backup caught up with the source cluster after a gap.
 
     ``run`` is a list of consecutive change files, and ``run[start]`` is the first file that the backup wrote while
-    catching up. Until the backup has caught up, all new files get the same start and end time, ``run[start].since``.
-    The result is the first end time that is later than that time. If the backup has not caught up yet, the result is
-    ``run[start].since``.
+    catching up. If the backup has not caught up yet, return the start time of that file.
     """
+    # The times in the file names do not advance until the backup has caught up.
     since = run[start].since
     return next((run[at].until for at in range(start, len(run)) if run[at].until > since), since)
 
 
 def _breaks(timeline: Timeline) -> Iterator[Gap]:
-    """Yield a gap wherever revisions are missing between two change files, or a new timeline starts.
-
-    To find the cause of a gap, the function compares the end time of the file before the gap with the start time of the
-    file after the gap. When the backup process detects that the source cluster was compacted or restored, the process
-    deliberately makes these two times equal. Different times therefore mean that a file was lost or the clock was
-    changed.
-    """
+    """Yield a gap wherever revisions are missing between two change files, or a new timeline starts."""
     for run, following in pairwise(timeline.runs):
         before, after = run[-1], following[0]
+        # After a compaction or a restore of the source cluster, the backup starts the next file at exactly the time
+        # at which the previous file ended. If the times differ, a file was lost or the clock was changed.
         is_chained = after.since == before.until
         lost = [
             each
@@ -136,10 +131,10 @@ def _between(timeline: Timeline, breaks: list[Gap], before: RestorableRange, aft
 
 
 def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableRange]) -> Iterator[Gap]:
-    """Yield the gaps before the first and after the last restorable range of each timeline (sequence of revisions).
+    """Yield the gaps at the start and at the end of each timeline (sequence of revisions).
 
-    The backup recorded the revisions in such a gap, but they cannot be restored, because a snapshot or a change file
-    that they need is missing.
+    Such a gap holds revisions that the backup recorded but cannot restore, because a required snapshot or change file
+    is missing.
     """
     spans = [*timeline.stored_revisions, *timeline.losses.revisions]
     for history in sorted({each.history for each in spans}):
@@ -157,15 +152,14 @@ def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableR
 
 
 def _damage(timeline: Timeline, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
-    """Return which kind of lost file held any of the revisions ``first`` to ``last``, or None if no lost file did.
+    """Check whether a lost file held any of the revisions ``first`` to ``last``.
 
-    The result is MISSING_CHANGES for a lost change file, and MISSING_SNAPSHOT for a lost snapshot.
+    Return MISSING_CHANGES for a lost change file, MISSING_SNAPSHOT for a lost snapshot, and otherwise None.
 
     Args:
         timeline: The catalog of all files in the archive.
         breaks: The gaps between change files.
-        history: The number of the sequence of revisions to check. An archive can hold several such sequences (see
-            file_names.py).
+        history: The number that identifies the timeline to check (see file_names.py).
         first: The first revision to check.
         last: The last revision to check.
     """

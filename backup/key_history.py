@@ -74,14 +74,7 @@ class HistoryReader:
     def _in_time_range(self, query: HistoryQuery) -> list[Segment]:
         """Return the segments that can contain changes from the query's time range.
 
-        A segment is a range of revisions in one archive file. A change file is skipped as too old if both of these
-        times are before ``query.since``:
-
-        - The end time in the file's name, which is the time of the last poll of the source cluster.
-        - The arrival time of the file's last change, which can be later than that poll.
-
-        Once a file is too old, the earlier change files of the same timeline (sequence of revisions) are skipped
-        without being read.
+        A segment is a range of revisions in one archive file.
         """
         chosen: list[Segment] = []
         history, is_too_old = 0, False
@@ -94,6 +87,8 @@ class HistoryReader:
                 if not is_too_late and query.since <= (0 if segment.first == 1 else file.moment):
                     chosen.append(segment)
             elif not is_too_old and file.since <= query.until:
+                # ``file.until`` is the time of the last poll, and changes can arrive after that poll. If this file
+                # is too old, the loop skips the earlier change files of this timeline without reading them.
                 is_too_old = file.until < query.since and self._last_arrival(file) < query.since
                 if not is_too_old:
                     chosen.append(segment)

@@ -169,7 +169,14 @@ def index_entry(is_delete: bool, kv: KeyValue, moment: int) -> Entry:
 
 
 def encode_index(name: str, size: int, entries: Sequence[Entry], blocks: Sequence[tuple[int, int]]) -> bytes:
-    """Return the contents of an index file. ``blocks`` has the last revision and the end offset of each block."""
+    """Return the contents of the index file for one archive file.
+
+    Args:
+        name: The name of the archive file.
+        size: The size of the archive file in bytes.
+        entries: The changes in the archive file.
+        blocks: A pair (last revision, end offset) for each block of a change file. Empty for a snapshot.
+    """
     description = {
         "name": name,
         "size": size,

@@ -36,10 +36,10 @@ class Manifest(NamedTuple):
 
     Attributes:
         revisions: The revisions that were stored in change files.
-        files: The names of the files whose loss cannot be detected from ``revisions``, such as snapshots.
+        files: The names of the snapshots, and of the change files that contain no revisions.
         is_stopped: Whether the backup process shut down cleanly. If false, the archive may have been copied while the
             backup was running. Such a copy can lack the newest files that the manifest lists.
-        source: The last known position of the source cluster.
+        source: The last known Raft index and revision of the source cluster.
     """
 
     revisions: tuple[RevisionSpan, ...] = ()

@@ -59,12 +59,13 @@ class Losses(NamedTuple):
 class Timeline:
     """A catalog of an archive's snapshots and change files, which determines the restorable revisions and times.
 
-    Despite the class name, one object describes the entire archive. An archive can hold several numbered sequences of
-    revisions (see file_names.py). Attributes and parameters named ``history`` hold the number of such a sequence.
+    Despite the class name, one object describes the entire archive, which can hold several timelines (see
+    file_names.py). Attributes and parameters named ``history`` identify a timeline by its number.
 
-    ``idle_marker`` records a time after the newest change file at which the source cluster still had no new changes.
-    The archive can restore up to that time. ``runs`` groups the change files into sequences in which no revision is
-    missing.
+    Attributes:
+        idle_marker: A record that the source cluster stayed unchanged for some time after the newest change file. That
+            idle period is also restorable.
+        runs: The change files, split into groups in which no revision is missing.
     """
 
     def __init__(
@@ -140,8 +141,8 @@ class Timeline:
         """The revisions and files that are listed in the manifest and have been lost from the archive.
 
         If the manifest records a clean shutdown, every missing file counts as lost. Otherwise, the archive may have
-        been copied while the backup was running, and such a copy can lack the newest files in the manifest. A missing
-        file then counts as lost only if it is not newer than the last change file.
+        been copied while the backup was running, and such a copy can lack the newest files in the manifest. In that
+        case, a missing file is ignored if it is newer than the last change file that exists in the archive.
         """
         absent, last = self.absent, self.last
         if self.manifest.is_stopped or last is None:
@@ -202,8 +203,7 @@ class Timeline:
     def plans(self, revision: int, history: int, moment: int = 0) -> Iterator[RestorePlan]:
         """Yield every plan that can restore ``revision``, best first.
 
-        An archive can hold several numbered sequences of revisions (see file_names.py). ``history`` is the number of
-        the sequence that ``revision`` belongs to.
+        ``history`` identifies the timeline that ``revision`` belongs to (see file_names.py).
 
         The first plans apply change files to a snapshot at or before the revision. The remaining plans use a later
         snapshot in which the revision has not been compacted.

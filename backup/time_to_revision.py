@@ -29,8 +29,8 @@ MAX_ARRIVAL_DELAY_MILLISECONDS = 10_000
 class RevisionTimestamp(NamedTuple):
     """A time (``moment``), and a revision that the source cluster had reached by that time.
 
-    The cluster may already have been at a later revision. This can happen when ``moment`` is the time at which a change
-    arrived at the backup.
+    The revision is a lower bound. For example, by the time a change arrives at the backup, the cluster may already have
+    committed later changes.
     """
 
     moment: int
@@ -96,7 +96,11 @@ class _History(NamedTuple):
 
 
 def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
-    """Return the revision that was current at ``timestamp``. Raises NotRestorable with the nearest restorable times."""
+    """Return the revision that was current at ``timestamp``.
+
+    Raises NotRestorable if the time is outside the archive, in a gap, or ambiguous. For a time in a gap, the error
+    holds the nearest restorable times.
+    """
     files = _history_at(archive, timestamp).files
     at = bisect_right(files, timestamp, key=lambda each: each.since) - 1
     found = files[at]
@@ -120,8 +124,9 @@ def _history_at(archive: Archive, timestamp: int) -> _History:
     A timeline is a separate sequence of revisions. If the clock was set back, several timelines can span ``timestamp``,
     and the function chooses the newest of them. The time is rejected as ambiguous in two cases:
 
-    - An older timeline also has data for ``timestamp``, as opposed to a pause in which the backup was not polling.
-    - The chosen timeline has such a pause at ``timestamp``, and a later timeline starts before the chosen one ends.
+    - The backup was polling the source cluster at ``timestamp`` in an older timeline.
+    - The backup was not polling at ``timestamp`` in the chosen timeline, and a later timeline overlaps the chosen
+      timeline.
     """
     timeline = archive.timeline
     groups = [list(files) for _, files in groupby(timeline.changes, key=lambda each: each.history)]
@@ -157,9 +162,9 @@ def _is_observed(archive: Archive, history: _History, timestamp: int) -> bool:
 def _blocks_around(archive: Archive, files: list[ChangeFile], timestamp: int) -> list[ArchiveBlock]:
     """Return the timing data that is needed to find the revision at ``timestamp``.
 
-    A change file consists of blocks, each of which holds a batch of changes and their times. The result has a copy of
-    each block of the change files around ``timestamp``. The copies contain only times and revisions, without the keys
-    and values.
+    A change file consists of blocks, each of which holds a batch of changes and their times. The function reads the
+    change file that covers ``timestamp`` and the neighboring files. It returns their blocks with only the times and
+    revisions, without the keys and values.
     """
     at = bisect_right(files, timestamp, key=lambda each: each.since) - 1
     begin = bisect_left(files, files[at].since, key=lambda each: each.since) - 1
@@ -215,11 +220,10 @@ def read_arrivals(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
 
 
 def is_late(block: ArchiveBlock) -> bool:
-    """Return whether a block of a change file holds a late change, for which the time of the write is unknown.
+    """Return whether a block of a change file holds a change that arrived too late to be dated accurately.
 
-    The backup knows only that each write happened between two times: the last poll of the source cluster before the
-    write, and the arrival of the change. A change is late if these two times are more than
-    MAX_ARRIVAL_DELAY_MILLISECONDS apart.
+    Each write happened between two times: the last poll of the source cluster before the write, and the arrival of the
+    change. A change is late if these two times are more than MAX_ARRIVAL_DELAY_MILLISECONDS apart.
     """
     marks, known, newest = read_marks([block]), block.first - 1, 0
     for timestamp, revision in read_arrivals([block]):

@@ -45,9 +45,8 @@ def group_kind(archived: ArchivedObject) -> tuple[str, str]:
 def in_creation_order(objects: list[ArchivedObject]) -> list[ArchivedObject]:
     """Return the Kubernetes objects in the order in which the recovery must create them.
 
-    Each object comes after the objects that it needs, and before the objects that own it. If an owner were created
-    first, the owner's controller could generate a replacement for the owned object, such as a Secret with a new
-    password.
+    Prerequisites, such as Namespaces, come first. An owned object comes before its owner. Otherwise, the owner's
+    controller could find the object missing and create a different one, such as a Secret with a new password.
     """
     by_uid = {each.uid: each for each in objects}
 

@@ -151,7 +151,9 @@ class ObjectRecovery:
             if ObjectID.of(manifest)[:2] != ("v1", "Service") or error.status != HTTPStatus.UNPROCESSABLE_ENTITY:
                 raise
             self._api.create(without_allocations(manifest))
-            return "the Service has a new cluster IP and new node ports, because the old ones are not available"
+            return (
+                "the Service has a new cluster IP and new node ports, because its archived IP or ports are unavailable"
+            )
         return ""
 
     def _handle_existing(self, archived: ArchivedObject, current: Object) -> Result:

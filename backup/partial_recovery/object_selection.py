@@ -81,10 +81,11 @@ class ArchivedObject:
 
 
 class ObjectSelector:
-    """Finds objects among the archived etcd keys.
+    """Finds Kubernetes objects among the archived etcd keys.
 
     Attributes:
-        unreadable: For each key that may hold a selected object but cannot be decoded, the reason.
+        unreadable: Maps each key that could not be decoded to its error message. Only keys that may hold a selected
+            object are included.
     """
 
     def __init__(self, values: Mapping[bytes, bytes], etcd_prefix: str, encryption_keys: EncryptionKeys) -> None:
@@ -150,7 +151,7 @@ class ObjectSelector:
     def _with_dependents(self, selected: list[ArchivedObject]) -> list[ArchivedObject]:
         """Extend ``selected`` with the objects that the selected objects own, directly or indirectly.
 
-        When an owner was deleted, Kubernetes also deleted the objects that it owned, so they must be recovered too.
+        Kubernetes deletes owned objects together with their owner, so the owned objects must be recovered too.
         """
         namespaces = {each.id.namespace.encode() for each in selected}
         owned: dict[str, list[ArchivedObject]] = {}

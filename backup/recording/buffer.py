@@ -33,8 +33,8 @@ class ChangeBuffer:
     Args:
         history: The number of the timeline (see file_names.py) that the revisions belong to.
         last: The newest revision received. When a backup resumes, this is the last archived revision.
-        opening: The mark at which the next change file starts, which is the newest mark in the archive.
-        recent: When a backup resumes, the archived changes that lead up to ``last``, as serialized WatchResponses.
+        opening: The newest mark in the archive. The next change file starts at this mark.
+        recent: The newest archived changes, as serialized WatchResponses. Given only when a backup resumes.
     """
 
     def __init__(self, history: int, last: int, opening: RevisionTimestamp, recent: Iterable[bytes] = ()) -> None:
@@ -156,10 +156,10 @@ class ChangeBuffer:
 
     @property
     def safe_until(self) -> RevisionTimestamp:
-        """The latest time, with its revision, that will be restorable after this buffer has been written.
+        """The latest restorable time and revision, assuming that this buffer is written to the archive.
 
-        The backup polls the source cluster for its current revision. The time of a poll becomes restorable only when
-        all changes up to that revision have arrived. The result is the newest poll that meets this condition.
+        The backup polls the source cluster for its current revision. The result is the newest poll for which all
+        changes up to the polled revision have arrived.
         """
         with self.changed:
             return max((each for each in self._marks if each.revision <= self.last), default=self.opening)

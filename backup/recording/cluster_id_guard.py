@@ -1,4 +1,4 @@
-"""A client that rejects responses if a different cluster appears at one of its addresses."""
+"""A client that checks the cluster ID of responses, so that a backup never mixes data from two clusters."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ class SourcePoller:
         self._poll_leases()
 
     def record_all_leases(self) -> None:
-        """Make the next poll record all leases instead of only the changes."""
+        """Record the full list of leases at the next poll, instead of only the leases that have changed."""
         self._has_all_leases = False
 
     def _mark(self, raft_index: int) -> None:

@@ -78,9 +78,10 @@ class ManifestUpdater:
             self.manifest = self.manifest._replace(files=self.manifest.files - {name})
 
     def delete_expired(self, start: BaseSnapshot, names: Iterable[str]) -> None:
-        """Delete the files in ``names`` with their indexes, and remove everything before ``start`` from the manifest.
+        """Delete the expired files ``names``, so that the archive begins with the snapshot ``start``.
 
-        ``start`` is the snapshot with which the archive now begins.
+        The index of each file is deleted too. All entries that are older than the snapshot are removed from the
+        manifest.
         """
         with self._lock:
             kept = [
@@ -113,11 +114,10 @@ def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> b
 
 
 def _names(timeline: Timeline, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
-    """Return the names of the files that the manifest must list by name instead of by a range of revisions.
+    """Return the file names for ``Manifest.files``: all snapshots, and the change files without revisions.
 
-    These are the snapshots, and the change files that contain no revisions. The manifest's ranges of revisions would
-    not reveal the loss of such a file. The files in ``lost`` are already missing, and are included so that their loss
-    stays on record.
+    The manifest needs these names because its revision ranges cannot reveal the loss of such a file. The files in
+    ``lost`` are already missing, and are included so that their loss stays on record.
     """
     files = [*timeline.bases, *(each for each in timeline.changes if each.last < each.first), *lost]
     return frozenset(each.name for each in files)

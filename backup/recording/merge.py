@@ -56,7 +56,7 @@ def _delete_originals(archive: Archive, merged: ChangeFile | None, parts: list[C
     """Delete the original files ``parts``, which the file ``merged`` replaces.
 
     Raises CorruptArchive if the merged file is corrupt. In that case, the original files are kept. The corrupt file is
-    deleted if the remaining original files still cover all revisions in its name.
+    deleted if the original files still hold every revision that the merged file should contain.
     """
     if merged:
         try:
@@ -75,8 +75,8 @@ def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[Chang
     ``run`` is a sequence of change files without missing revisions. Two kinds of files are never merged, because
     ``find_gaps`` needs their original file names:
 
-    - The first file of ``run``. If a gap precedes this file, the file's start and end times determine when the gap
-      ended. Whether the file starts exactly when the previous file ended determines the cause of the gap.
+    - The first file of ``run``. If a gap precedes this file, ``find_gaps`` uses the times in the file's name to find
+      the cause and the end of the gap.
     - A ``late_`` file. Its name shows that the backup received the changes with a long delay, so their times are
       unknown.
     """
@@ -93,7 +93,8 @@ def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[Chang
 def is_unmerged(changes: ChangeFile, size: int) -> bool:
     """Return whether a change file is still waiting to be merged.
 
-    A file counts as waiting if it is small, covers only a few seconds and is not a ``late_`` file.
+    A file counts as waiting if it is small and covers only a few seconds. A file whose changes arrived too late to be
+    dated (``changes.late``) is never merged.
     """
     return changes.until - changes.since <= SECOND_MILLISECONDS and size <= SECOND_BYTES and not changes.late
 

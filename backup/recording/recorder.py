@@ -168,14 +168,16 @@ class Recorder:
         self.errors.record(
             f"the system clock jumped {'forward' if milliseconds > 0 else 'back'} by "
             f"{time_format.format_duration(abs(milliseconds))}",
-            f"the backup ignores the jump for {hold}. If the clock has not been corrected by then, the backup adopts "
-            "the new time and starts a new timeline (a separate sequence of revisions) in the archive",
+            f"the backup ignores the new system time for {hold}. If the system clock is not corrected within that "
+            "period, the backup adopts the new time and starts a new timeline (a separate sequence of revisions) in "
+            "the archive",
         )
 
     def _report_corrupt_end(self, file: ChangeFile, damage: CorruptArchive) -> None:
         self.manifest_updater.forget_file(file.name)
         self.errors.record(
-            "removing the corrupt end of the archive, so that its changes can be read from the cluster again", damage
+            "removing corrupt data from the end of the archive, to read the affected changes from the cluster again",
+            damage,
         )
 
     # -- writing -----------------------------------------------------------------------------------------------------

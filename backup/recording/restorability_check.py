@@ -116,10 +116,10 @@ class Auditor:
 
 
 def _can_restore(timeline: Timeline, base: BaseSnapshot, written: ChangeFile | None) -> bool:
-    """Return whether this backup process's newest revision can be restored from ``base`` or a newer snapshot.
+    """Return whether the newest data that this process saved can be restored from ``base`` or a newer snapshot.
 
-    That revision is the higher of two revisions: the revision of the snapshot ``base``, and the last revision in
-    ``written``. ``written`` is the last change file that this process wrote, or None.
+    The newest data is in the snapshot ``base`` or in ``written``, whichever has the higher revision. ``written`` is the
+    last change file that this process wrote, or None.
     """
     revision = max(base.revision, written.last if written and written.history == base.history else 0)
     return any(

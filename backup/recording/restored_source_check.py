@@ -86,8 +86,8 @@ class SourceGuard:
         """Raise TimelineChanged if the source's revision has decreased, or has advanced faster than its Raft index.
 
         Normally, each new revision needs a Raft log entry. A restore breaks this rule, because the restore starts a new
-        log and ``--bump-revision`` adds revisions without log entries. This check needs only the two numbers, so it
-        works even if the restored cluster has already passed the old revision number and compacted its history.
+        log and ``--bump-revision`` adds revisions without log entries. The check reads no past changes. It therefore
+        works even if the restored cluster has compacted its history and has a higher revision than before the restore.
         """
         known, last = self.position, self._buffer.last
         header = self._source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header

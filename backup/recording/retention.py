@@ -32,17 +32,18 @@ SPARE_BYTES = 64 << 10
 
 
 def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBase) -> None:
-    """Add a base snapshot with the data from just before the time ``before``, so that restores replay fewer changes.
+    """Build a base snapshot from the archive's files, so that restores replay fewer changes.
 
-    The snapshot is built from the archive's files, and only if both of these conditions hold:
+    The argument ``before`` is a timestamp, and the snapshot holds the data from just before that time. The snapshot is
+    built only if both of these conditions hold:
 
     - The snapshot would be at least BASE_REVISIONS revisions ahead of the newest snapshot.
     - The users and roles in the archive are up to date. ``auth`` is the source cluster's current authentication state
       (see ``BaseSnapshot.auth``).
 
-    The second condition keeps restores from using outdated users and roles. After a change to users or roles, the
-    backup downloads a new snapshot from the cluster. A snapshot that is built from the archive lacks that change, but
-    restores would prefer it if it had the higher revision.
+    The second condition is needed because change files do not record users and roles. A snapshot that is built from the
+    archive could otherwise have outdated users and roles, and still be chosen for restores because of its higher
+    revision.
 
     Raises BackupError or OSError.
     """
@@ -70,13 +71,12 @@ def apply_retention(
 
     Files are deleted only if the archive begins more than ``leeway`` milliseconds before ``oldest``.
 
-    The cleanup goes from the oldest change file to the newest, and stops at the first file that has not expired. It
-    does not stop at a file that is dated after ``current_time``, because such a file is assumed to have been written
-    with a wrong clock. That file is deleted once the files after it expire.
+    A file that is dated after ``current_time`` is assumed to have been written with a wrong clock. Such a file is
+    deleted when the files after it expire.
 
-    Normally, a new snapshot is added before the expired files are deleted. If the disk is full, the files are deleted
-    first to make room for that snapshot. The context manager ``pause_writes`` pauses the backup from the deletion until
-    the snapshot is in the archive, so that new change files do not use the freed space.
+    Restores need a snapshot to start from, so the function normally builds a snapshot from the expired files before it
+    deletes them. If the disk is full, the files are deleted before the snapshot is stored. The context manager
+    ``pause_writes`` is held during those two steps, so that the backup does not fill the freed space.
 
     Raises BackupError or OSError. After an error, the next call resumes the cleanup.
     """
@@ -117,8 +117,8 @@ def _plan_for(timeline: Timeline, file: ChangeFile) -> RestorePlan | None:
 def _start_after(file: ChangeFile, plan: RestorePlan | None) -> BaseSnapshot:
     """Return the metadata for a new snapshot that replaces the change file ``file`` and all earlier files.
 
-    The snapshot has the revision and the time at which ``file`` ends, and the auth state of the restore plan ``plan``.
-    The function does not build the snapshot.
+    The revision and the time come from the end of ``file``. The authentication state comes from the snapshot that
+    ``plan`` restores from. The function does not build the snapshot.
     """
     return BaseSnapshot(file.history, file.last, 0, plan.base.auth if plan else 0, file.until)
 
@@ -142,11 +142,11 @@ class _Cleanup:
         self._make_base = make_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
-        """Delete the files that are older than the point ``start``, without building a new snapshot.
+        """Delete the files that are older than ``start``, without building a snapshot to replace them.
 
-        ``start`` holds a revision and a time, and does not have to be an existing snapshot. Restores then begin at the
-        oldest remaining snapshot, which is verified first. Nothing is deleted if that snapshot is corrupt, or if the
-        deletion would remove the archive's last snapshot.
+        ``start`` is only a cutoff (a revision and a time). Files after the cutoff are kept, but restores are possible
+        only from the next existing snapshot onward. Nothing is deleted if that snapshot is corrupt, or if the deletion
+        would remove the archive's last snapshot.
         """
         bases = self._archive.timeline.bases
         if remaining := [each for each in bases if not is_expired(each, start)]:
@@ -157,14 +157,17 @@ class _Cleanup:
     def replace_start(
         self, start: BaseSnapshot, plan: RestorePlan, pause_writes: AbstractContextManager[object]
     ) -> None:
-        """Build the snapshot that ``start`` describes, and then delete the files that are older than that snapshot."""
+        """Build a new first snapshot for the archive, and then delete the files that are older than that snapshot.
+
+        The argument ``start`` holds the revision and the time of the new snapshot.
+        """
         for lost in self._archive.timeline.losses.snapshots:
             if lost.auth != plan.base.auth and is_expired(lost, start) and is_expired(plan.base, lost):
                 raise CorruptArchive(
                     f"cannot delete expired data yet, because the snapshot {self._archive.path_of(lost.name)} is "
-                    "missing. The missing snapshot recorded a change to users or roles, so deleting the data now "
-                    "would leave the archive with outdated users and roles. The deletion resumes when the snapshot "
-                    "after the missing one is older than the retention period"
+                    "missing. That snapshot recorded a change to users or roles, so deleting the data now would "
+                    "leave the archive with outdated users and roles. The deletion resumes when the snapshot that "
+                    "follows the missing snapshot is older than the retention period"
                 )
         try:
             _build_base(self._archive.storage, start, self._make_base)
@@ -181,11 +184,11 @@ class _Cleanup:
     def _replace_start_on_full_disk(
         self, start: BaseSnapshot, pause_writes: AbstractContextManager[object], disk_full: OSError
     ) -> None:
-        """Replace the expired files with a new snapshot when the archive's disk has no room for both.
+        """Add a snapshot to a full disk by first deleting the older files that the snapshot replaces.
 
         ``start`` holds the revision and the time of the snapshot to build. The method builds the snapshot in a
-        temporary directory, deletes the expired files, and then copies the snapshot into the archive. If deleting the
-        expired files would not free enough space, the method re-raises the caller's error ``disk_full``.
+        temporary directory, deletes the older files, and then copies the snapshot into the archive. If deleting the
+        older files would not free enough space, the method re-raises the caller's error ``disk_full``.
         """
         storage = self._archive.storage
         with TemporaryDirectory(prefix="pyetcd-backup-") as directory:

@@ -11,8 +11,8 @@ class RetentionCutoff:
     ``retention`` is the retention period in milliseconds.
 
     If the system clock jumped a year ahead, the entire archive would look expired. After a forward jump, the cutoff
-    therefore follows the monotonic clock. The jump takes effect only if the system clock stays ahead for an entire
-    retention period.
+    therefore follows the monotonic clock. The cutoff follows the system clock again only after that clock has stayed
+    ahead for an entire retention period.
     """
 
     def __init__(self, retention: int) -> None:

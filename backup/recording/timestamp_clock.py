@@ -33,10 +33,10 @@ class RecordingClock:
             self._jump_is_lasting_at: int | None = None
 
     def continue_from(self, timestamp: int) -> bool:
-        """Make sure that this clock never returns a time before ``timestamp``, and return True.
+        """Make ``timestamp`` the earliest time that this clock can report. Return whether the timestamp was accepted.
 
-        If ``timestamp`` is more than TOLERANCE_MILLISECONDS ahead of this clock, change nothing and return False. The
-        caller treats that case as a change of the system clock.
+        A timestamp that is more than TOLERANCE_MILLISECONDS ahead of this clock is rejected and has no effect. The
+        caller treats a rejection as a change of the system clock.
         """
         if timestamp > self() + TOLERANCE_MILLISECONDS:
             return False

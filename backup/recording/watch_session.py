@@ -83,15 +83,15 @@ class _Download(Progress):
 class Session:
     """Records one gapless range of the source cluster's revisions into ``buffer``.
 
-    The session runs until ``stop`` is called, or until it cannot continue without a gap. In the second case, ``ending``
-    holds the reason.
+    The session runs until ``stop`` is called. The session also ends if it cannot continue without a gap, and the
+    property ``ending`` then returns the cause.
 
     Attributes:
         base: The snapshot that the recorded changes can be applied to, or None until a snapshot has been downloaded.
-        settled_auth: The authentication state of ``base`` (see ``BaseSnapshot.auth``), once a poll has confirmed that
-            ``base`` is up to date. The value is None before that poll, and while ``base`` is being replaced.
-        restorable_until: Normally None. If the archive is damaged, ``replace_base`` sets this attribute to the latest
-            time that can still be restored. The attribute is reset once a new snapshot has been downloaded.
+        settled_auth: A copy of ``base.auth`` (the authentication state). None until a poll confirms that ``base`` is up
+            to date, and None while ``base`` is being replaced.
+        restorable_until: The latest restorable time of a damaged archive, or normally None. ``replace_base`` sets this
+            attribute, and the download of a new snapshot resets it.
     """
 
     def __init__(
@@ -141,9 +141,10 @@ class Session:
         self.base = self.settled_auth = None
 
     def _step(self, action: Callable[[], object]) -> None:
-        """Call ``action`` if the session is active and ``guard`` has confirmed that the source was not restored.
+        """Call ``action``, unless the session has ended or ``guard`` has not yet verified the source cluster.
 
-        If ``action`` detects that the cluster was restored from an older backup, the session ends.
+        ``guard`` verifies that the source cluster was not restored from an older backup. A restore can still happen
+        after that check. If ``action`` detects such a restore, the session ends.
         """
         if self.guard.is_confirmed.wait(POLL_SECONDS) and not self.ending:
             try:

@@ -47,9 +47,9 @@ class Cipher:
             yield aes.encrypt(nonce, chunk, FILE_HEADER)
 
     def decrypt(self, name: str, file: BinaryIO, location: object) -> Iterator[bytes]:
-        """Yield the decrypted chunks of a file.
+        """Yield the decrypted chunks of a file. Raises CorruptArchive.
 
-        ``location`` is its location, for error messages. Raises CorruptArchive.
+        ``location`` identifies the file in error messages.
         """
         return self._decrypt(name, file.read(START_BYTES), _read_chunks(file, CHUNK_BYTES + TAG_BYTES), location)
 

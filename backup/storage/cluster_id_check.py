@@ -50,10 +50,11 @@ def read_metadata(storage: Storage) -> ArchiveMetadata | None:
 
 
 def find_unrelated_file(names: Collection[str], record: str) -> str:
-    """Return one of the file names in ``names`` that does not belong to pyetcd, or "" if there is no such name.
+    """Search ``names`` for a file that does not belong to pyetcd. Return its name, or "" if there is no such file.
 
-    ``record`` is the name of the metadata file. If that file exists, the location belongs to pyetcd, and no file counts
-    as unrelated. Otherwise, only the lock file and an incompletely written metadata file belong to pyetcd.
+    The argument ``record`` is the name of pyetcd's metadata file. If that file exists, the location belongs to pyetcd,
+    and no file counts as unrelated. Otherwise, only the lock file and an incompletely written metadata file belong to
+    pyetcd.
     """
     return "" if record in names else min(set(names) - {LOCK, f"{INCOMING}-{record}"}, default="")
 

@@ -35,7 +35,8 @@ class Writable(NamedTuple):
 
     Attributes:
         archive: The archive itself.
-        inbox: The storage to which new files are written. For a bucket, the files are queued in ``spool``.
+        inbox: The storage to which new files are written. For a directory, this is ``archive``. For a bucket, this
+            storage writes to ``spool``.
         spool: The local queue of the files that wait for their upload to a bucket.
         finish_uploads: A function that waits for the remaining uploads at shutdown, and returns whether all files were
             uploaded.

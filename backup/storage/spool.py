@@ -84,7 +84,7 @@ class Spool(StorageWrapper):
                 raise OSError(ENOSPC, problem, str(self.local.path))
 
     def reached(self, timestamp: int) -> None:
-        """Record that the time ``timestamp`` will be restorable once the currently queued files have been uploaded."""
+        """Record that a restore to ``timestamp`` will be possible once the currently queued files are uploaded."""
         self._reached = timestamp
         self.safe_until = min(self.safe_until, timestamp)
         self.has_new_data.set()

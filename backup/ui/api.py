@@ -37,8 +37,8 @@ class ArchiveAPI:
 
     Each handler raises BackupError if it cannot serve a request, and ValueError for invalid parameters.
 
-    The web UI shows commands that the user can run on the archive. The constructor's arguments ``name`` and ``options``
-    are the archive's location and the command-line options that those commands need to open the archive.
+    The web UI shows commands that the user can run on the archive. In those commands, ``name`` is the archive's
+    location. ``options`` holds the command-line options that are needed to open the archive.
     """
 
     def __init__(self, name: str, options: str, view: ArchiveView, finder: ChangeFinder) -> None:
@@ -121,7 +121,8 @@ class ArchiveAPI:
     def keys(self, params: Params) -> dict[str, Any]:
         """Return a page of the keys at a point in time, or of the keys that changed since an earlier point.
 
-        The ``since`` parameter is the revision of the earlier point, encoded as in ``Step.number``.
+        The ``since`` parameter gives the earlier point as one integer that combines a timeline number and a revision
+        (see ``Step.number``).
         """
         step, position = self._select_position(params)
         if params.get("since"):
@@ -144,12 +145,11 @@ class ArchiveAPI:
         The request has these parameters:
 
         - ``key`` or ``prefix``: The keys to search for.
-        - ``step``: The revision to search from. A change at this revision is not a match.
+        - ``step``: The position to search from, as one integer that combines a timeline number and a revision (see
+          ``Step.number``). A change at this position is not a match.
         - ``earlier``: If set, search backward instead of forward.
 
-        The ``step`` field of the response is the revision of the change, or 0 if there is no such change. In the
-        request and the response, ``step`` is one integer that combines a revision with its timeline number (see
-        ``Step``).
+        The ``step`` field of the response is the position of the change, or 0 if there is no such change.
         """
         prefix, key = _bytes(params.get("prefix", "")), _bytes(params.get("key", ""))
         keys, step = KeySelector(key or prefix, not key), self._step(params["step"])
@@ -203,7 +203,7 @@ class ArchiveAPI:
         return {"is_hidden": False, "lines": cut(lines[0], LINES) if lines else [], "changed": cut(changed, LINES)}
 
     def download(self, params: Params) -> bytes:
-        """Return the exact bytes of a value, which the request selects with the same parameters as for ``value``."""
+        """Return the exact bytes of a key's value. The request parameters are the same as for the ``value`` handler."""
         key = _bytes(params["key"])
         if is_secret(key) and not params.get("secrets"):
             raise BackupError('this value is a Kubernetes Secret. Click "Reveal Secret" before you download it')

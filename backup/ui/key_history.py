@@ -41,10 +41,11 @@ class QueryTimeout(BackupError):
 class Version(NamedTuple):
     """One version of a key, as found in the archive file ``file``.
 
-    ``revision`` is the revision that wrote the value. ``step`` is the first position in the archive (timeline number
-    and revision) at which the value can be shown. Both normally have the same revision. But a snapshot cannot show
-    compacted revisions, so for a value that was written before the snapshot's oldest readable revision, ``step`` has
-    that oldest revision.
+    Attributes:
+        revision: The revision that wrote the value.
+        step: The first revision at which the archive can show the value, with its timeline number. ``step.revision``
+            normally equals ``revision``. If ``revision`` was already compacted in the snapshot that holds the value,
+            ``step.revision`` is the snapshot's oldest readable revision.
     """
 
     key: bytes
@@ -104,10 +105,10 @@ class ChangeFinder:
         return (each for each in self._search(segments, self._deletions, _deleted_keys) if each.step > start)
 
     def vanished_keys(self, step: Step) -> Iterator[tuple[bytes, Step]]:
-        """Yield the keys that existed before a gap in the archive but not after the gap.
+        """Yield the keys that disappeared during a gap in the archive.
 
-        Each key is paired with the first restorable revision after its gap. Gaps that end after the archive position
-        ``step`` are ignored.
+        Each item is a pair: the key, and the first restorable revision after the gap. Only the gaps up to the revision
+        ``step`` are searched.
         """
         for before, after in pairwise(self._view.ranges):
             ends = Step(before.history, before.last), Step(after.history, after.first)

@@ -23,11 +23,11 @@ class Entry(NamedTuple):
     Attributes:
         name: The name of the key or the folder.
         keys: For a folder, the number of keys in the folder.
-        step: For a key, the revision of its last change, combined with the timeline number (see ``Step.number``).
+        step: For a key, the position of its last change in the archive (see ``Step.number``).
         size: For a key, the size of its value.
-        what: The key's status. A listing of the keys at one revision uses "" and "deleted". A listing of the changes
-            between two revisions uses "new", "changed" and "deleted". That listing also uses "passing", for a
-            short-lived key that was created and then deleted between the two revisions.
+        what: The key's status. In a listing of one revision, the status is "" for an existing key, or "deleted". In a
+            comparison of two revisions, the status is "new", "changed", "deleted" or "passing". A "passing" key was
+            created and then deleted between the two revisions.
     """
 
     name: bytes
@@ -72,7 +72,7 @@ class Listing(NamedTuple):
                 at += 1
 
     def _end_of(self, prefix: bytes) -> int:
-        """Return the position after the last key with a prefix."""
+        """Return the index in ``keys`` just after the last key that starts with ``prefix``."""
         return bisect_left(self.keys, True, key=lambda key: key[: len(prefix)] > prefix)
 
 

@@ -32,7 +32,7 @@ REVISION_BITS = 44
 
 
 class Step(NamedTuple):
-    """A revision that is identified uniquely within the archive.
+    """A position in the archive, as a pair of a timeline number and a revision.
 
     Revision numbers can repeat, for example after the source cluster is restored from an older backup. The archive then
     starts a new sequence of revisions, called a timeline. ``history`` is the number of the revision's timeline.
@@ -158,10 +158,10 @@ class ArchiveView:
         return span.first
 
     def moment_of(self, step: Step) -> tuple[int, bool]:
-        """Return when the backup received the revision at the archive position ``step``, and whether the time is exact.
+        """Return the time at which the revision ``step`` arrived at the backup, and whether that time is exact.
 
-        Only change files record when a revision arrived. For a revision that is only in a snapshot, the result is the
-        time of that snapshot, or 0 if it is the first snapshot of the archive.
+        Snapshots do not store arrival times. For a revision that is only in a snapshot, the result is the time of that
+        snapshot, or 0 if it is the first snapshot of the archive.
         """
         file = self.segments_until(step)[-1].file
         if isinstance(file, BaseSnapshot):

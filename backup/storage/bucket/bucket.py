@@ -16,8 +16,8 @@ from .objects import Objects
 class Bucket:
     """Archive storage in an object storage bucket.
 
-    To write or delete a file, the caller needs two locks. First lock ``local``, the directory in which files wait for
-    upload. Then lock the bucket with ``locked``.
+    The argument ``local`` is the directory in which files wait for upload. Before writing or deleting a file, the
+    caller must lock that directory, and then lock the bucket with the method ``locked``.
     """
 
     def __init__(self, url: str, local: SpoolDirectory, notify: Callable[[str], object]) -> None:

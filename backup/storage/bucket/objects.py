@@ -119,9 +119,9 @@ class Objects:
                     self._last_writes[name] = time.monotonic()
 
     def _adapt_to(self, error: str) -> bool:
-        """Adjust how objects are written after the store has rejected a write with the message ``error``.
+        """Adjust the write settings after a rejected write, and return whether a retry can succeed.
 
-        Return whether a retry of the write can succeed.
+        ``error`` is the error message from the object storage service.
         """
         if _THROTTLED.search(error):
             self._is_throttled = True

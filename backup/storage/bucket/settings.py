@@ -19,20 +19,20 @@ _RULES = (
     (
         r"AWS_ENDPOINT(_URL(_S3|_STS)?)?|AZURE_(STORAGE_)?ENDPOINT|GOOGLE_BASE_URL",
         _URL,
-        "a URL such as https://HOST:PORT",
+        "It must contain a URL such as https://HOST:PORT",
     ),
     (
         r"AWS_(DEFAULT_)?REGION|AZURE_STORAGE_ACCOUNT_NAME",
         re.compile(r"[\w.-]*", re.ASCII),
-        "only letters, digits and hyphens",
+        "It must contain only letters, digits and hyphens",
     ),
     (
         r"AWS_(ACCESS_KEY_ID|SECRET_ACCESS_KEY|(SESSION_)?TOKEN)|AZURE_STORAGE_(ACCOUNT_KEY|ACCESS_KEY|TOKEN)",
         re.compile(r"[ -~]*"),
-        "only printable ASCII characters, without a line break",
+        "It must contain only printable ASCII characters, without a line break",
     ),
 )
-"""Each rule has a pattern for the names of variables, a pattern for their valid values, and a description of those."""
+"""Each rule has a pattern for variable names, a pattern for valid values, and the advice for an invalid value."""
 
 
 def check_settings(url: str) -> None:
@@ -46,4 +46,4 @@ def check_settings(url: str) -> None:
             if name.startswith(prefix) and re.fullmatch(names, name):
                 found = valid.fullmatch(value)
                 if not found or int(found.groupdict().get("port") or 0) > 0xFFFF:
-                    raise BackupError(f"cannot open {url}: the variable {name} is invalid. It must contain {expected}")
+                    raise BackupError(f"cannot open {url}: the variable {name} is invalid. {expected}")
