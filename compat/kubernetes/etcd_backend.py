@@ -46,7 +46,7 @@ class Store:
         ]
 
     def start(self) -> None:
-        """Start all members before waiting for any, because a cluster member cannot become healthy alone."""
+        """Start all members, and then wait until they are healthy. A cluster member cannot become healthy alone."""
         for member in self._members:
             member.start()
         for member in self._members:
@@ -57,7 +57,7 @@ class Store:
             member.stop()
 
     def kill_leader(self) -> None:
-        """Kill the leader with SIGKILL, start it again, and return when it is healthy."""
+        """Kill the leader with SIGKILL, restart that member, and wait until the member is healthy."""
         leader = next(member for member in self._members if member.leads())
         leader.stop(signal.SIGKILL)
         leader.start()
@@ -97,7 +97,9 @@ class Member(Process):
 
 
 def _flags(place: MemberAddress, addresses: Sequence[MemberAddress]) -> list[str]:
-    """Return the command-line flags that set the name and the advertised URLs of the member ``place``.
+    """Return the command-line flags that set one member's name and advertised URLs.
+
+    ``place`` holds the name and the URLs of that member, and ``addresses`` lists all members.
 
     A single node advertises fixed URLs instead of its real ones, so that etcd and pyetcd compute the same member ID and
     cluster ID. The members of a cluster must advertise their real URLs to reach each other.

@@ -39,7 +39,10 @@ def events(run: Run) -> None:
     seconds = wait_until(
         lambda: not run.api.get(path)["items"], "all events have expired", EVENT_SECONDS + TIMEOUT_SECONDS
     )
-    run.say("event-ttl", f"all events expired, and some outlived half of their TTL: {seconds > EVENT_SECONDS / 2}")
+    run.say(
+        "event-ttl",
+        f"all events expired, and the last event lived long enough (over half its TTL): {seconds > EVENT_SECONDS / 2}",
+    )
     run.measure("events gone after s", seconds)
 
 
@@ -96,10 +99,10 @@ def namespace(run: Run) -> None:
 
 
 def compaction(run: Run, old: str) -> None:
-    """Wait until the resourceVersion ``old`` is compacted, and check how the API server handles requests for it.
+    """Wait until the resourceVersion ``old`` is compacted, and then send a list request and a watch request for it.
 
-    A list at that version must fail with status 410. A watch may either fail in the same way or be served from the API
-    server's cache.
+    The list request must fail with status 410. The watch request may either fail in the same way or be served from the
+    API server's cache.
     """
     query = {"resourceVersion": old, "resourceVersionMatch": "Exact"}
     wait_until(
@@ -115,7 +118,7 @@ def compaction(run: Run, old: str) -> None:
     codes = {event["object"].get("code") if event["type"] == "ERROR" else None for event in watched}
     run.say(
         "compaction",
-        "a watch from the compacted resourceVersion has an expected result (only status 410 errors, or no errors): "
+        "a watch from the compacted resourceVersion either succeeds or returns only status 410 errors: "
         f"{codes in ({410}, {None}, set())}",
     )
 

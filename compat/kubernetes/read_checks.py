@@ -53,7 +53,7 @@ def lists(run: Run) -> None:
         found, seconds = _median(ask)
         run.measure(f"{name} ms", seconds * 1000)
         if name != "custom object LIST":
-            run.say("lists", f"{name}: the same objects in the same order: {found == expected}")
+            run.say("lists", f"a {name} returns the expected objects in the expected order: {found == expected}")
     _check_pagination_snapshot(run, path)
     _old_revision(run)
     run.say("lists", run.plane.kubectl("get", "cm", "-A", "--chunk-size=500", "-o", "name").count("configmap/map-"))
@@ -88,11 +88,11 @@ def _check_pagination_snapshot(run: Run, path: str) -> None:
         run.say("lists", f"objects remaining after the first page: {first['metadata'].get('remainingItemCount')}")
     run.say(
         "lists",
-        f"no page of a paginated list includes an object that was created after the first page: {found == before}",
+        f"a paginated list returns exactly the objects that existed at its first page: {found == before}",
     )
     run.say(
         "lists",
-        f"the object that was created during the paginated list appears in a new list request: "
+        f"a new list includes the object that was created between two pages: "
         f"{'five/between-pages' in names(run.api.get(path))}",
     )
 
@@ -123,7 +123,8 @@ def watch_list(run: Run) -> None:
     run.measure("WatchList ms", (time.monotonic() - started_at) * 1000)
     run.say(
         "watch-list",
-        f"the streamed list has the expected objects: {sorted(found) == sorted(expected)}, final bookmark: {closed}",
+        f"the streamed list has the expected objects: {sorted(found) == sorted(expected)}; "
+        f"the streamed list ends with a bookmark: {closed}",
     )
 
 

@@ -48,7 +48,8 @@ def server_restart(run: Run) -> None:
     same = versions == [item["metadata"]["resourceVersion"] for item in after["items"]]
     run.say("apiserver-restart", f"each object kept its resourceVersion: {same}")
     run.say(
-        "apiserver-restart", f"the list has the same or a higher resourceVersion: {revision(after) >= revision(before)}"
+        "apiserver-restart",
+        f"the list's resourceVersion is at least as high as before the restart: {revision(after) >= revision(before)}",
     )
 
 

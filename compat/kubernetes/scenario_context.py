@@ -23,7 +23,8 @@ R = TypeVar("R")
 class Run:
     """One run of the Kubernetes test scenario, with an etcd server and its control plane.
 
-    The lines that the checks print are compared between the servers. Performance measurements are only reported.
+    The lines that the checks print are compared between the servers. Performance measurements are reported but do not
+    affect the result.
     """
 
     store: Store

@@ -1,6 +1,7 @@
-"""Run the Kubernetes storage tests, which start the etcd server ``$COMPAT_SERVER`` whenever they need it.
+"""Run the Kubernetes storage tests against an etcd-compatible server.
 
-The output has one line per test case, such as ``store: TestCreate pass``.
+The tests start the server themselves, with the command in the environment variable ``COMPAT_SERVER``. The output has
+one line per test case, such as ``store: TestCreate pass``.
 """
 
 from __future__ import annotations

@@ -93,7 +93,10 @@ class Observer:
                 self._record_hash(last)
         if last >= required:
             return ""
-        return self.gap or f"the watch on the cluster received revision {last}, but clients saw revision {required}"
+        return self.gap or (
+            f"the last changes are missing: clients saw revision {required}, but the recorder received changes only "
+            f"up to revision {last}"
+        )
 
     def _catch_up(self, revision: int) -> None:
         last, progressed = self._changes.last, time.monotonic()
@@ -135,7 +138,7 @@ class Observer:
 
 
 class _Changes:
-    """A receiver for the events of a watch on the cluster, which appends the events to the recording's ``log``.
+    """Receives the cluster's watch events and appends them to the recording's ``log``.
 
     This class also detects whether the cluster was restored from an older backup. A thread must hold ``lock`` while it
     uses ``log``.

@@ -1,6 +1,6 @@
 """Run the proxy, and supervise the recorder process that decodes and writes the traffic.
 
-Only forwarding runs in this process, so that no failure of the recorder can affect a client.
+This process only forwards the traffic. The recorder is a separate process, so that its failures cannot affect a client.
 """
 
 from __future__ import annotations

@@ -89,7 +89,7 @@ class Certificates:
         try:
             client = x509.load_der_x509_certificate(der)
         except ValueError:
-            raise TLSError("its certificate is malformed") from None
+            raise TLSError("the client's certificate is malformed") from None
         if self._crl_file:
             check_revoked(self._crl_file, [client])
         if not member_uses_tls:

@@ -60,9 +60,9 @@ class Player:
             self._results.stop(problem)
         elif self._state.has_lost_values and not self._results.differences:
             self._results.stop(
-                "The server under test rejected a write, but accepted the same write with empty values. The recorded "
-                "values may be too large, so check that server's request size limit. The recording has no usable "
-                "request for this write, so the replay built the write from watch events."
+                "The replay rebuilt a write from watch events, because no recorded request could reproduce the write. "
+                "The server under test rejected the write, but accepted it with empty values. The recorded values "
+                "may be too large, so check that server's request size limit."
             )
 
     def _play(self, step: Step) -> None:
@@ -107,7 +107,8 @@ class Player:
 
         The first matching case applies:
 
-        - If the leases and locks on the server under test allow the recorded response, the request is sent.
+        - If the server under test has the leases and lock holders that the recorded response requires, the request is
+          sent.
         - If the recorded server could have run the request at a later revision, the request is postponed.
         - Otherwise, the responses cannot be compared, and the request is counted as undecided.
         """

@@ -97,9 +97,10 @@ def operations_for(events: Sequence[Event], count: CountKeys) -> list[rpc.Reques
 
 
 def _deletions(keys: list[bytes], count: CountKeys) -> Iterator[rpc.DeleteRangeRequest]:
-    """Yield the fewest requests that delete exactly ``keys``, so that the delete events have the order of ``keys``.
+    """Yield the fewest requests that delete exactly ``keys``, in the given order.
 
-    ``count`` returns the number of existing keys in a range, which shows whether the range holds any other keys.
+    ``count`` is a function that returns the number of existing keys in a range. A range is deleted with one request
+    only if the range holds no other keys.
     """
 
     def is_range(part: list[bytes]) -> bool:

@@ -27,8 +27,8 @@ class ReplayState:
         compacted: The compact revision of the server under test.
         last_compaction: The highest compact revision in the entire recording.
         show_values: Whether the report of a difference may show the values of keys.
-        has_lost_values: Whether the server rejected a write, so that the replay wrote the keys with empty values
-            instead.
+        has_lost_values: Whether the replay has retried a rejected write with empty values. The server under test then
+            lacks the recorded values.
     """
 
     revision: int

@@ -30,7 +30,11 @@ class Requests:
         self._has_auth_diverged = False
 
     def is_auth_certain(self, call: UnaryCall) -> bool:
-        """Return whether the server under test certainly has the users and roles from the time of ``call``."""
+        """Return whether the users and roles on the server under test are known to match the recording for ``call``.
+
+        The result is False if the recording does not show which permissions applied to ``call``. The result is also
+        False once a change to users or roles has succeeded on only one of the two servers.
+        """
         return not self._has_auth_diverged and self._timeline.is_auth_certain(call)
 
     def prepare(self, exchange: DecodedCall) -> bool:
@@ -170,11 +174,11 @@ class Requests:
         return None
 
     def _hashed_other_history(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> bool:
-        """Return whether a compaction explains why the recorded and the replayed results of a HashKV request differ.
+        """Return whether two HashKV results differ only because a compaction left the servers with different histories.
 
-        A server keeps the hashes of its recent compactions in memory. For a compacted revision, a server that still has
-        the hash returns it. A server that does not have the hash fails the request or reports another compact revision.
-        See docs/protocol/maintenance.md#remembered-hashes.
+        A server keeps the hashes of its recent compactions in memory, so one server can still have the hash of a
+        compacted revision while the other server does not. The server without the hash fails the request, or responds
+        with a different ``compact_revision``. See docs/protocol/maintenance.md#remembered-hashes.
         """
         is_compacted, actual = 0 < exchange.request.revision <= self._state.compacted, outcome.response
         if "status" in fields:

@@ -80,7 +80,7 @@ class Results:
         self.reasons[kind, name, verdict.reason] += 1
 
     def settle(self, origin: Origin, name: str, verdict: Verdict, revision: int = 0, key: bytes = b"") -> None:
-        """Count the result of a request in the replay plan, and subtract the request from the ``pending`` count."""
+        """Count the verdict of a pending request, and decrease ``pending`` by one."""
         self.pending -= 1
         self.count(origin, name, verdict, revision, key)
 
@@ -93,7 +93,7 @@ class Results:
             self.differences[label].count += 1
 
     def stop(self, problem: str) -> None:
-        """Note that the replay ended early. The remaining requests count as skipped."""
+        """Record ``problem`` as the reason why the replay is incomplete. Count all pending requests as skipped."""
         self.problems.append(problem)
         if self.pending:
             self.verdicts[ClientIdentity("(all clients)"), "(all RPCs)"][SKIPPED] += self.pending

@@ -18,21 +18,17 @@ from .replay_state import ReplayState
 from .verdict_counts import Verdict
 
 OVERTAKEN = Undecided("a compaction ran while the watcher was catching up")
-PREV_KV_COMPACTED = Undecided("a compaction removed a key's previous value (prev_kv) before one server sent the event")
+PREV_KV_COMPACTED = Undecided(
+    "only one of the two servers sent a key's previous value (prev_kv), because of a compaction"
+)
 ENDED_EARLY = Undecided("the watcher ended during the recording, before it had received all of its events")
 
 
 class WatchComparison:
     """Compares the recorded and the replayed events of one watcher.
 
-    ``request`` is the request that creates the watcher, and ``created_at`` is the revision in its recorded response.
-
-    A request without a start revision watches only future changes, which can cause a race. etcd first creates the
-    watcher, and then reads the revision for the response. If a write happens in between, the recorded watcher receives
-    an event at or below ``created_at``.
-
-    The replay creates its watcher only after it has reached ``created_at``, so that watcher would miss the event. To
-    prevent this, the constructor sets ``request.start_revision`` to the revision of the event.
+    ``request`` is the WatchCreateRequest, and the constructor may set its ``start_revision``. ``created_at`` is the
+    revision that the recorded server reported when it created the watcher.
 
     Attributes:
         compared: The number of events that both servers sent.
@@ -51,6 +47,9 @@ class WatchComparison:
         self._next = next(recorded, None)
         self._differences: dict[str, Difference] = {}
         self._first_extra: Event | None = None  # the first event after the end of the recorded events
+        # etcd creates a watcher first, and reads the revision for the response afterward. If a write happens in
+        # between, the recording has an event at or below ``created_at``. The replay is already past that revision,
+        # so the replayed watcher needs an explicit start revision to receive the same event.
         first = min(created_at + 1, self.next_revision or created_at + 1)
         if not request.start_revision and first <= state.revision:
             request.start_revision = first

@@ -104,7 +104,7 @@ class Watches:
             stream.call.cancel()
 
     def drain(self) -> None:
-        """Compare the events that have arrived, so that they do not accumulate in memory."""
+        """Compare the queued watch events with the recording now, so that the queues do not keep growing."""
         for stream in self._streams.values():
             while (body := stream.call.next(0)) is not None:
                 stream.receive(body)

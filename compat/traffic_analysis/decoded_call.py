@@ -77,7 +77,11 @@ def decode_response(name: str, body: bytes) -> Any:
 
 
 def operations(request: Any) -> Iterator[Any]:
-    """Yield a request and all requests and comparisons that it contains, from both branches of each transaction."""
+    """Yield ``request`` itself, followed by its nested parts.
+
+    The parts of a transaction are its comparisons and the operations of both branches, at any depth. If an election
+    request has a ``leader`` field, that field is yielded too.
+    """
     yield request
     if isinstance(request, rpc.TxnRequest):
         yield from request.compare

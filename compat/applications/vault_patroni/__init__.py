@@ -1,1 +1,1 @@
-"""A test that Vault and Patroni keep their etcd locks during an etcd leader failure and during migrations."""
+"""Checks whether Vault and Patroni keep their etcd locks during an etcd leader failure and during migrations."""

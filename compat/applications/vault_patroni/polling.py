@@ -1,4 +1,4 @@
-"""Poll an operation of the Vault and Patroni test until it returns a result."""
+"""A helper that calls a function repeatedly until the function returns a result."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ class VaultNode(Process):
         self.api = f"http://{self._address}/v1"
 
     def launch(self, urls: Sequence[str]) -> None:
-        """Start the node with these etcd endpoints, without waiting for it."""
+        """Start the Vault node with the etcd endpoints ``urls``. Do not wait for the node to become ready."""
         listener = {"address": self._address, "cluster_address": self._cluster_address, "tls_disable": True}
         settings = {
             "storage": {"etcd": {"address": ",".join(urls), "etcd_api": "v3", "ha_enabled": "true"}},

@@ -16,7 +16,7 @@ from .rpc_recorder import Headers, Peer, Sink, Undecodable
 MAX_LINE_BYTES: Final = 1 << 16
 MAX_HEADERS: Final = 1000
 MAX_PIPELINED: Final = 10_000
-NOT_HTTP: Final = "a connection does not follow the HTTP protocol"
+NOT_HTTP: Final = "cannot decode a client's connection, because its data does not follow the HTTP protocol"
 _REQUEST_LINE: Final = re.compile(rb"([A-Z]+) (\S+) HTTP/1\.[01]")
 _STATUS_LINE: Final = re.compile(rb"HTTP/1\.[01] (\d{3})\b")
 Parsing = Generator[None, None, None]

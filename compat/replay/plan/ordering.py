@@ -54,11 +54,15 @@ class History(Protocol):
     def deleted_keys(self, revision: int) -> list[bytes]:
         """Return the keys that ``revision`` deleted, or an empty list if that revision also contains a put.
 
-        Callers look for revisions that an Unlock, Resign or LeaseRevoke request created, and those contain no puts.
+        The result is used to match a revision to an Unlock, Resign or LeaseRevoke request. These requests only delete
+        keys, so a revision with a put cannot match.
         """
 
     def compaction_place(self, revision: int) -> Place | None:
-        """Return where in the replay order the store is first compacted to ``revision`` or higher, or None if never."""
+        """Return the replay position of the first compaction to ``revision`` or higher.
+
+        Return None if there is no such compaction.
+        """
 
 
 def place_request(exchange: DecodedCall, history: History) -> Place | Skipped | Undecided:
@@ -156,11 +160,10 @@ def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
 
 
 def needed_compaction(exchange: DecodedCall) -> int:
-    """Return the compact revision that the server must reach to reproduce the request's "compacted" error.
+    """Return how far the server must be compacted to reproduce the request's "compacted" error.
 
-    A read fails if it asks for a revision below the compact revision. A Compact request also fails if it asks for the
-    compact revision itself. If a request names several revisions, the result is the lowest compact revision at which
-    all of them fail.
+    A read at revision N fails after a compaction to N + 1. A Compact request for revision N already fails after a
+    compaction to N. If a request names several revisions, N is the highest of them.
     """
     return max(outcomes.requested_revisions(exchange), default=0) + (exchange.rpc != "KV.Compact")
 

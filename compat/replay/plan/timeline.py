@@ -116,10 +116,10 @@ class Timeline:
         return self._database.execute("INSERT OR IGNORE INTO compactions VALUES (?, ?, ?)", row).rowcount > 0
 
     def steps_for_poll(self, poll: Poll) -> list[Step]:
-        """Return the replay steps for the changes that the recorder detected when it polled the cluster's state.
+        """Return the replay steps for the changes that the recorder found in one poll of the cluster.
 
-        One step revokes the leases that have ended, and another step replays a newly detected compaction. The position
-        of the Compaction step is provisional, because ``order_compactions`` can still change it.
+        If leases have ended since the previous poll, the result has a LeasesEnded step, which revokes them. If the poll
+        shows a new compaction, the result has a Compaction step. ``order_compactions`` may later move that step.
         """
         previous, self._previous_poll = self._previous_poll, poll
         if previous and 0 < previous.auth_revision < poll.auth_revision:

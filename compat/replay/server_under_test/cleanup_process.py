@@ -1,8 +1,8 @@
 """A process that cleans up after a replay, even if the replay is killed with SIGKILL.
 
-The cleanup process creates a process group, in which the server under test also runs. Its standard input is a pipe from
-the replay, which closes when the replay ends for any reason. The cleanup process then deletes the replay's directory,
-which can contain secrets, and kills the process group.
+The cleanup process creates a process group, in which the server under test also runs. The cleanup process reads from a
+pipe that the replay holds open. When the replay ends for any reason, the pipe closes. The cleanup process then deletes
+the replay's directory, which can contain secrets, and kills the process group.
 """
 
 from __future__ import annotations
