@@ -43,7 +43,7 @@ def notes(tag: str, root: Path = ROOT) -> str:
 
 
 def _with_absolute_links(text: str, tag: str) -> str:
-    """Turn relative links into GitHub links at the release's tag, because they do not work on a release page."""
+    """Turn relative links into GitHub links at the release's tag. Relative links do not work on a release page."""
     repository = os.environ.get("GITHUB_REPOSITORY")
     files = f"{os.environ.get('GITHUB_SERVER_URL', 'https://github.com')}/{repository}/blob/{tag}/"
     return re.sub(r"(?<=\]\()(?!\w+:|#)", files, text) if repository else text

@@ -42,7 +42,8 @@ def main() -> None:
 def _wait_for_ready(ready: socket.socket, server: int) -> bool:
     """Wait for the server's readiness notification. Return False if the server exits first.
 
-    This function runs in a forked child process, whose parent has become the server. ``server`` is the parent's PID.
+    ``main`` forks, and the parent process runs the server with ``execve``. This function runs in the child process, so
+    ``server`` is the PID of its parent.
     """
     ready.settimeout(POLL_SECONDS)
     with suppress(KeyboardInterrupt):
@@ -55,12 +56,12 @@ def _wait_for_ready(ready: socket.socket, server: int) -> bool:
 def greeting(command: list[str]) -> str:
     config, _ = load_config(command, parse_command_line(command[1:]), os.environ)
     listens = ", ".join(map(str, config.listen_client_urls))
-    faster = "" if build_mypyc.is_current() else "'make compiled' to cut the server's CPU usage by about a third, or "
+    faster = "" if build_mypyc.is_current() else " Run 'make compiled' to cut the server's CPU usage by about a third."
     return (
         f"pyetcd is ready at {listens}\n"
         f"Data directory: {Path(config.data_dir or f'{config.name}.etcd').absolute()}\n"
         f"Write a key:    {first_put(str(config.listen_client_urls[0]))}\n"
-        f"Next, try {faster}'make cluster' for a three-node cluster."
+        f"Next, try 'make cluster' for a three-node cluster.{faster}"
     )
 
 
