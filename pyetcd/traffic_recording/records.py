@@ -46,7 +46,7 @@ class Origin(NamedTuple):
 
 
 class UnaryCall(NamedTuple):
-    """A unary request that began at ``began`` and ended at ``time``.
+    """A unary request and its response. ``began`` is the start time of the call, and ``time`` is the end time.
 
     If the gRPC status ``code`` is not 0, ``response`` is empty and ``error`` is the status message.
     """

@@ -32,9 +32,9 @@ SIZE_LIMIT: Final = "the recording reached its size limit"
 class RecordingWriter:
     """Writes one recording. Call ``save_snapshot``, then ``start``, and finally ``close``.
 
-    Records can be appended to the logs ``calls`` and ``changes`` at any time before ``close``. Each log must be used by
-    only one thread. The records are queued until ``start`` is called. The caller must check the attribute ``ending``
-    regularly, and call ``close`` once that attribute is set.
+    The attributes ``calls`` and ``changes`` are logs, which accept records at any time before ``close``. Each log must
+    be used by only one thread. The records are queued until ``start`` is called. The caller must check the attribute
+    ``ending`` regularly, and call ``close`` once that attribute is set.
 
     Args:
         directory: A directory that is empty or does not exist.
@@ -196,7 +196,8 @@ class RecordingWriter:
     def _stop(self, file: _File, reason: str, *, is_failure: bool = False) -> None:
         """Stop accepting blocks for ``file``, and store ``reason`` in the attribute ``ending``.
 
-        The first reason is kept, with one exception: the first failure replaces a reason that was not a failure.
+        If this method is called more than once, ``ending`` holds the reason of the first failure. If there was no
+        failure, ``ending`` holds the reason from the first call.
         """
         with self._changed:
             file.is_stopped = True

@@ -1,8 +1,8 @@
 """Serves ``/debug/pprof/heap``, which reports the memory usage of the server.
 
 With ``?seconds=N``, the response shows the memory that is allocated during the next N seconds and is not freed. Without
-that parameter, the handler counts the objects that the garbage collector tracks. Counting blocks all other work.
-Objects that were loaded at startup are excluded from garbage collection (gc.freeze) and are not counted.
+that parameter, the handler counts the objects that the garbage collector tracks. The server does no other work during
+the count. Objects that were loaded at startup are excluded from garbage collection (gc.freeze) and are not counted.
 """
 
 from __future__ import annotations

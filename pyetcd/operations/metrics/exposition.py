@@ -13,7 +13,10 @@ from prometheus_client.utils import floatToGoString
 
 
 def render(metrics: Iterable[Metric]) -> bytes:
-    """Render the families sorted by name, and their samples sorted by labels. Empty families are omitted."""
+    """Return ``metrics`` in the Prometheus text format, omitting the metrics that have no samples.
+
+    The metrics are sorted by name, and the samples of each metric are sorted by their labels.
+    """
     lines: list[str] = []
     for metric in sorted(metrics, key=lambda metric: metric.name):
         if metric.samples:

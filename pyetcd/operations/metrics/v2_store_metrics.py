@@ -45,20 +45,19 @@ class AppliedSource(Protocol):
 
 
 class MembershipCopies(Collector):
-    """Reports the v2 store reads and writes that etcd would have made. pyetcd itself has no v2 store.
+    """Emulates etcd's read and write counters for the v2 store. pyetcd itself has no v2 store.
 
-    Each time etcd takes a snapshot, it copies the list of cluster members to its v2 store. This collector estimates the
-    number of snapshots from the applied index, and counts the reads and writes for each snapshot.
-
-    At startup, etcd replays the log entries that follow its last snapshot on disk. Replaying more than SPARE_ENTRIES
-    entries triggers one extra snapshot. To estimate the number of replayed entries, the collector assumes that etcd
-    saves a snapshot to disk every ``snapshot_count`` entries.
+    Each time etcd takes a snapshot, it copies the list of cluster members to its v2 store. This collector estimates
+    from the applied index how many snapshots etcd would have taken. It then counts the reads and writes of those
+    copies.
     """
 
     def __init__(self, server: AppliedSource, membership: MembershipSource, snapshot_count: int) -> None:
         self._server = server
         self._membership = membership
         self._reads = self._creates = self._sets = 0
+        # At startup, etcd replays the log entries that follow its last snapshot on disk. Assume that etcd saves such
+        # a snapshot every ``snapshot_count`` entries. Replaying more than SPARE_ENTRIES triggers one extra snapshot.
         at_start = server.applied_index
         self._last = at_start - at_start % ((snapshot_count or DISK_ENTRIES) + 1)
         if at_start - self._last > SPARE_ENTRIES:  # entries replayed from the WAL are applied in one batch
