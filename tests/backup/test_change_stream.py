@@ -108,7 +108,7 @@ def wait_for(is_true: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_lagging_watch_discards_events_that_a_compaction_at_the_source_may_have_left_incomplete(
+def test_watch_discards_past_events_if_a_compaction_may_have_made_them_incomplete(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))
@@ -117,7 +117,7 @@ def test_lagging_watch_discards_events_that_a_compaction_at_the_source_may_have_
     assert isinstance(watching.ending, WatchCompacted) and watching.buffer.last == 2
 
 
-def test_backup_accepts_catch_up_watch_events_if_the_source_has_not_compacted_their_revisions(
+def test_backup_accepts_past_events_if_the_source_has_not_compacted_their_revisions(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     watching = watch(Source(2, Call(answer(event(2)), answer(event(3), event(4)))))

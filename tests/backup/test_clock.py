@@ -85,7 +85,7 @@ def change_clock(recording: Recording, moment: int) -> Archive:
     return Archive(recording.storage)
 
 
-def test_restore_by_time_is_correct_or_refused_if_the_clock_was_a_day_ahead_during_the_backup(
+def test_restore_by_time_fails_only_in_the_gap_left_by_correcting_the_clock(
     recording: Recording,
 ) -> None:
     recording.source.now += DAY

@@ -200,7 +200,7 @@ def test_gap_caused_by_a_deleted_archive_file_is_not_reported_as_a_compaction(
     assert [gap.kind for gap in find_gaps(sample.open().timeline)] == [kind]
 
 
-def test_archive_copy_whose_metadata_files_are_newer_than_its_data_files_passes_the_check_and_can_be_restored(
+def test_archive_copy_is_restorable_if_its_metadata_is_newer_than_its_data_files(
     tmp_path: Path,
 ) -> None:
     recording = Recording(Source(), tmp_path / "archive")

@@ -41,7 +41,7 @@ def test_every_archived_revision_is_restored_exactly_and_lost_revisions_are_repo
 
 @settings(max_examples=examples(60))
 @given(steps=STEPS, data=st.data())
-def test_point_in_time_restore_selects_the_revision_of_that_time_or_fails_in_a_gap(
+def test_restore_by_time_selects_the_right_revision_unless_the_archive_has_a_gap(
     steps: list[tuple[str, object]], data: st.DataObject
 ) -> None:
     with tempfile.TemporaryDirectory() as folder:

@@ -62,7 +62,7 @@ def test_bump_revision_and_mark_compacted_options_must_be_used_together(
 
 
 @pytest.mark.all
-def test_etcd_starts_at_the_revision_that_the_bump_revision_option_produced(archive: Path, tmp_path: Path) -> None:
+def test_etcd_starts_at_the_bumped_revision_after_a_restore(archive: Path, tmp_path: Path) -> None:
     with restored_etcd(restore(archive, "--revision=5", *BUMP), tmp_path / "etcd") as etcd:
         client = Client(etcd.endpoint)
         assert [(kv.value, kv.mod_revision) for kv in client.get_all().kvs] == [(b"3", 5)]

@@ -85,7 +85,7 @@ def test_restarted_backup_fetches_changes_from_the_source_again_if_the_newest_ch
     assert values_in(restore(archiver.archive, "--at=latest")) == {b"k": b"first"}
 
 
-def test_restoring_the_source_with_a_bumped_revision_creates_a_gap_of_kind_source_restored(
+def test_backup_detects_that_the_source_was_restored_with_a_bumped_revision(
     source: EtcdProcess, archiver: BackupProcess, tmp_path: Path
 ) -> None:
     etcdctl(source, "snapshot", "save", str(tmp_path / "older.db"))
@@ -110,7 +110,7 @@ def test_restored_snapshot_has_storage_version_3_6_after_the_source_is_downgrade
     assert describe_snapshot(restore(archiver.archive, "--at=latest")).storage_version == "3.6.0"
 
 
-def test_backup_records_correct_times_again_after_a_clock_that_ran_ahead_is_corrected(
+def test_backup_resumes_with_accurate_timestamps_after_a_fast_clock_is_corrected(
     source: EtcdProcess, tmp_path: Path
 ) -> None:
     clock, archiver = ShiftedClock(tmp_path / "clock"), BackupProcess(source.url, tmp_path / "archive")

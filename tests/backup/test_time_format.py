@@ -111,7 +111,7 @@ def test_time_in_the_repeated_hour_at_the_end_of_daylight_saving_time_is_formatt
     assert [parse_time(format_time(each), PRESENT) for each in both] == both
 
 
-def test_time_of_day_that_repeats_when_daylight_saving_time_ends_means_its_latest_past_occurrence() -> None:
+def test_parser_picks_the_latest_past_occurrence_of_a_time_repeated_by_daylight_saving() -> None:
     first = 1_792_888_200_000
     assert [parse_time("02:30", first + each) for each in (60_000, 7_200_000)] == [first, first + 3_600_000]
 

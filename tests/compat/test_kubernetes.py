@@ -36,7 +36,7 @@ def test_error_lines_that_differ_only_in_variable_parts_are_grouped(first: str, 
     assert len(kinds([first, second])) == 1
 
 
-def test_kubernetes_error_lines_are_grouped_by_source_file_and_message_and_warnings_are_ignored() -> None:
+def test_log_summary_ignores_warnings_and_groups_errors_by_source_file_and_message() -> None:
     lines = [
         f"{HEADER} a.go:1] x",
         f"{HEADER} b.go:1] x",

@@ -63,9 +63,7 @@ def test_recovery_does_not_overwrite_a_value_that_another_client_writes_concurre
 
 
 @pytest.mark.parametrize(("leased_keys", "ttls"), [("skip", []), ("permanent", [0, 0]), ("new-lease", [900, 900])])
-def test_recovery_keeps_live_leases_and_handles_expired_leases_as_the_leased_keys_flag_specifies(
-    server, target, leased_keys, ttls
-):
+def test_recovery_keeps_live_leases_and_applies_the_chosen_policy_to_expired_leases(server, target, leased_keys, ttls):
     client = Client(server.endpoint)
     existing = client.grant(600)
     keys = [KeyValue(key=b"a", lease=existing), KeyValue(key=b"b", lease=5), KeyValue(key=b"c", lease=5)]

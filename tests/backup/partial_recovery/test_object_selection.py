@@ -52,7 +52,7 @@ def select(query, **options):
     return {each.id.name: each for each in in_creation_order(selector_for(query, **options).select(query))}
 
 
-def test_namespace_recovery_creates_prerequisites_then_owned_objects_then_their_owners():
+def test_namespace_objects_are_ordered_with_prerequisites_first_and_dependents_before_owners():
     assert list(select(ObjectQuery("shop"))) == [
         *("widgets.example.com", "shop", "disk", "data"),
         *("web-1-a", "web-1", "web", "w", "limit"),
@@ -112,6 +112,6 @@ def test_recovery_skips_workload_owned_pods_and_finished_jobs():
     assert [name for name, each in objects.items() if skip_reason(each, {})] == ["web-1-a", "j"]
 
 
-def test_observed_generation_equals_generation_after_recovery_only_if_they_were_equal_in_the_archive():
+def test_recovered_status_is_marked_up_to_date_only_if_the_archived_status_was_up_to_date():
     status = {"observedGeneration": 7, "conditions": [{"observedGeneration": 6}]}
     assert with_generation(status, 7, 1) == {"observedGeneration": 1, "conditions": [{"observedGeneration": 0}]}

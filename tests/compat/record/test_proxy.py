@@ -48,7 +48,7 @@ def post(connection: HTTPConnection, path: str, body: dict, **headers: str) -> d
     return json.load(connection.getresponse())
 
 
-def test_proxy_records_client_requests_and_also_the_writes_leases_and_compactions_that_bypass_the_proxy(
+def test_recording_includes_proxied_requests_and_changes_that_bypass_the_proxy(
     etcd: EtcdProcess, tmp_path: Path
 ) -> None:
     direct = Client(etcd.endpoint)

@@ -74,7 +74,7 @@ def test_missing_list_item_is_reported_as_one_difference_although_later_items_sh
         ([A], [put(b"a", 11, b"changed")], ["events.kv.value"]),
     ],
 )
-def test_lost_repeated_or_changed_watch_event_is_reported_as_a_difference(recorded, actual, expected) -> None:
+def test_comparison_detects_watch_events_that_are_missing_or_extra_or_changed(recorded, actual, expected) -> None:
     assert fields(watcher(recorded, actual).verdict(END)) == expected
 
 
@@ -88,7 +88,7 @@ def test_undelivered_watch_event_counts_as_missing_only_once_the_replay_reaches_
     assert fields(comparison.verdict(END)) == ["events (missing)"]
 
 
-def test_extra_watch_event_is_a_difference_only_if_the_recording_shows_progress_up_to_its_revision() -> None:
+def test_extra_watch_event_is_a_difference_only_if_the_recorded_watcher_got_that_far() -> None:
     assert watcher([A], [A, B]).verdict(END._replace(confirmed=11)) == ENDED_EARLY
     assert fields(watcher([A], [A, B]).verdict(END._replace(confirmed=12))) == ["events (unexpected)"]
 
@@ -119,7 +119,7 @@ def test_replayed_watch_gets_a_start_revision_if_it_would_otherwise_miss_the_fir
     assert watcher([A], []).request.start_revision == 0
 
 
-def test_event_value_mismatch_is_undecided_if_the_replay_had_to_replace_rejected_values_with_empty_ones() -> None:
+def test_value_comparison_is_inconclusive_after_the_server_rejected_a_write() -> None:
     state = ReplayState(10, has_lost_values=True)
     assert watcher([put(b"a", 11, b"large")], [A], state).verdict(END) == VALUES_LOST
 
@@ -139,6 +139,6 @@ def test_deletions_of_consecutive_keys_are_merged_into_range_deletes_that_includ
     assert rebuilt(events, existing) == [(b"0000", b"0299\0"), (b"0301", b"0999\0")]
 
 
-def test_rebuilt_revision_uses_single_key_deletes_if_a_range_would_include_a_put_key_or_reorder_events() -> None:
+def test_keys_are_deleted_one_by_one_if_a_range_delete_would_produce_different_events() -> None:
     events = [delete(b"a", 11), delete(b"c", 11), put(b"b", 11), delete(b"e", 11), delete(b"d", 11)]
     assert rebuilt(events, [b"a", b"c", b"d", b"e"]) == [(b"a", b""), (b"c", b""), (b"b",), (b"e", b""), (b"d", b"")]

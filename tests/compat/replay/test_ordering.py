@@ -86,7 +86,7 @@ def test_requests_outside_the_recorded_revisions_are_skipped_and_counted() -> No
     assert (planned.actions, planned.reasons) == ([], expected)
 
 
-def test_administrative_malformed_and_undecoded_requests_are_skipped_and_counted() -> None:
+def test_planner_skips_and_counts_requests_that_cannot_be_replayed() -> None:
     malformed = call("KV.Put", 1, 2, 10)._replace(request=b"\xff")
     health = malformed._replace(origin=Origin("/health", protocol="http"))
     alarm = call("Maintenance.Alarm", 1, 2, 10, {"action": "ACTIVATE"})
@@ -100,7 +100,7 @@ def test_denied_request_is_skipped_if_the_owner_of_its_token_is_unknown() -> Non
     assert planned.reasons == {("skipped", ordering.UNKNOWN_USER.reason): 1}
 
 
-def test_lease_renewal_is_replayed_at_the_highest_revision_that_was_reported_before_the_renewal_began() -> None:
+def test_lease_renewal_is_replayed_at_the_last_revision_seen_before_it_was_sent() -> None:
     request, renewed = rpc.LeaseKeepAliveRequest(ID=7), rpc.LeaseKeepAliveResponse(header={"revision": 10}, ID=7, TTL=5)
     stream = [
         StreamOpened(0, 1, Origin(RPCS["Lease.LeaseKeepAlive"].path)),
@@ -130,7 +130,7 @@ def test_request_with_a_compacted_revision_error_is_replayed_only_if_a_known_com
     assert Planned([error], [], compacted=5).reasons == {("undecided", ordering.RACED_WITH_COMPACTION.reason): 1}
 
 
-def test_read_that_failed_with_a_future_revision_error_is_replayed_before_the_requested_revision_exists() -> None:
+def test_replay_sends_a_read_early_enough_to_reproduce_its_future_revision_error() -> None:
     assert Planned([failure("KV.Range", 5, 6, FUTURE, {"revision": 12})], puts(1, 2, 3)).revisions == [11]
 
 
@@ -166,14 +166,12 @@ def test_campaign_is_replayed_at_the_revision_that_was_current_when_it_returned(
         ("Lease.LeaseRevoke", {"ID": 7}, 3, Phase.READ),
     ],
 )
-def test_deletion_is_attributed_to_an_unlock_resign_or_revoke_request_only_if_the_key_and_the_time_match(
-    name, fields, began, phase
-) -> None:
+def test_deletion_is_attributed_to_a_request_only_if_the_key_and_the_time_match(name, fields, began, phase) -> None:
     (step,) = Planned([call(name, began, 4, 11, fields)], [revision(2, delete(b"lock/1", 11))]).steps
     assert step.place[:2] == (11, phase)
 
 
-def test_permissions_are_unknown_during_a_recorded_auth_change_and_after_an_unrecorded_one() -> None:
+def test_planner_marks_requests_as_uncertain_during_auth_changes_or_after_unrecorded_ones() -> None:
     change, during = call("Auth.RoleAdd", 1, 3, 10), call("KV.Range", 2, 4, 10)
     between, after = call("KV.Range", 4, 4.5, 10), call("KV.Range", 7, 8, 10)
     polls = [poll(0, auth_revision=1), poll(5, auth_revision=2), poll(6, auth_revision=3)]
@@ -190,7 +188,7 @@ def test_recorded_watch_events_are_grouped_by_watcher_regardless_of_how_they_wer
     assert planned.revisions == [10, 13, 13]
 
 
-def test_requests_of_a_watch_stream_keep_their_order_when_the_revision_in_response_headers_decreases() -> None:
+def test_watch_requests_stay_in_order_when_a_response_has_a_lower_revision() -> None:
     cancel = rpc.WatchRequest(cancel_request={})
     stream = watch((2, CREATE), (3, response(11, created=True)), (4, cancel), (5, response(10, canceled=True)))
     planned = Planned([*stream, StreamClosed(6, 1, 1, "")], puts(1))
@@ -198,7 +196,7 @@ def test_requests_of_a_watch_stream_keep_their_order_when_the_revision_in_respon
 
 
 @pytest.mark.parametrize(("progress", "confirmed"), [(10, 0), (11, 11)])
-def test_progress_response_confirms_delivery_only_for_watchers_created_before_the_reported_revision(
+def test_progress_response_counts_only_if_its_revision_is_after_the_watcher_was_created(
     progress: int, confirmed: int
 ) -> None:
     request = rpc.WatchRequest(progress_request={})

@@ -120,9 +120,7 @@ def test_replay_on_a_server_with_an_injected_bug_reports_only_that_bug(shop: Pat
 
 
 @pytest.mark.all
-def test_reports_name_the_oversized_request_but_hide_its_value_and_the_html_report_escapes_markup(
-    shop: Path, tmp_path: Path
-) -> None:
+def test_each_report_identifies_an_oversized_request_without_leaking_its_value(shop: Path, tmp_path: Path) -> None:
     files = {name: tmp_path / name for name in ("json", "junit", "html")}
     server = f"--server={shlex.join(PYETCD)} --max-request-bytes=1000"
     done = run("replay", shop, server, *(f"--{name}={path}" for name, path in files.items()))
@@ -136,7 +134,7 @@ def test_reports_name_the_oversized_request_but_hide_its_value_and_the_html_repo
 
 
 @pytest.mark.all
-def test_replay_on_a_server_with_a_lower_max_txn_ops_reports_the_difference_and_skips_the_remaining_requests(
+def test_replay_reports_a_difference_and_stops_if_the_server_has_a_lower_txn_limit(
     shop: Path,
 ) -> None:
     status, report = replay(shop, f"--server={require_tool('etcd')} --max-txn-ops=2")
@@ -253,7 +251,7 @@ def auth_traffic(root: RawClient, alice: RawClient) -> None:
 
 
 @pytest.mark.all
-def test_user_of_a_client_certificate_keeps_its_permissions_in_the_replay(tmp_path: Path) -> None:
+def test_replay_applies_the_permissions_of_a_user_who_authenticated_with_a_certificate(tmp_path: Path) -> None:
     authority = Authority(tmp_path / "tls")
     server, root, alice = authority.server(), authority.issue("root", "root"), authority.issue("alice", "alice")
     tls = [f"--cert-file={server.cert}", f"--key-file={server.key}", f"--trusted-ca-file={authority.file}"]
@@ -290,7 +288,7 @@ def test_recording_without_requests_makes_the_replay_incomplete(tmp_path: Path) 
 
 
 @pytest.mark.all
-def test_replay_of_concurrent_clients_recorded_on_three_members_during_a_leader_change_finds_no_differences(
+def test_replay_finds_no_differences_for_concurrent_clients_during_a_leader_change(
     tmp_path: Path,
 ) -> None:
     recording = racing.record(tmp_path, actions=240)

@@ -26,7 +26,7 @@ from pyetcd.operations.config.urls import parse_urls
         ("http://127.0.0.1:23001", 0x643BE4FF286CD88E, 0xB0AE0FA3B5E3F614),
     ],
 )
-def test_single_node_member_and_cluster_ids_match_etcd(url: str, member: int, cluster: int) -> None:
+def test_single_node_gets_the_same_member_id_and_cluster_id_as_in_etcd(url: str, member: int, cluster: int) -> None:
     assert member_id([url], "etcd-cluster") == member
     assert cluster_id([member]) == cluster
     assert format_id(member) == f"{member:x}"
