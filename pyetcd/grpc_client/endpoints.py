@@ -51,8 +51,8 @@ def _split(text: str) -> tuple[str, str]:
         return "", _with_port(text, text)
     if scheme not in SCHEMES:
         raise ValueError(
-            f"unsupported URL scheme in endpoint {text} (an etcd is reached by "
-            f"{', '.join(f'{each}://' for each in SCHEMES)}, not {scheme}://)"
+            f"unsupported URL scheme in endpoint {text}: an etcd is reached by "
+            f"{', '.join(f'{each}://' for each in SCHEMES)}, not {scheme}://. Use one of the supported schemes"
         )
     host = urlsplit(rest).netloc.rpartition("@")[2]
     return scheme, host if scheme == "https" and _has_no_port(host) else _with_port(host, text)

@@ -290,8 +290,8 @@ class Outcome:
 
 F = TypeVar("F", bound=Callable[[KeyCodec], object])
 OPERATION = (
-    "the argument is not a transaction operation. In pyetcd.client, an operation is made by the functions get, items, "
-    "count, put, delete and delete_prefix. Pass the result of one of those functions"
+    "invalid transaction operation: an operation is made by the functions get, items, count, put, delete and "
+    "delete_prefix of pyetcd.client. Pass an operation such as put('a', '1')"
 )
 
 
@@ -329,9 +329,8 @@ class TxnBuilder:
         """
         self._when += callables(
             conditions,
-            "the argument is not a transaction condition. In pyetcd.client, a condition is made by comparing the "
-            "result of version(), value(), create_revision() or mod_revision(). "
-            "Pass a comparison such as version('a') == 0",
+            "invalid transaction condition: a condition is made by comparing the result of version(), value(), "
+            "create_revision() or mod_revision(). Pass a condition such as version('a') == 0",
         )
         return self
 
