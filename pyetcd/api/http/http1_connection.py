@@ -101,7 +101,7 @@ class GatewayChannel(http.HTTPChannel):
             super().allContentReceived()  # type: ignore[no-untyped-call]
 
     def client_ended(self) -> bool:
-        """Record that the client has stopped sending, and return whether a request is still waiting for its response.
+        """Record that the client has stopped sending. Return True if the server still has a request to respond to.
 
         The client may have half-closed the connection or disconnected. The server cannot tell the two cases apart.
         """
@@ -221,9 +221,9 @@ class GatewayChannel(http.HTTPChannel):
     def buffered_writes(self) -> Iterator[None]:
         """Combine everything that is written inside the ``with`` block into one write.
 
-        Some clients read from the socket only until they have the headers. Go buffers its output, so those clients
-        receive the body of a short response together with the headers. Separate writes would make those clients miss
-        the body.
+        Some clients read from the socket only until they have the headers. Those clients work with etcd, because etcd
+        buffers its output and sends a short body together with the headers. Separate writes would make those clients
+        miss the body.
         """
         self._gathered = []
         try:

@@ -93,8 +93,9 @@ class AuthService:
     def user_add(self, call: Call, body: bytes) -> None:
         """Hash the new user's password, and propose adding the user.
 
-        An empty password is also hashed, unless the request has the ``no_password`` option. If the client has sent its
-        own password hash, the computed hash replaces the client's hash.
+        Two quirks are deliberate, because they match etcd. An empty password is hashed like any other password, unless
+        the request has the ``no_password`` option. The computed hash overwrites any ``hashedPassword`` that the client
+        has sent.
         """
         r = decode(call, rpc.AuthUserAddRequest, body)
         if r is None:
@@ -147,7 +148,10 @@ class AuthService:
 
 
 class Login:
-    """Handles one Authenticate request. The password is compared again if users or roles change during the request."""
+    """Handles one Authenticate request, by checking the password against the user's stored hash.
+
+    If users or roles change during the request, the check is repeated.
+    """
 
     __slots__ = ("_name", "_password", "_revision", "_service", "call")
 

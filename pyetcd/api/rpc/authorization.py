@@ -80,7 +80,7 @@ class Guard:
         return index.isdigit() and len(index) < _LONGEST_INDEX and int(index) >= self.member.applied_index
 
     def _from_certificate(self, call: Call) -> Caller | None:
-        """Return the caller that the common name in the client's certificate identifies, or None if there is no name.
+        """Identify the caller by the common name in the client's certificate. Return None if there is no common name.
 
         The result is also None for a request that came through a JSON gateway. The certificate of such a request
         belongs to the gateway, not to the gateway's client.

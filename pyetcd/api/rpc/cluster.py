@@ -150,10 +150,11 @@ class ClusterService:
     def member_update(self, call: Call, body: bytes) -> None:
         """Propose new peer URLs for a member.
 
-        etcd does not validate the URLs. It accepts invalid URLs for the member that serves the request, but crashes on
-        invalid URLs for any other member. This method therefore validates the URLs only if the request updates another
-        member. That keeps etcd's behavior where it is harmless, and protects the etcd members of a mixed cluster.
+        The URLs are validated only if the request updates a member other than this member.
         """
+        # etcd never validates the URLs. An invalid URL is harmless for the member that serves the request, so pyetcd
+        # accepts it too. An invalid URL for any other member crashes etcd, so the check protects the etcd members of a
+        # mixed cluster.
         r = decode(call, rpc.MemberUpdateRequest, body)
         if r is None or not self.guard.admits_root(call):
             return

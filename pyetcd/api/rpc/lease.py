@@ -118,8 +118,9 @@ class LeaseService:
     def _read_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest, error: EtcdError | None) -> None:
         """Respond to a LeaseTimeToLive request with the TTL that this member tracks for the lease.
 
-        The leader of a multi-node cluster first waits until it has applied all committed log entries, and so does a
-        single node that has unapplied entries. ``error`` is the error of that wait, or None.
+        This method runs either directly or as the callback of ``Leadership.when_current``, which waits until the leader
+        has applied all committed log entries. Only an up-to-date single node skips the wait. If the wait failed,
+        ``error`` is the reason.
         """
         member = self.member
         try:

@@ -85,8 +85,9 @@ class MaintenanceService:
         ]
 
     def _admits_root(self, call: Call) -> bool:
-        """Check for the ``root`` role as ``Guard.admits_root`` does, but fail with the error messages of the emulated
-        etcd release.
+        """Return whether the client may use a root-only RPC. If not, fail the call.
+
+        Unlike ``Guard.admits_root``, this method uses the error messages of the emulated etcd release.
         """
         if not self.release.bare_maintenance_errors:
             return self.guard.admits_root(call)

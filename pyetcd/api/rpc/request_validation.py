@@ -46,7 +46,7 @@ def check_delete(r: rpc.DeleteRangeRequest) -> None:
 
 
 def check_txn(r: Txn, max_ops: int) -> None:
-    """Check a TxnRequest and its nested requests: first the structure, then duplicate keys in both branches."""
+    """Check a TxnRequest and its nested requests: first the structure, then each branch for duplicate keys."""
     check_shape(r, max_ops)
     if len(r.success) > 1 or has_nested(r.success):
         changed_keys(r.success)

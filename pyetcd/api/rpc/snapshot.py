@@ -34,9 +34,9 @@ Rows = Callable[[str], Iterable[Row]]
 
 
 class SnapshotStream:
-    """Streams a snapshot to one client.
+    """Sends a snapshot to one client.
 
-    ``rows`` is the function that reads the database. The stream releases its reference to that function when the stream
+    The argument ``rows`` is a function that reads the database. This object releases that function when the transfer
     succeeds, fails or is canceled.
     """
 
@@ -57,10 +57,10 @@ class SnapshotStream:
         call.on_drain = self._drained
 
     def step(self) -> None:
-        """Send the next few messages of the snapshot, and arrange for this method to run again.
+        """Send the next few messages of the snapshot, and schedule the next step.
 
-        The method runs again in a later event loop iteration. If the client reads slowly, it runs once the client has
-        read the pending data.
+        The next step runs in a later event loop iteration. If too much data is unsent, the next step waits until the
+        client has read that data.
         """
         if self._messages is None:
             return

@@ -52,7 +52,7 @@ def test_health_endpoint_fails_without_a_leader_unless_the_request_asks_for_a_se
     assert answer.startswith("HTTP/1.1 200 ")
 
 
-def test_version_endpoint_reports_not_decided_until_the_cluster_version_is_set() -> None:
+def test_version_endpoint_returns_a_placeholder_until_the_cluster_version_is_set() -> None:
     member = FakeMember()
     member.cluster_version = member.storage_version = None
     answer, _ = send_request(member, "GET /version HTTP/1.1\r\nHost: a\r\n\r\n")

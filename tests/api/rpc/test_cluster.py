@@ -114,7 +114,8 @@ def test_without_the_raft_extension_a_second_voter_is_rejected_and_no_log_entry_
     assert cluster.entries() == before
 
 
-def test_without_the_raft_extension_adding_a_second_voter_fails_on_apply_even_if_valid_when_proposed() -> None:
+def test_second_voter_is_also_rejected_at_apply_time_without_the_raft_extension() -> None:
+    """The request passes the checks when it is proposed."""
     cluster = Cluster()
     cluster.update(MEMBER_ID, "abc")
     update, add = (RecordedCall(kind) for kind in (rpc.MemberUpdateResponse, rpc.MemberAddResponse))
@@ -141,7 +142,7 @@ def test_member_add_without_urls_is_rejected() -> None:
     assert Cluster().add() == (Code.INVALID_ARGUMENT, "etcdserver: given member URLs are invalid")
 
 
-def test_concurrent_member_updates_each_return_the_member_list_as_of_their_own_update() -> None:
+def test_response_to_a_member_update_does_not_include_a_later_concurrent_update() -> None:
     """Two changes in one event loop iteration are applied together, but get separate responses."""
     cluster = Cluster()
     calls = [RecordedCall(rpc.MemberUpdateResponse) for _ in range(2)]
@@ -152,7 +153,7 @@ def test_concurrent_member_updates_each_return_the_member_list_as_of_their_own_u
     assert [call.sent[0].members[0].peerURLs[0] for call in calls] == ["one", "two"]
 
 
-def test_membership_change_and_writes_in_one_event_loop_iteration_all_complete() -> None:
+def test_requests_complete_when_member_add_and_puts_share_an_event_loop_iteration() -> None:
     cluster = Cluster()
     call = RecordedCall(rpc.MemberAddResponse)
     results = cluster.world.put(b"a")

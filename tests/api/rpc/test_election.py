@@ -59,7 +59,7 @@ def test_canceled_campaign_deletes_its_key() -> None:
     assert standing.hub.watcher_count == 0
 
 
-def test_waiting_candidate_is_elected_even_if_its_lease_was_revoked_as_in_etcd() -> None:
+def test_waiting_candidate_is_elected_even_if_its_lease_was_revoked() -> None:
     """etcd also does not check the lease again."""
     standing = ConcurrencyMember()
     first, second = standing.campaign(1), standing.campaign(2)
@@ -139,7 +139,7 @@ def test_observe_stream_closes_when_its_revision_is_compacted() -> None:
     assert observer.status == OK
 
 
-def test_observe_stream_closes_and_leader_request_fails_when_a_linearizable_read_fails() -> None:
+def test_failed_linearizable_read_closes_the_observe_rpc_and_fails_the_leader_rpc() -> None:
     standing = ConcurrencyMember()
     standing.member.linearizable = lambda action, call: action(NoLeader())  # type: ignore[method-assign,assignment]
     assert standing.observe().status == OK

@@ -31,7 +31,7 @@ def test_linearizable_single_key_read_waits_for_the_leader() -> None:
     assert len(linearizable.sent) == 1
 
 
-def test_removed_member_fails_pending_and_new_reads() -> None:
+def test_pending_and_new_reads_fail_when_the_member_is_removed() -> None:
     """The leader would never respond, and the shutdown would wait five seconds for the in-flight requests."""
     world, kv = among_others()
     waiting, late = (RecordedCall(rpc.RangeResponse) for _ in range(2))

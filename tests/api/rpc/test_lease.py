@@ -118,7 +118,7 @@ def test_stream_ends_with_status_ok_when_the_client_stops_sending() -> None:
     assert (call.status, len(call.take()), served.leases.sessions) == ((0, ""), 1, {})
 
 
-def test_renewal_of_an_expired_lease_and_the_renewals_after_it_wait_until_the_lease_is_revoked() -> None:
+def test_renewing_an_expired_lease_blocks_the_stream_until_the_lease_is_revoked() -> None:
     served = WatchMember()
     served.grant(5, 2)
     served.grant(6, 60)
@@ -198,7 +198,7 @@ def test_malformed_keep_alive_request_fails_the_stream() -> None:
 
 
 @pytest.mark.parametrize("only", [False, True])
-def test_server_can_close_either_all_keep_alive_streams_or_only_the_streams_whose_clients_require_a_leader(
+def test_closing_keepalive_streams_can_be_limited_to_clients_that_require_a_leader(
     only: bool,
 ) -> None:
     served = WatchMember()

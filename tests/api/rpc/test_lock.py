@@ -94,7 +94,7 @@ def test_lock_errors_have_code_unknown_and_the_etcd_message() -> None:
     assert small.lock(1).status == refused("etcdserver: too many operations in txn request")
 
 
-def test_waiter_is_removed_from_the_queue_if_its_lock_request_fails_with_no_leader() -> None:
+def test_waiter_leaves_the_lock_queue_after_a_no_leader_error() -> None:
     standing = ConcurrencyMember()
     standing.lock(1)
     second = standing.lock(2)

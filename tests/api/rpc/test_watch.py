@@ -43,7 +43,7 @@ def test_watch_with_a_past_start_revision_receives_old_events_in_the_next_event_
     assert served.world.loop.turns.__len__() == 0
 
 
-def test_history_scans_for_lagging_watchers_start_at_least_100_ms_apart() -> None:
+def test_server_waits_100_ms_between_history_scans_for_lagging_watchers() -> None:
     served = WatchMember()
     served.put(b"k")
     session, call = served.watch()

@@ -132,12 +132,11 @@ def _field(tokens: TokenReader, name: Token, message: _Message) -> Field | None:
 
 
 def _check_extension(tokens: TokenReader, name: Token, schema: MessageSchema) -> None:
-    """Raise JSONValueError if the JSON field ``name`` is the name of a protobuf extension in ``EXTENSIONS``.
+    """Raise JSONValueError if the JSON field ``name`` refers to a protobuf extension that is compiled into etcd.
 
-    In JSON, the name of an extension is written in square brackets. ``EXTENSIONS`` lists the extensions that are
-    compiled into etcd. etcd recognizes such a name, finds that the extension belongs to a message type other than
-    ``schema``, and rejects the request. etcd does not recognize any other name in brackets, and ignores it like any
-    unknown field.
+    JSON writes the name of an extension in square brackets. etcd rejects the names in ``EXTENSIONS``, because those
+    extensions belong to other message types than ``schema``. etcd ignores any other name in brackets as an unknown
+    field.
     """
     extension = name.text[1:-1]
     if extension in EXTENSIONS and name.text[-1] == "]":

@@ -196,7 +196,7 @@ class WebSocket:
     def add_headers(self, headers: dict[str, str]) -> None: ...
 
     def close_after(self) -> None:
-        """Do nothing, because a WebSocket connection carries only one response and always closes when it ends."""
+        """Do nothing. A WebSocket connection carries only one response, and always closes after that response."""
 
     def upgrade(self, head: bytes, receiver: UpgradeReceiver) -> UpgradeChannel:
         raise RuntimeError("the connection has already been upgraded to a WebSocket")

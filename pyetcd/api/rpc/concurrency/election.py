@@ -92,7 +92,11 @@ class ElectionService:
             fail_request(call, NOT_LEADER)
 
     def resign(self, call: Call, body: bytes) -> None:
-        """Delete the leader's key. This succeeds even if the caller is not the leader."""
+        """Give up leadership by deleting the leader key that the request names.
+
+        The key is deleted only if its create revision matches the request. The request succeeds even if no key is
+        deleted.
+        """
         r = decode(call, election.ResignRequest, body)
         if r is not None:
             self._with_leader(call, r, lambda: self.client.txn(

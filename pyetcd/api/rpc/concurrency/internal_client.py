@@ -1,9 +1,10 @@
 """An in-process client for the Lock and Election services (docs/protocol/concurrency.md).
 
-etcd implements both services by running its own client library inside the member. The services therefore write the same
-log entries as an external client would, and they read and wait in the same way. For the same reason, an error reaches
-the caller with the gRPC code Unknown and only the error's text. Every operation runs as the user who sent the Lock or
-Election request.
+etcd implements both services by running its own client library inside the member. This module reproduces the effects:
+
+- The services write the same log entries as an external client would, and they read and wait in the same way.
+- If an internal request fails, the caller receives the error's text with the gRPC code Unknown.
+- Every operation runs as the user who sent the Lock or Election request.
 """
 
 from __future__ import annotations

@@ -51,7 +51,7 @@ class InternalWatch:
             self._stream.close()
 
     def drained(self) -> None:
-        """Resume delivering events. Call this when the full send buffer of the request ``call`` has drained."""
+        """Resume delivering events. Call this method when the send buffer of the gRPC call has room again."""
         self._stream.drained()
 
     # -- the sink of a watch stream ------------------------------------------------------------------------------

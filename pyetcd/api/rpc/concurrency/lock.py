@@ -62,9 +62,9 @@ class Locking:
         self._lease = lease
 
     def start(self) -> None:
-        """Join the lock's queue, and read the current lock holder in the same transaction.
+        """Join the lock's queue by creating the caller's key, and read the current lock holder in the same transaction.
 
-        If the caller's key is already in the queue, the key is read instead of written.
+        If the caller's key already exists, the transaction reads the key and leaves it unchanged.
         """
         first = rpc.RequestOp(request_range=holder_range(self._prefix))
         put = rpc.PutRequest(key=self._key, lease=self._lease)
