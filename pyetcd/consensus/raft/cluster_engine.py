@@ -330,10 +330,11 @@ class ClusterEngine:
         return ready
 
     def _wait_for(self, rows: list[tuple[int, int, int, bytes]]) -> list[Entry]:
-        """Convert the newly appended log ``rows`` to Entry objects, and return the entries.
+        """Queue newly appended log entries in ``_waiting``, where they stay until they are committed.
 
-        The entries are also queued until they are committed. If this member proposed an entry, the original request is
-        attached to the entry. Entries from a new leader replace any queued entries at the same or later indexes.
+        ``rows`` has the entries as tuples. Return the same entries as Entry objects. If this member proposed an entry,
+        the original request is attached to the entry. Entries from a new leader replace any queued entries at the same
+        or later indexes.
         """
         entries = self._requests.attach(rows)
         waiting = self._waiting

@@ -84,7 +84,7 @@ class Engine(Protocol):
 
     @property
     def last_read_index_id(self) -> int:
-        """The ID of the latest ReadIndex request that was made for ``read_index``, or 0 before the first request."""
+        """The ID of this member's latest ReadIndex request, for use in log messages, or 0 before the first request."""
 
     def matched(self) -> dict[int, int]:
         """Return, for each member, the last index at which its log matches the leader's log.

@@ -11,9 +11,9 @@ _APART: Final = 2
 class EarlyElection:
     """Decides when this member starts an election after the leader's process has exited.
 
-    The voters take turns to start an election. After the last voter's turn, the first voter starts again. Several
-    rounds can be necessary, because a member rejects vote requests until it notices the leader's exit, and a busy
-    member notices the exit late. An upstream etcd member rejects vote requests for a full election timeout.
+    The voters take turns to start an election, and the turns repeat until there is a leader or a new term. The first
+    attempts can fail, because a member rejects vote requests until it notices the leader's exit. A busy member notices
+    the exit late, and an upstream etcd member waits for a full election timeout.
     """
 
     __slots__ = ("_every", "_term", "_ticks")

@@ -68,7 +68,7 @@ class Requests:
         return self.take(data)
 
     def mark_possibly_lost(self, term: int) -> None:
-        """Mark all tracked requests as possibly lost, because the process of the leader of ``term`` has exited."""
+        """Mark all tracked requests as possibly lost, because the leader has exited. ``term`` is that leader's term."""
         self.possibly_lost, self._term = set(self._requests), term
 
     def lost(self, term: int) -> list[object]:
@@ -136,9 +136,10 @@ class SharedReads:
         self.new.append(read)
 
     def ask(self, term: int) -> bytes | None:
-        """Group the new reads into one ReadIndex request, and return the context (unique ID) of that request.
+        """Group all unsent reads into one ReadIndex request, and return the context (unique ID) of that request.
 
-        Return None while the previous request in ``term`` is unanswered.
+        ``term`` is the current Raft term. Return None if the previous request was sent in the same term and is still
+        unanswered.
         """
         if self._term == term and self._newest in self._batches:
             return None
@@ -182,7 +183,10 @@ class SharedReads:
             del self._batches[context]
 
     def tick(self) -> list[bytes]:
-        """Advance the clock by one Raft tick, and return a new context (unique ID) for each request to retry now."""
+        """Advance the clock by one Raft tick, and return the ReadIndex requests that are due for a retry.
+
+        Each request is returned as a new context (unique ID).
+        """
         self._now += 1
         retries: list[bytes] = []
         for batch in dict.fromkeys(self._batches.values()):

@@ -61,10 +61,11 @@ class HardState(NamedTuple):
 
 
 def raise_term(state: HardState, term: int) -> HardState:
-    """Return the hard state with its term raised to at least ``term``, the term of an entry or a snapshot on disk.
+    """Return the hard state ``state``, with its term increased to ``term`` if the stored term is lower.
 
-    The hard state is written after entries and snapshots, so a crash can leave it with an older term. Raising the term
-    is then safe, because this member cannot have voted in a term that it never stored.
+    ``term`` comes from an entry or a snapshot on disk. The hard state is written after entries and snapshots, so a
+    crash can leave the hard state out of date. The increase is safe, because this member cannot have voted in a term
+    that it never stored.
     """
     return state if state.term >= term else HardState(term, 0, state.commit)
 

@@ -26,8 +26,10 @@ The missing appends may never arrive. For example, a leader that is only probing
 class EarlyAppends:
     """A buffer between the transport and Raft that holds out-of-order append messages until the earlier ones arrive.
 
-    ``last_index`` returns the last index of the Raft log, which grows as soon as Raft accepts an append. ``later``
-    schedules a callback after a delay in seconds.
+    Args:
+        last_index: Returns the last index of the Raft log, which grows as soon as Raft accepts an append.
+        step: Passes a message to Raft.
+        later: Schedules a callback after a delay in seconds.
     """
 
     def __init__(

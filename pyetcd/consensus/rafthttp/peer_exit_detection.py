@@ -41,7 +41,8 @@ class PeerProcess:
     def refuses(self, url: str) -> None:
         """Handle a refused connection to ``url``, which means that no process listens at that URL.
 
-        If the peer was running, has no open streams and refuses connections at all of its URLs, its exit is reported.
+        Call the ``ended`` callback if the peer's process has evidently exited. That is the case if the peer was
+        connected earlier, all of its streams are now closed, and all of its URLs refuse connections.
         """
         self._refused.add(url)
         if self._known and not self._streams and self._refused.issuperset(self._urls.all):

@@ -20,9 +20,10 @@ class ReadBuffer:
         self._arrived = 0
 
     def feed(self, data: bytes) -> None:
-        """Add received bytes. Whenever the decoder's requested number of bytes is available, pass it that block.
+        """Add received bytes to the buffer, and pass each complete block to the decoder.
 
-        To avoid repeated copying, the fragments of a large block are joined only after the last fragment has arrived.
+        The decoder specifies the size of each block. To avoid repeated copying, the fragments of a large block are
+        joined only after the last fragment has arrived.
         """
         if self._pieces:
             self._pieces.append(data)

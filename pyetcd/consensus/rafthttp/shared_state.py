@@ -19,9 +19,9 @@ class SnapshotSink(Protocol):
     def write(self, block: bytes) -> object: ...
 
     def ready(self, resume: Callable[[], object]) -> bool:
-        """Return whether the writer can accept more blocks now.
+        """Return whether this sink can accept more blocks now.
 
-        If the result is False, the writer calls ``resume`` as soon as it can accept blocks again.
+        If the result is False, the sink calls ``resume`` as soon as it can accept blocks again.
         """
 
     def finish(self, done: Callable[[BaseException | None], object]) -> object:
@@ -41,11 +41,11 @@ class Raft(Protocol):
         """Process a raftpb.Message. An exception closes the sender's connection."""
 
     def snapshot_begins(self, message: bytes) -> SnapshotSink:
-        """Return the writer that stores the database of an incoming snapshot message (MsgSnap).
+        """Begin receiving a snapshot, and return the writer that stores the snapshot's database.
 
-        Once the database is on disk, the message is passed to ``received``.
-
-        If this method raises OSError, the error message is returned to the sender.
+        ``message`` is the Raft message (MsgSnap) that accompanies the database. Once the database is on disk,
+        ``message`` is passed to ``received``. If this method raises OSError, the sender receives the text of the
+        exception.
         """
 
     def process_ended(self, id: int) -> object:

@@ -37,7 +37,7 @@ def encode_message(message: bytes) -> bytes:
 def is_link_heartbeat(message: bytes) -> bool:
     """Return whether this message is a link heartbeat, whose only purpose is to keep the stream open.
 
-    A link heartbeat must not be passed to Raft. It has no sender ID, so Raft would treat member 0 as its leader.
+    Do not pass a link heartbeat to Raft. The heartbeat has no sender ID, so Raft would record member 0 as the leader.
     """
     return message.startswith(_HEARTBEAT) and message[2:4] in (b"", b"\x10\x00")
 
@@ -78,9 +78,12 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
 def _head(ends: bytes, term: int) -> bytes:
     """Encode the leading fields of an append message (MsgApp), up to and including the tag of the index field.
 
-    The receiver of a ``msgapp`` stream uses this function to rebuild an append that was sent in the short form, which
-    omits these fields. ``ends`` contains the encoded message type, recipient ID and sender ID. ``term`` is the term of
-    the previous append on the stream. The short form implies that both the term and the log term have that value.
+    On a ``msgapp`` stream, the sender may omit these fields from an append that continues the previous append. The
+    receiver restores the fields with this function.
+
+    Args:
+        ends: The encoded fields for the message type, the recipient ID and the sender ID.
+        term: The term of the previous append on the stream. It fills both the ``term`` and ``logTerm`` fields.
     """
     return b"%b\x20%b\x28%b\x30" % (ends, varint(term), varint(term))
 

@@ -136,7 +136,10 @@ class Transport:
         return validated
 
     def open_stream(self, request: StreamRequest, channel: Channel) -> StreamWriter:
-        """Send the requested stream on ``channel`` until ``close_stream`` is called."""
+        """Start streaming Raft messages over ``channel`` to the peer that sent ``request``.
+
+        The stream stays open until ``close_stream`` is called.
+        """
         peer = self.peers[request.sender]
         writer = StreamWriter(request.kind, channel, peer.status)
         peer.attach(writer)

@@ -29,6 +29,9 @@ class Urls:
         return self._urls[self._at]
 
     def failed(self, url: str) -> None:
-        """Switch to the next URL. If several connections fail at the same URL, only the first failure has an effect."""
+        """Switch to the next URL, because a connection to ``url`` has failed.
+
+        Do nothing if ``url`` is no longer the current URL, so that simultaneous failures cause only one switch.
+        """
         if url == self.current:
             self._at = (self._at + 1) % len(self._urls)

@@ -41,7 +41,7 @@ def test_new_cluster_has_the_same_term_and_indexes_as_etcd() -> None:
 
 
 @pytest.mark.parametrize("at", [1, 2])
-def test_only_the_proposing_member_gets_its_pending_requests_back_when_the_entries_are_committed(at: int) -> None:
+def test_committed_entries_carry_their_request_objects_only_on_the_proposing_member(at: int) -> None:
     """The proposing member is either the leader or a follower that forwards the proposals."""
     cluster = Cluster(3)
     cluster.elect(1)
@@ -116,7 +116,7 @@ def test_read_on_a_follower_makes_the_leader_send_its_new_commit_index() -> None
     assert {(one.to, one.commit) for one in told if one.type == raftpb.MsgApp} == {(2, 5), (3, 5)}
 
 
-def test_follower_acknowledges_an_empty_append_only_if_it_does_not_advance_the_commit_index() -> None:
+def test_empty_append_is_acknowledged_only_if_the_commit_index_is_unchanged() -> None:
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     follower.step(message(raftpb.MsgApp, term=2, logTerm=2, index=3, commit=3, entries=[raftpb.Entry(Term=2, Index=4)]))
     news = message(raftpb.MsgApp, term=2, logTerm=2, index=4, commit=4)
@@ -153,7 +153,7 @@ def test_reads_wait_until_a_new_leader_commits_an_entry() -> None:
     assert (cluster.members[1].reads, cluster.members[2].reads) == ([(1, 4)], [(2, 4)])
 
 
-def test_duplicate_read_index_request_does_not_let_an_old_heartbeat_response_confirm_a_newer_read() -> None:
+def test_stale_heartbeat_response_cannot_confirm_a_new_read_after_a_duplicate_request() -> None:
     """The leader may have been paused and replaced since the confirmation was sent."""
     cluster = Cluster(3)
     leader, follower = cluster.elect(1), cluster.members[2]
@@ -238,7 +238,7 @@ def test_read_index_responses_from_before_a_restart_are_ignored() -> None:
 # -- writes -----------------------------------------------------------------------------------------------------------
 
 
-def test_persisting_a_later_ready_without_entries_does_not_mark_an_earlier_ready_as_persisted() -> None:
+def test_entries_are_not_applied_before_their_own_batch_is_persisted() -> None:
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     entries = [raftpb.Entry(Term=2, Index=4)]
     follower.step(message(raftpb.MsgApp, term=2, logTerm=2, index=3, commit=4, entries=entries))
@@ -432,7 +432,7 @@ def test_follower_retries_proposals_that_were_never_sent_to_the_leader() -> None
     assert not follower.lost
 
 
-def test_another_voter_wins_the_early_election_if_the_voter_due_to_campaign_first_is_unreachable() -> None:
+def test_next_voter_wins_the_early_election_if_the_first_voter_is_unreachable() -> None:
     cluster = Cluster(5)
     cluster.elect(5)
     cluster.cut_off = {1, 5}
@@ -453,7 +453,7 @@ def test_candidate_retries_and_wins_the_election_when_another_follower_is_slow_t
     assert {(cluster.members[id].engine.leader, cluster.members[id].engine.term) for id in (1, 2)} == {(1, term + 1)}
 
 
-def test_false_report_of_a_leader_exit_on_one_follower_does_not_change_the_leader_or_term() -> None:
+def test_leader_and_term_are_unchanged_if_a_follower_wrongly_thinks_the_leader_exited() -> None:
     cluster = Cluster(3)
     term = cluster.elect(1).engine.term
     cluster.members[2].engine.process_ended(3)
