@@ -77,7 +77,7 @@ class Owner(Protocol):
         """Update the peer connections to match the new membership."""
 
     def raise_no_space(self) -> None:
-        """Raise the NOSPACE alarm because an applied entry exceeded this member's quota.
+        """Activate the NOSPACE alarm, because an applied entry exceeded this member's quota.
 
         The entry may have been proposed by any member.
         """
@@ -133,7 +133,10 @@ class Applier:
         return self._slices is not None
 
     def has_waiting_revoke(self, lease: int) -> bool:
-        """Return whether a committed revocation of this lease is being applied in time slices or is still queued."""
+        """Return whether a revocation of this lease has been committed but not yet fully applied.
+
+        Such a revocation is either still queued or being applied in time slices.
+        """
         if self.busy and lease == self._sliced_revoke:
             return True
         queued = self._queued

@@ -59,8 +59,9 @@ class CommitBroadcaster:
     def committed(self, entries: list[Entry]) -> None:
         """Arrange for the followers to learn that ``entries`` are committed.
 
-        If a follower forwarded any of the entries, a client of that follower is waiting. In that case, the notification
-        does not wait for the next append message.
+        The next append message normally carries the new commit index, so the leader may wait briefly for that message.
+        The leader does not wait if a follower forwarded any of the entries, because a client of that follower needs the
+        result.
         """
         self._committed_at = self._loop.now()
         is_forwarded = False

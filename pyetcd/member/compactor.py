@@ -48,10 +48,10 @@ class Compactor:
         self.failure: EtcdError | None = None  # the error that stopped the removal of old revisions
 
     def add(self, compaction: Pass) -> None:
-        """Queue the removal of a compaction's old revisions.
+        """Queue a compaction, which then deletes old revisions from the backend in short steps.
 
-        If there is little to remove, the removal finishes before this method returns. As with etcd, the old revisions
-        are then already gone from the backend when the next request is served.
+        A small compaction finishes before this method returns, unless other compactions are queued. As with etcd, the
+        old revisions are then already gone from the backend when the next request is served.
         """
         for _ in range(0 if self._queue else EAGER_STEPS):
             if self._is_over(compaction):

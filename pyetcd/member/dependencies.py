@@ -86,11 +86,11 @@ class Loop(EventLoop, Protocol):
 
     @property
     def failed(self) -> Callable[[Exception, WaitingCall | None], object]:
-        """The function to call with an exception that was raised while serving a request.
+        """The error handler for exceptions that are raised while serving a request.
 
-        The function logs the exception and responds to the request with an error.
+        ``failed(exception, call)`` logs the exception and responds to the request ``call`` with an error.
 
-        Code that serves several requests at once must catch each request's exception and call the function, so that the
+        Code that serves several requests at once must catch each request's exception and call this handler, so that the
         other requests are still served. A callback that is scheduled for a single request can let its exceptions
         propagate, because the event loop handles them (see event_loop.for_call).
         """

@@ -189,11 +189,11 @@ class Leadership:
     def _lease_extension(self) -> float:
         """Return the number of seconds that a new leader adds to every lease.
 
-        The extension covers renewals that the previous leader may still acknowledge. An upstream etcd leader that is
-        cut off from the cluster keeps renewing leases for two election timeouts. By the time of a regular election, the
-        first of those timeouts has passed, so the extension is one election timeout. An early election (fast failover)
-        happens sooner, so the time that is left until a regular election could have started is added.
+        The extension covers renewals that the previous leader may still acknowledge. An upstream etcd leader keeps
+        renewing leases for two election timeouts after it is cut off from the cluster.
         """
+        # A regular election starts after the first of the two timeouts, so one timeout remains. An early election (fast
+        # failover) starts sooner, so also add the rest of the first timeout.
         return self._limits.election_timeout + max(self._regular_election_at - self._loop.now(), 0.0)
 
     def _step_down(self) -> None:
@@ -229,8 +229,8 @@ class Leadership:
     def _lease_time_limit(self) -> float:
         """Return a cutoff in event loop time. This leader may revoke only the leases that expired by the cutoff.
 
-        The cutoff is normally ``confirmed_until``, the end of the period that a quorum's last confirmation of this
-        leader covers. After that time, another member may be the leader and may have renewed the lease.
+        The cutoff is normally ``confirmed_until``, the time until which this member is certain to be the leader. After
+        that time, another member may be the leader and may be renewing leases.
 
         If lease requests are waiting for a quorum or for entries to be applied, the cutoff is no later than the arrival
         of the oldest waiting request. Otherwise, a lease could be revoked although its renewal arrived in time.
@@ -263,9 +263,12 @@ class Leadership:
     def when_current(self, action: Action, call: WaitingCall | None) -> None:
         """Call ``action`` once a quorum has confirmed this leader and every entry committed so far is applied.
 
-        This method is ``when_confirmed`` with an additional wait for the entries. As with that method, ``action``
-        receives None, NotPrimaryLessor or Timeout, and NotPrimaryLessor is raised if this member is not the primary
-        lessor to begin with.
+        ``action`` receives None on success, or NotPrimaryLessor if this member steps down first. If the request timeout
+        expires, ``action`` receives Timeout (no quorum has responded) or ApplyWaitTimeout (the entries are not applied
+        yet).
+
+        If this member is not the primary lessor (the leader that manages leases) at the time of the call, this method
+        raises NotPrimaryLessor and never calls ``action``.
         """
         self._wait(Waiter(action, call, self._loop.now(), True))
 

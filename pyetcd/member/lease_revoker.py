@@ -1,8 +1,9 @@
-"""Proposes LeaseRevoke entries for expired leases, and checkpoints for long leases (docs/protocol/lease.md).
+"""Revokes expired leases and saves the remaining TTL of long leases, both through Raft (docs/protocol/lease.md).
 
 A client that renewed in time must not lose its lease because this process was busy or paused. A lease therefore expires
 only after the server has read every renewal that arrived before the lease's deadline. Ten times a second, the revoker
-tells the lessor (the component that tracks leases) up to which time all incoming requests have been read.
+gives the lessor (the component that tracks leases) a timestamp. Every request that arrived by that timestamp has been
+read.
 """
 
 from __future__ import annotations
@@ -78,7 +79,7 @@ class LeaseRevoker:
         self.loop.soon(partial(self.loop.soon, partial(self._all_read, self.loop.now())))
 
     def _all_read(self, timestamp: float) -> None:
-        """Tell the lessor that all renewals that arrived by ``timestamp`` have been read from the sockets."""
+        """Tell the lessor that the server has read every renewal that arrived by ``timestamp``."""
         if self._cancel is None:
             return
         timestamp = min(timestamp, self._limit())

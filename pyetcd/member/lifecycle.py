@@ -85,7 +85,7 @@ class Availability:
 
     @property
     def read_error(self) -> EtcdError | None:
-        """The error with which a single-node cluster rejects linearizable reads now, or None if it serves them."""
+        """NoLeader while an election prevents linearizable reads on a single-node cluster, and otherwise None."""
         return NoLeader() if self.phase is Phase.ELECTING else None
 
     def _refusal(self) -> EtcdError | None:

@@ -190,8 +190,8 @@ class Member:
     def propose_as_leader(self, field: str, request: bytes, message: Any, done: Done) -> None:
         """Propose a request that the leader itself generates, with the permissions of the root user.
 
-        The request is never forwarded to another leader. If it cannot be added to this member's log in the current
-        term, ``done`` receives NotPrimaryLessor.
+        The request is never forwarded to another member. If this member cannot append the request to its own log in the
+        current term, ``done`` receives the error NotPrimaryLessor, which means that this member is not the leader.
         """
         refusal = self.availability.refusal if self.leadership.term else NotPrimaryLessor()
         if refusal is not None:

@@ -55,7 +55,10 @@ class ProposalPacer:
         self.is_near = self.is_near or self._loop.now() < self._submitted_at + MAX_WAIT
 
     def leader_changed(self) -> None:
-        """Stop assuming a low network delay (``is_near``), because the new leader may be farther away."""
+        """Forget the measured network delay, because the new leader may be farther away.
+
+        Pacing is then disabled. It resumes once a batch is replicated within MAX_WAIT seconds.
+        """
         self.is_near = False
         self._submitted_at = -MAX_WAIT
 

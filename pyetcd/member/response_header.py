@@ -30,7 +30,8 @@ class ResponseHeaders:
     def _head(self, size: int) -> bytes:
         """Return the bytes of the encoded header that come before the revision number.
 
-        ``size`` is the length in bytes of the varint that encodes the revision.
+        Those bytes include the total length of the header, which depends on ``size``, the number of bytes in the
+        encoded revision.
         """
         before = self._prefix + (b"\x18" if size else b"")
         return b"\x0a" + bytes((len(before) + size + len(self._suffix),)) + before

@@ -69,7 +69,8 @@ class VersionMonitor:
     def update(self, done: Callable[[EtcdError | None], object]) -> None:
         """Check the members' versions now.
 
-        ``done`` receives None when the cluster version and the storage version are up to date, or else an error.
+        ``done`` receives None once the cluster version and the storage version are up to date. If the update fails,
+        ``done`` receives the error.
         """
         self._query_all(lambda releases: self._decide(done, min(releases, default=None)))
 

@@ -181,7 +181,7 @@ def test_new_proposals_are_rejected_when_too_many_proposals_are_queued_behind_a_
     assert all(waiting) and busy.propose("put", rpc.PutRequest(key=b"behind")) == []
 
 
-def test_compaction_and_hash_while_a_large_entry_is_being_applied_leave_the_store_consistent() -> None:
+def test_store_stays_consistent_when_compaction_and_hashing_overlap_a_large_delete() -> None:
     busy = Busy()
     for at in range(10):
         busy.put(b"k%02d" % at, b"again")

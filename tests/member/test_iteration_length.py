@@ -86,7 +86,7 @@ def turns(served: WatchMember) -> list[float]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("name", REQUESTS)
-def test_no_event_loop_iteration_takes_an_eighth_or_more_of_the_time_to_apply_a_large_request(
+def test_large_request_is_applied_in_steps_shorter_than_an_eighth_of_the_total_time(
     served: WatchMember, name: str
 ) -> None:
     field, request = REQUESTS[name]

@@ -163,7 +163,7 @@ def test_a_paused_leader_does_not_renew_a_lease_that_its_successor_revoked(ticks
 
 
 @pytest.mark.parametrize("is_fast", [False, True], ids=["election-timeout", "fast-failover"])
-def test_a_lease_lasts_its_ttl_after_the_last_renewal_by_an_isolated_leader(is_fast: bool) -> None:
+def test_lease_renewed_by_an_isolated_leader_does_not_expire_early(is_fast: bool) -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 3)
     cluster.isolated = {1}

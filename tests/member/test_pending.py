@@ -45,7 +45,7 @@ def test_unsent_proposal_is_not_retried_after_it_times_out() -> None:
     assert member.pending.requests == []
 
 
-def test_retried_proposals_time_out_at_their_deadline_even_if_raft_returned_them_out_of_order() -> None:
+def test_proposals_time_out_on_schedule_even_if_they_are_requeued_out_of_order() -> None:
     member = Leaderless()
     first, second = member.sent(), member.sent()
     member.pending.take_back([second, first])

@@ -92,7 +92,7 @@ def test_phase_is_serving_while_the_member_knows_a_leader_and_electing_otherwise
         assert (world.member.leader, world.member.availability.phase) == (leader, phase)
 
 
-def test_member_stopped_after_a_disk_failure_rejects_requests_as_stopped_and_still_reports_the_failure() -> None:
+def test_stopping_after_a_disk_failure_rejects_requests_and_preserves_the_disk_error() -> None:
     assert bring(Availability(ignore), Phase.READ_ONLY).refusal is FULL
     stopping = bring(Availability(ignore), Phase.READ_ONLY)
     stopping.on(Event.STOPPED)
