@@ -70,9 +70,9 @@ class CompareAndPut:
 
 
 def _done(revision: bytes) -> bytes:
-    """Encode the TxnResponse for a successful compare, without the header.
+    """Encode the TxnResponse for a successful compare, without the top-level response header.
 
-    The nested PutResponse contains only the revision.
+    The response contains one PutResponse, which has its own header with only the revision.
     """
     size = len(revision)
     return b"\x10\x01\x1a" + bytes((size + 5, 0x12, size + 3, 0x0A, size + 1, 0x18)) + revision

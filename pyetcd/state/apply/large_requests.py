@@ -126,8 +126,8 @@ def _accepted(
 ) -> ApplyResult:
     """Make the pending revision ``draft`` visible as the current revision, and return the result of the request.
 
-    The previous values of the deleted keys are freed afterward. If ``with_prev`` is true, the response includes those
-    values, so they are kept.
+    ``with_prev`` tells whether the response includes the previous values of the deleted keys. If not, this function
+    schedules those values to be freed.
     """
     draft.store.revision += 1
     work.rest += (free_tree(draft.accept()), free_list(changes.keys))

@@ -95,10 +95,9 @@ def txn_cost(r: Txn) -> int:
 
 
 class _Transaction:
-    """One nested transaction on the stack that ``txn_cost`` uses to add up the bytes that count against the quota.
+    """A stack frame of ``txn_cost``, which holds the quota cost of one nested transaction so far.
 
-    ``branch`` identifies the branch of the parent transaction that contains this transaction: 0 for success, or 1 for
-    failure.
+    ``branch`` is 0 if this transaction is in its parent's success branch, or 1 if it is in the failure branch.
     """
 
     __slots__ = ("branch", "costs", "ops")

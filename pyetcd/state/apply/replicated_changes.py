@@ -41,8 +41,8 @@ class MirrorApplier:
         ``r.revision`` is the transaction's revision in the mirrored cluster. The transaction is skipped if this store
         has already reached that revision.
 
-        Each event of the transaction contains the key's state in the mirrored cluster. The result's body lists the keys
-        whose state in this store does not match their event. The keys are in hexadecimal, one per line.
+        After each change, the local key is compared with the same key in the mirrored cluster, as the request describes
+        it. The result's body lists the keys that differ, in hexadecimal, one per line.
         """
         for lease in r.leases:
             self.lessor.mirror(lease.ID, lease.TTL, now)

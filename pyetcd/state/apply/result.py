@@ -77,10 +77,7 @@ class SlicedWork:
     __slots__ = ("fits", "rest", "steps")
 
     def __init__(self, work: Callable[[SlicedWork], Iterator[ApplyResult | None]]) -> None:
-        """Create the generator ``steps`` by calling the generator function ``work`` with this object.
-
-        The generator may append iterators to this object's attribute ``rest``. Those iterators free memory afterward.
-        """
+        """Set ``steps`` to the generator ``work(self)``, which can add cleanup work to ``rest`` as it runs."""
         self.rest: list[Iterator[None]] = []
         self.fits = True
         self.steps = work(self)

@@ -72,7 +72,10 @@ class NeedsSlices(Exception):
 
 
 class TxnBudget:
-    """Counts how many more keys and operations a transaction may use before it has to run in short steps."""
+    """Limits how many keys and operations a transaction can process in one step.
+
+    A transaction that exceeds the limit must be split into several short steps, so that other requests can run.
+    """
 
     __slots__ = ("left",)
 
@@ -80,7 +83,7 @@ class TxnBudget:
         self.left = AT_ONCE
 
     def add(self, keys: int) -> None:
-        """Count ``keys`` more keys or operations against the budget. Raises NeedsSlices if the budget is exceeded."""
+        """Charge the budget for a number of keys or operations. Raises NeedsSlices if the budget is exceeded."""
         self.left -= keys
         if self.left < 0:
             raise NeedsSlices
@@ -265,8 +268,8 @@ def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[Ra
     """Start each Range operation in one branch of the read-only transaction ``r``.
 
     ``taken`` is true for the success branch and false for the failure branch. Each Range is a generator
-    (``Store.range_steps``), and this function advances each generator once. The first advance determines which state
-    the Range reads, so later writes do not affect its result.
+    (``Store.range_steps``). This function runs the first step of each generator, which fixes the revision that the
+    Range reads. Later writes therefore do not affect the result.
 
     Return two parallel lists: the generators, and their results. A result is None if its Range has not finished yet. If
     a Range fails, the error is returned instead of raised.

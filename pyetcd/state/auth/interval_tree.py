@@ -118,7 +118,7 @@ def as_end(end: bytes | None) -> _End:
 def _reach(node: _Node) -> _End:
     """Return the greatest end of any key range in the subtree at ``node``.
 
-    This function also stores in each node's attribute ``furthest`` the greatest end in that node's own subtree.
+    As a side effect, compute the same value for every node of the subtree, and store it in ``node.furthest``.
     """
     node.furthest = max([node.end, *(_reach(child) for child in (node.left, node.right) if child is not None)])
     return node.furthest

@@ -20,7 +20,7 @@ _CURVE_BITS: Final = {"ES256": 256, "ES384": 384, "ES512": 521}
 class BadTokenOptions(ValueError):
     """The --auth-token options cannot be used to sign or verify tokens.
 
-    The message matches etcd's message if etcd has the same error.
+    For errors that etcd also reports, the message uses etcd's wording.
     """
 
 

@@ -82,7 +82,7 @@ class SignedTokens:
         return None
 
     def _read(self, token: bytes) -> tuple[Caller, float, float] | None:
-        """Verify a token, and return its user and the times from which and until which the token is valid.
+        """Verify a token, and return its user and the start and end of its validity period.
 
         Return None if the token is malformed or has an invalid signature.
         """

@@ -50,7 +50,7 @@ class AuthRecords:
         return copy
 
     def _role(self, name: str) -> authpb.Role:
-        """Return a role's record without copying its possibly thousands of permissions.
+        """Return a role's record. The record is not copied, because a role can have thousands of permissions.
 
         The result is the live record, so a caller that modifies the record must write it to the backend immediately.
         """

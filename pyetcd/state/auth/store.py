@@ -72,7 +72,8 @@ class AuthStore(AuthRecords):
     def check_root(self, caller: Caller | None) -> None:
         """Raise UserEmpty, UserNotFound or PermissionDenied unless the caller has the ``root`` role.
 
-        The caller's auth revision is not checked.
+        Unlike the checks for key permissions, this check accepts a token that was issued before the latest change to
+        users or roles. It never raises AuthOldRevision.
         """
         if not self.enabled:
             return

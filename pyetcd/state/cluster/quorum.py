@@ -1,4 +1,4 @@
-"""Checks that protect the quorum before a membership change is proposed.
+"""Rejects a membership change that would endanger the quorum, before the change is proposed.
 
 The rules are in docs/protocol/membership.md#order-of-checks. The --strict-reconfig-check rules depend on which members
 have started, and on which members are connected to the member that received the request.

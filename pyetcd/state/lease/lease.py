@@ -9,9 +9,12 @@ The lifecycle, as a client observes it:
     EXPIRED             revoke             GONE
     RUNNING, EXPIRED    demote             PAUSED
 
-``promote`` means that the member becomes the leader, and ``demote`` means that the member loses leadership. A lease is
-PAUSED on a member that is not the leader, and does not expire there. A lease is EXPIRED after its deadline while its
-revocation is in flight, and cannot be renewed. tests/state/lease/test_lease_states.py tests every transition.
+``promote`` means that the member becomes the leader, and ``demote`` means that the member loses leadership.
+
+Only the leader expires leases, so every lease is PAUSED on the other members. An EXPIRED lease has passed its deadline
+and is waiting for its revocation. It cannot be renewed.
+
+tests/state/lease/test_lease_states.py tests every transition.
 """
 
 from __future__ import annotations

@@ -256,29 +256,32 @@ class Lessor:
         """Return whether this member is the leader and the lease ``id`` has a stored or proposed checkpoint.
 
         A checkpoint saves the lease's remaining TTL on every member. Before the leader can renew a lease that has a
-        checkpoint, the leader must reset the checkpoint through the Raft log. Proposed checkpoints are included because
-        the next leader may still apply them. Stored checkpoints are included even if checkpoints are disabled on this
-        member.
+        checkpoint, the leader must reset the checkpoint through the Raft log.
         """
+        # A checkpoint that is only proposed counts too, because the next leader may still apply it. A stored checkpoint
+        # counts even if checkpoints are disabled on this member.
         lease = self._leases.get(id)
         return self.primary and lease is not None and (lease.checkpointed > 0 or lease.proposed_checkpoint > 0)
 
     def checkpoints_overwritten(self, id: int, serial: int) -> None:
         """Record that the checkpoint of the lease ``id`` has been reset, so that the lease can be renewed.
 
-        A checkpoint saves a lease's remaining TTL on every member. Before a renewal, the leader proposes a Raft entry
-        that resets the checkpoint. Call this method after that entry has been applied.
+        A checkpoint saves a lease's remaining TTL on every member. A renewal makes that value too low, so the leader
+        first resets the checkpoint through the Raft log. Call this method after the reset has been applied.
 
-        Checkpoint proposals are numbered by the counter ``checkpoint_serial``. ``serial`` is the value that the counter
-        had when the reset was proposed. The reset cancels only the checkpoints up to that number. If the lease has a
-        later checkpoint proposal, ``has_checkpoint`` still returns True.
+        ``serial`` is the value that ``checkpoint_serial`` had when the reset was proposed. If another checkpoint has
+        been proposed for the lease since then, that checkpoint stays in effect and ``has_checkpoint`` still returns
+        True.
         """
         lease = self._leases.get(id)
         if lease is not None and lease.proposed_checkpoint <= serial:
             lease.proposed_checkpoint = 0
 
     def when_settled(self, id: int, wake: Callable[[], object]) -> None:
-        """Call ``wake`` once, when the expired lease is revoked or when this member stops being the primary lessor."""
+        """Register ``wake`` as a one-time callback for the lease ``id``, which has expired but is not yet revoked.
+
+        The callback runs when the lease is revoked or when this member stops being the primary lessor.
+        """
         self._leases[id].waiters.append(wake)
 
     def expired(self, now: float, limit: int = EXPIRED_LIMIT) -> list[int]:
@@ -338,7 +341,7 @@ class Lessor:
             self._expiries.schedule(id, lease.deadline)
 
     def demote(self) -> None:
-        """Stop being the primary lessor, which pauses the expiry of all leases."""
+        """Stop being the primary lessor (the leader that manages leases). Leases stop expiring on this member."""
         self.primary = False
         self._expiries.clear()
         self._checkpoints.clear()

@@ -1,4 +1,7 @@
-"""The multi-version key-value store: revisions, the index, compaction and hashes. Its only I/O is the Backend."""
+"""The multi-version key-value store: revisions, the index, compaction and hashes.
+
+This package performs I/O only through the Backend interface.
+"""
 
 from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.mvcc.compaction import Compaction

@@ -36,9 +36,11 @@ class Bucket(StrEnum):
 class EarlyBatch(Protocol):
     """The interface of a batch of new revisions that is too large to write to the backend in one step.
 
-    The rows are written in parts before the batch is committed. ``join`` adds the batch to the backend's next commit,
-    and backend reads do not see the rows until ``join`` is called. The rows belong to the ``key`` bucket. See
-    Backend.early_batch.
+    The rows belong to the ``key`` bucket. Use the batch in this order:
+
+    1. Create the batch with ``Backend.early_batch``.
+    2. Repeatedly add some rows and call ``write``. The written rows are staged, and backend reads do not see them.
+    3. Call ``join``, which makes the rows visible and adds them to the backend's next commit.
     """
 
     def put(self, bucket: Bucket, key: bytes, value: bytes) -> None:
@@ -93,14 +95,13 @@ class Backend(Protocol):
         """
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
-        """Read an entire bucket in ascending order, in batches. Each batch has a list of keys and a list of values.
+        """Read an entire bucket in ascending order, and return ``(prefix_length, batches)``.
 
-        A batch ends after ``size`` rows, or when its values reach about BATCH_BYTES. The backend must not be written
-        during the iteration.
+        ``batches`` is an iterator, and each batch has a list of keys and a list of values. A batch ends after ``size``
+        rows, or when its values reach about BATCH_BYTES. The backend must not be written during the iteration.
 
-        Return a prefix length and an iterator over the batches. An implementation may store each key with a prefix that
-        identifies the bucket. The keys are returned with that prefix, because removing it would copy every key. The
-        caller must skip the prefix.
+        The caller must skip the first ``prefix_length`` bytes of each key. An implementation may use those bytes to
+        identify the bucket, and removing them would copy every key.
         """
 
     def commit(self) -> None:
@@ -146,8 +147,8 @@ def in_batches(rows: Iterable[tuple[bytes, bytes]], limit: int) -> Iterator[list
 def scan_columns(backend: Backend, bucket: Bucket, size: int) -> Iterator[Rows]:
     """Yield the rows of a bucket as batches of keys and values, by calling ``backend.batch`` repeatedly.
 
-    An implementation of ``Backend.columns`` can use this function. The keys are yielded exactly as ``backend.batch``
-    returns them, without a bucket prefix. Such an implementation must therefore return a prefix length of 0.
+    An implementation of ``Backend.columns`` can return ``(0, scan_columns(...))``. The 0 tells the caller that the keys
+    have no bucket prefix to skip.
     """
     start: bytes | None = b""
     while start is not None:

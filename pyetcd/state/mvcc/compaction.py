@@ -164,13 +164,9 @@ class Compaction:
     def _keeps_anything(self) -> Generator[None, None, bool]:
         """Return whether the compaction keeps at least one backend entry whose revision is at most ``self.revision``.
 
-        The result is needed to reproduce a quirk of the hash that etcd computes during a compaction. The hash covers
-        the entries up to ``self.revision``, but normally skips each entry that meets both of these conditions:
-
-        - This compaction removes the entry.
-        - The entry's revision is at most the revision of the previous compaction.
-
-        If this method returns False, etcd does not apply that rule.
+        The result is needed to reproduce a quirk of the hash that etcd computes during a compaction. The quirk concerns
+        the entries that this compaction removes and that are no newer than the previous compaction. etcd leaves those
+        entries out of the hash only if this method returns True.
         """
         if (yield from live_at(self._index, self.revision)):
             return True

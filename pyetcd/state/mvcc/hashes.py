@@ -62,8 +62,8 @@ class HashCache:
     def find(self, revision: int) -> HashResult | None:
         """Return the hash that was cached by the compaction at exactly ``revision``, or None if there is no such hash.
 
-        In a HashKV request, revision 0 normally means the current revision. This method takes 0 literally, so it finds
-        a hash for revision 0 only if there was a compaction at revision 0. The HashKV request then gets that hash.
+        Revision 0 is not translated to the current revision. This reproduces a quirk of etcd: after a compaction at
+        revision 0, a HashKV request for revision 0 returns the hash from that compaction instead of the current hash.
         """
         return next((r for r in self.results if r.hash_revision == revision), None)
 
@@ -71,12 +71,11 @@ class HashCache:
 class Hasher:
     """Computes the HashKV checksum of backend rows, which the caller passes to ``feed`` in ascending order.
 
-    ``compact_revision`` is the revision of the last compaction before the hash. Every row with a later main revision is
-    included in the checksum. Any other row is left out if its backend key is in ``skip``, or if the row is a tombstone
-    at exactly ``compact_revision``.
-
-    ``skip`` has the backend keys of the rows that compactions remove. It is a list of sets because several compactions
-    can be running.
+    Args:
+        compact_revision: The revision of the previous compaction. All newer rows are included in the checksum. A
+            tombstone at exactly this revision is left out.
+        skip: The backend keys of the rows that compactions remove, as a list of sets because several compactions can be
+            running. These rows are left out unless they are newer than ``compact_revision``.
     """
 
     __slots__ = ("_compacted", "_lower", "_skip", "crc")
@@ -136,15 +135,14 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
 def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
     """Return the sets of backend keys that the HashKV checksum at ``revision`` leaves out.
 
-    etcd chooses the rows to leave out by simulating a compaction at ``revision`` (see ``kept``). Unlike a real
-    compaction, the simulation also removes a tombstone at exactly ``revision``. The result has two kinds of rows:
+    ``compacted`` is the revision of the store's last compaction. As in etcd, two kinds of rows are left out:
 
-    - Rows that the simulation would remove, if their main revision is at most ``compacted``. That argument is the
-      revision of the store's last real compaction.
+    - Rows up to ``compacted`` that a simulated compaction at ``revision`` would remove (see ``kept``). Unlike a real
+      compaction, the simulation also removes a tombstone at exactly ``revision``.
     - Rows that a running compaction has removed from the index but not yet from the backend.
 
-    There are two cases in which the result is empty instead: the store has never been compacted, or the simulation
-    would remove every row up to ``revision``.
+    Nothing is left out if the store has never been compacted, or if the simulation would remove every row up to
+    ``revision``.
     """
     skip = RevisionKeySet()
     if compacted < 0:
@@ -190,9 +188,9 @@ def kept(index: Index, key: bytes, revision: int) -> int:
 def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
     """Return whether any row at or before ``revision`` survives the compaction that HashKV simulates.
 
-    To decide which rows to leave out of the checksum, HashKV simulates a compaction at ``revision``. The function
-    ``kept`` gives the outcome for one key, and this function searches all keys for a surviving row. The search includes
-    the keys that have been modified or deleted since ``revision``.
+    To decide which rows to leave out of the checksum, HashKV simulates a compaction at ``revision``. See ``kept()`` for
+    the rule that applies to each key. This function searches all keys, including the keys that have been modified or
+    deleted since ``revision``.
     """
     if (yield from live_at(index, revision - 1)):
         return True

@@ -111,7 +111,8 @@ class History:
     def add_tombstones(self, keys: Sequence[bytes], revs: Sequence[int], tombstones: Sequence[int]) -> None:
         """For each deleted key, record its last revision before the deletion and the revision of its tombstone.
 
-        This takes half the time of calling ``supersede`` for each revision (`make micro`).
+        In the microbenchmarks that `make micro` runs, this method is twice as fast as calling ``supersede`` for each
+        revision.
         """
         parts = self.revs.parts
         for key, pair in zip(keys, zip(revs, tombstones, strict=True), strict=True):
@@ -123,10 +124,10 @@ class History:
                     self.supersede(key, rev)
 
     def draft(self) -> History:
-        """Return a partial copy of this History for a large write that is applied in short steps (pending_revision.py).
+        """Return a draft of this History for a large write that is applied in short steps (pending_revision.py).
 
-        The copy shares the earlier revisions of all keys, and the list of changes, with the original. The copy has its
-        own copy-on-write set of deleted keys, so changes to that set do not affect the original.
+        Only the set of deleted keys is private to the draft (copy-on-write). The draft and the original share
+        everything else, including the earlier revisions of all keys and the list of changes.
         """
         draft = History.__new__(History)
         draft.revs, draft.changed_revs, draft.changed_keys = self.revs, self.changed_revs, self.changed_keys

@@ -1,4 +1,4 @@
-"""The index of all keys and of their older revisions in the backend.
+"""The in-memory index, which holds all keys and locates their older revisions on disk.
 
 Every read and write uses the index. store.py builds the store on top of the index.
 """

@@ -236,7 +236,7 @@ class LiveTree:
         self.cut((i, j), (i, j + 1))
 
     def cut(self, start: Position, stop: Position) -> None:
-        """Remove everything between two positions."""
+        """Remove the keys from the tree position ``start`` up to, but not including, the position ``stop``."""
         (first, begin), (last, end) = start, stop
         if first == last:
             self._cut_leaf(first, begin, end)

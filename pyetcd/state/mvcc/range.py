@@ -177,9 +177,9 @@ def exclusive_end(key: bytes, end: bytes) -> bytes | None:
 def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int = PIECE) -> Iterator[list[Entry]]:
     """Yield the entries of [key, end) at ``revision`` in ascending order, in batches that may be empty.
 
-    The argument ``piece`` is the number of keys to examine for the first batch. A query with a small limit passes a
-    small number. The number doubles with each batch, up to the constant PIECE, so that such a query needs few batches
-    to get past many consecutive deleted keys.
+    ``piece`` is the number of keys to examine for the first batch, which can be small if the query has a small limit.
+    The number doubles with each batch, up to a fixed maximum (PIECE), so that a long run of deleted keys takes only a
+    few batches.
     """
     while end is None or key < end:
         live, dead = index.live, index.history.dead

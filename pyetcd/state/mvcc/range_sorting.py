@@ -80,7 +80,7 @@ def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[byt
 def _first_index(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -> Generator[None, None, int | None]:
     """Return the index of the entry that sorts first, or None if there is a tie for first place.
 
-    The function ``of`` returns an entry's sort key, and ``down`` selects descending order.
+    ``of(entry)`` is the sort key of an entry, and ``down`` selects descending order.
 
     A sorted query that needs only one entry uses this function instead of a full sort. For example, a lock client sends
     such a query to find the oldest key. For 2,000 keys, this function takes 0.7 ms, whereas sorting takes 0.9 ms

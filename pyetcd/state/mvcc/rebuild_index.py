@@ -47,12 +47,15 @@ def load(index: Index, columns: tuple[int, Iterator[Rows]] | None = None) -> int
 
 
 class _Loader:
-    """Collects the rows of the ``key`` bucket in revision order, in the lists ``keys``, ``framed`` and ``revs``.
+    """Collects the rows of the ``key`` bucket in revision order.
 
-    As long as every row creates a new key, a set of the keys is enough to detect a repetition. At the first row that
-    overwrites or deletes a key, the loader replaces the set ``_seen`` with the dict ``_newest``.
+    The loader must notice when a row overwrites or deletes an earlier key. Until that first happens, a set of the keys
+    (``_seen``) is enough. After that, the loader uses a dict (``_newest``).
 
     Attributes:
+        keys: The key of each row.
+        framed: The encoded KeyValue of each row, preceded by its protobuf tag and length.
+        revs: The packed revision of each row.
         _seen: All keys loaded so far, or an empty set once ``_newest`` is in use.
         _newest: Maps each existing key to the list index of its newest row, or is None while ``_seen`` is in use.
     """
@@ -188,12 +191,11 @@ def revisions(raws: Sequence[bytes], skip: int = 0) -> list[int]:
 
 
 def _from_columns(count: int, column: list[bytes]) -> list[int]:
-    """Convert ``count`` backend keys to packed revisions (one integer each). ``column[i]`` has byte i of every key.
-
-    The conversion avoids a Python loop over the keys. It uses one buffer for the main revisions and one buffer for the
-    sub-revisions, each with eight bytes per key. The low four bytes of each number are copied into its buffer. Each
-    buffer is read as one large integer, so that a single shift and a single OR pack all revisions.
-    """
+    """Convert ``count`` backend keys to packed revisions (one integer each). ``column[i]`` has byte i of every key."""
+    # Avoid a Python loop over the keys. Each buffer has an eight-byte slot per key. The low four bytes of the main
+    # revision go into the upper half of the slot in ``mains``. The low four bytes of the sub-revision go into the lower
+    # half of the slot in ``subs``. Each buffer is then read as one large integer, so that one shift and one OR pack all
+    # revisions.
     mains, subs = bytearray(count * 8), bytearray(count * 8)
     for at in range(4):
         mains[at::8], subs[at + 4 :: 8] = column[at + 4], column[at + 13]

@@ -1,8 +1,8 @@
-"""Replays the transactions of a source store on the local store, with the same revision numbers.
+"""Applies the transactions of another store (the source) to the local store, with the same revision numbers.
 
-The local store computes the create revision and the version of each key itself. If the replay has missed a change,
-those two fields differ from the fields in the source store. The replay functions therefore compare each written
-KeyValue with the source's KeyValue, and return every key that differs.
+The local store computes the create revision and the version of each key itself. If the local store has missed a change,
+those two fields differ from the source's fields. The functions in this module therefore compare each written KeyValue
+with the source's KeyValue, and report every key that differs.
 """
 
 from __future__ import annotations
@@ -40,15 +40,16 @@ def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[l
 def replay_steps(
     store: Store, main: int, events: Iterable[Event], changes: list[Change], different: list[bytes]
 ) -> Iterator[None]:
-    """Replay a revision as ``replay_revision`` does, but yield periodically so that other requests can run.
+    """Apply the events of one revision of another store, and yield periodically so that other requests can run.
 
-    Each applied change is appended to ``changes``. Each key that has diverged from the source store (see
-    ``replay_revision``) is appended to ``different``.
-
-    Readers must not see a partial revision, so pass ``RevisionDraft.store`` (pending_revision.py) as ``store``. That
-    Store is a working copy whose changes stay invisible until the revision is complete.
-
-    The ``prev`` of a change is the state before the transaction, even if the key changes twice in the transaction.
+    Args:
+        store: The store to change. Pass a working copy (``RevisionDraft.store``), so that readers do not see a partial
+            revision.
+        main: The revision number of the events.
+        events: The events to apply.
+        changes: An output list for the applied changes. ``Change.prev`` is the key's state before the transaction, even
+            if the transaction changes the key twice.
+        different: An output list for the keys on which the two stores disagree (see ``replay_revision``).
     """
     if main <= store.revision:
         raise ValueError(f"cannot replay revision {main}: it is not after the current revision {store.revision}")

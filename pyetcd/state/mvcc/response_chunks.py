@@ -1,4 +1,7 @@
-"""Rope, a byte sequence made of references to encoded entries, so that a response is not copied until it is sent."""
+"""Defines Rope, a byte sequence that refers to encoded entries instead of copying them.
+
+A response that is built as a Rope is not copied until it is sent.
+"""
 
 from __future__ import annotations
 

@@ -44,15 +44,15 @@ class RevisionKeySet:
             yield from part
 
     def forget(self, keys: Iterable[bytes], last: bytes) -> None:
-        """Free the memory of backend keys that a compaction has already deleted from the backend.
+        """Free memory by dropping keys that a compaction has already deleted from the backend.
 
-        ``keys`` are the backend keys that the compaction has just deleted, and ``last`` is the last backend key that it
-        has processed. The compaction must already have deleted every key in this set up to ``last``.
-
-        Memory is freed one shard at a time, where a shard holds the backend keys that share a prefix. A shard is freed
-        if it contains one of ``keys`` and its prefix sorts before the prefix of ``last``. The shard that contains
-        ``last`` is kept, because it may contain backend keys that have not been deleted yet.
+        Args:
+            keys: The backend keys that the compaction has just deleted.
+            last: The last backend key that the compaction has processed. Every member of this RevisionKeySet up to
+                ``last`` must already have been deleted from the backend.
         """
+        # Keys with the same prefix form a shard, and only whole shards are freed. The shard that contains ``last`` is
+        # kept, because it may contain keys that have not been deleted yet.
         for start in {key[:_SHARED_PREFIX_BYTES] for key in keys}:
             if start < last[:_SHARED_PREFIX_BYTES]:
                 self._parts.pop(start, None)

@@ -19,7 +19,11 @@ PART_BYTES: Final = 8 << 20
 def changes(
     index: Index, start: int, end: int, limit: int, with_prev: bool, sub: int = 0, max_changes: int = 0
 ) -> tuple[list[tuple[int, list[Change]]], int]:
-    """Return past changes grouped by revision, and the sub-revision at which to resume. See Store.changes_in_parts."""
+    """Read the changes in the revision range [start, end) from the backend.
+
+    Return the changes grouped by revision, and a sub-revision. If the read stopped inside a revision, pass that
+    sub-revision as ``sub`` to continue. Otherwise, the sub-revision is 0. See Store.changes_in_parts.
+    """
     if start < index.compact_revision:
         raise Compacted
     found: list[tuple[int, list[Change]]] = []

@@ -85,7 +85,7 @@ class CatchUp:
         return max(0.0, self._last_start + self._period - now) if self.waiting else None
 
     def _fail_pass(self, failed: HistoryPass, error: Exception) -> None:
-        """Handle an error in the history scan ``failed`` by closing the streams of all watchers in that scan.
+        """Close the streams of all watchers in a history scan, because the scan has raised ``error``.
 
         Closing a stream removes its watchers from the scan.
         """

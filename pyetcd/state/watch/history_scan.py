@@ -149,14 +149,12 @@ class HistoryPass:
     # -- a revision in parts ------------------------------------------------------------------------------------
 
     def _read_on(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
-        """Continue with a revision that has too many changes for one read of the history.
+        """Continue reading a revision that is too large for one read, and send its events once it is complete.
 
-        An earlier read stopped inside the revision ``self._cursor``. ``history`` has the ``(revision, changes)`` pairs
-        of the latest read. If the first pair belongs to the unfinished revision, this method removes the pair from
-        ``history`` and adds the changes to the watchers' responses. The responses are sent once the whole revision has
-        been read.
-
-        ``sub`` is the sub-revision at which to resume if the latest read also stopped inside a revision, or else 0.
+        Args:
+            history: The ``(revision, changes)`` pairs that were just read. If the first pair belongs to the large
+                revision (``self._cursor``), the pair is removed from the list and added to the watchers' responses.
+            sub: The sub-revision at which the next read must resume, or 0 if ``history`` ends with a complete revision.
         """
         if history and history[0][0] == self._cursor:
             revision, changes = history.pop(0)

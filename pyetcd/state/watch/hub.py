@@ -35,7 +35,10 @@ class ChangeListener(Protocol):
     def changed(self, revision: int, changes: Sequence[Change]) -> None: ...
 
     def changed_in_slices(self, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-        """Receive a revision with very many changes, yielding periodically."""
+        """Process the changes of a very large revision in short steps.
+
+        This generator yields None between the steps, so that other requests can run.
+        """
 
 
 class WatchHub(Registry):
@@ -80,7 +83,10 @@ class WatchHub(Registry):
             self._deliver(revision, change, (exact,))
 
     def notify_steps(self, revision: int, changes: Sequence[Change]) -> Iterator[None]:
-        """Deliver a revision with very many changes in short steps. The store must not change in the meantime."""
+        """Deliver a very large revision to the watchers, and yield periodically so that other requests can run.
+
+        The store must not change until the delivery is complete.
+        """
         if len(self.synced):
             self.notifying = True
             yield from notify_in_slices(self, revision, changes)
@@ -213,10 +219,10 @@ class WatchHub(Registry):
             self.catch_up.add(watcher)
 
     def _first_undelivered(self, known: int) -> int:
-        """Return the first revision that a synced watcher may not have received.
+        """Return the oldest revision that has not yet been delivered to all synced watchers.
 
-        ``known`` is the newest revision that the hub was notified of. The result is normally the revision after
-        ``known``. If ``notify_steps`` is still delivering the revision ``known``, the result is that revision itself.
+        ``known`` is the newest revision that the hub was notified of. The result is ``known`` while ``notify_steps`` is
+        still delivering that revision, and ``known + 1`` otherwise.
         """
         return known if self.notifying else known + 1
 
@@ -234,7 +240,7 @@ class WatchHub(Registry):
     # -- catching up ------------------------------------------------------------------------------------------
 
     def sync_step(self, now: float) -> float | None:
-        """Do a small part of the work of sending lagging watchers their missed events.
+        """Run one short step of catch-up, in which lagging watchers receive the events that they missed.
 
         Return the seconds until the next call is due, or None if no watcher is behind.
 

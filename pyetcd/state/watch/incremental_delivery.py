@@ -1,8 +1,8 @@
 """Delivers a revision with very many changes over several event loop iterations.
 
-Each watcher still receives one response. During the delivery, clients may send requests on the same streams, and
-watchers may be added or canceled. A watcher that is created or finishes catching up during the delivery receives only
-later revisions from the hub.
+The events are collected in steps, and then sent to each watcher as one response. During the delivery, clients may send
+requests on the same streams, and watchers may be added or canceled. The delivery skips any watcher that is created or
+finishes catching up in the meantime.
 """
 
 from __future__ import annotations

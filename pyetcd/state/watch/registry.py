@@ -123,8 +123,8 @@ class Registry:
     def cancel_with_reason(self, watcher: Watcher, reason: str) -> None:
         """Cancel a watcher, and send ``reason`` to its client.
 
-        The caller must already have stopped event delivery to the watcher. To do so, remove the watcher from the group
-        ``synced`` if it is up to date, or from its HistoryPass if it is catching up.
+        The caller must first remove the watcher from its source of events. The source is the group ``synced`` for an
+        up-to-date watcher, or a HistoryPass for a watcher that is catching up.
         """
         del watcher.stream.watchers[watcher.id]
         watcher.state = WatcherState.CANCELED

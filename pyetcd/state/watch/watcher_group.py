@@ -111,10 +111,10 @@ class Intervals:
             del table[bound]
 
     def _cut(self, bound: bytes) -> None:
-        """Insert the key ``bound`` into the sorted list ``bounds``, unless it is already there.
+        """Add a segment boundary to the sorted list ``bounds``, unless the boundary is already in the list.
 
-        The keys between two adjacent bounds form a segment, so the new bound splits one segment in two. The same
-        watched ranges cover both halves, so the new segment inherits the cached list of those ranges.
+        A segment is the span of keys between two adjacent boundaries. For each segment, a cache lists the watch ranges
+        that cover the segment. The new boundary splits one segment in two, and both halves keep the same cached list.
         """
         bounds = self.bounds
         at = bisect_left(bounds, bound)
@@ -135,7 +135,8 @@ class Intervals:
     def _forget(self, interval: _Interval) -> None:
         """Clear the cache for the part of the keyspace that ``interval`` covers.
 
-        The cache records which watched ranges cover each segment, which is the span between two neighboring ``bounds``.
+        The cache has one entry for each segment (the span of keys between two adjacent ``bounds``). The entry lists the
+        watch ranges that cover the segment.
         """
         first = bisect_left(self.bounds, interval.start)
         last = len(self.bounds) if interval.end is None else bisect_left(self.bounds, interval.end)

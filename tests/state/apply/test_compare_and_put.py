@@ -90,7 +90,7 @@ def test_fast_path_either_declines_a_corrupt_transaction_or_parses_it_as_protobu
         assert agrees(put, rpc.TxnRequest.FromString(bytes(body)))
 
 
-def test_overlong_length_varint_is_accepted_only_if_protobuf_accepts_it() -> None:
+def test_fast_path_accepts_a_zero_padded_length_only_if_protobuf_does() -> None:
     """A varint can be padded with zeros, but the Raft log must not contain a request that protobuf rejects."""
     body = transaction(value=b"v" * 50).SerializeToString()
     at = body.index(b"\x12", 2 + body[1]) + 1

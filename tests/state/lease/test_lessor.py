@@ -113,7 +113,7 @@ def test_repeated_renewals_do_not_grow_the_expiry_queue() -> None:
     lessor.check()
 
 
-def test_renewal_deferred_until_the_lease_is_revoked_finds_that_the_lease_no_longer_exists() -> None:
+def test_deferred_renewal_returns_none_after_the_lease_is_revoked() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[int | None] = []

@@ -36,7 +36,7 @@ def test_key_value_encoding_matches_protobuf(
 
 
 @given(key=keys, create=numbers, mod=numbers, version=numbers, value=values, lease=leases, new=values, then=leases)
-def test_encoding_an_update_of_a_key_value_record_increments_the_version_and_keeps_the_key_and_create_revision(
+def test_encode_next_version_increments_the_version_and_keeps_key_and_create_revision(
     key: bytes, create: int, mod: int, version: int, value: bytes, lease: int, new: bytes, then: int
 ) -> None:
     version = min(version, (1 << 63) - 2)

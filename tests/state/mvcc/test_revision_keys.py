@@ -8,7 +8,7 @@ from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 
 
-def test_revision_key_set_contains_the_added_keys_and_forget_keeps_all_keys_after_the_given_last_key() -> None:
+def test_set_holds_the_added_keys_and_frees_only_keys_up_to_the_compaction_position() -> None:
     random = Random(1)
     keys = {main_key(random.randrange(5000)) for _ in range(2000)}
     dropped = RevisionKeySet()
