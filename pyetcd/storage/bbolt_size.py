@@ -36,11 +36,9 @@ def share(size: int) -> int:
     """Estimate how many bytes of a bbolt leaf an entry occupies, if its key and value have ``size`` bytes in total.
 
     The estimate is the size of a full leaf of such entries, divided by the number of entries in that leaf.
-
-    bbolt fills a page only to 90% (``_FILL`` bytes). A full leaf has as many entries as fit in that space, but at least
-    two, so a leaf of large entries spans several pages. The size of the leaf is taken to be its number of pages times
-    ``_FILL``.
     """
+    # bbolt fills a page only to 90% (_FILL bytes), so each page counts as _FILL bytes. A leaf always has at least two
+    # entries. If the entries are large, the leaf therefore spans several pages.
     need = _ENTRY + size
     entries = max((_FILL - _HEADER) // need, _MIN_ENTRIES)
     pages = -(-(_HEADER + entries * need) // PAGE)
@@ -52,7 +50,7 @@ SHARES: Final = tuple(share(size) for size in range(SMALL))
 
 
 def shares(keys: Sequence[bytes], values: Sequence[bytes]) -> int:
-    """Return the total bytes of leaf page space that these entries use."""
+    """Estimate how many bytes these key-value pairs occupy in bbolt's leaf pages (the sum of ``share``)."""
     sizes = Counter(map(add, map(len, keys), map(len, values)))
     return sum(share(size) * count for size, count in sizes.items())
 

@@ -107,7 +107,8 @@ class DataDirectory:
             return (
                 f"{self._name} was moved or hidden by a mount while the server was running. "
                 "The server saves its pending data in the directory that it opened, "
-                f"which is now at {readable(self.member)}"
+                f"which is now at {readable(self.member)}. "
+                "Before you restart the server, make sure that its configured path leads to that directory"
             )
         return ""
 

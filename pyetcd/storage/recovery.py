@@ -10,9 +10,9 @@
    acknowledged write, because a response is sent only after its entry is synced.
 4. Recovery fails if the WAL begins after A + 1, which means that WAL segments or the database were removed. Recovery
    fails if the WAL ends before A, which means that synced writes were lost or that the power failed while
-   --unsafe-no-fsync was set. Recovery also fails if the WAL has a corrupt record. A record that looks like a torn tail
-   counts as corrupt if a later record shows that the entry in the unreadable record had been committed. See
-   :func:`check_nothing_committed_after`.
+   --unsafe-no-fsync was set. Recovery also fails if the WAL has a corrupt record. An unreadable record is normally
+   treated as a torn tail. If a later record shows that the lost entry was committed, the unreadable record is corrupt
+   instead. See :func:`check_nothing_committed_after`.
 """
 
 from __future__ import annotations
@@ -56,7 +56,11 @@ def recover(
 
 
 def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
-    """Raise CorruptWal if the WAL continues from a received snapshot that the database does not contain."""
+    """Raise CorruptWal if the database lacks a snapshot that this member received from a leader.
+
+    The snapshot replaced part of the log, so the WAL does not have the entries that would bring the database up to
+    date.
+    """
     for snapshot in contents.snapshots:
         if applied < snapshot.index <= contents.hard_state.commit and (
             snapshot.index > contents.last_index or contents.entries[snapshot.index - applied - 1].term != snapshot.term

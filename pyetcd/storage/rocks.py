@@ -56,7 +56,8 @@ class RocksBackend:
     for logging.
 
     While the database is open, RocksDB's background threads open further files under ``path``. A server therefore
-    passes a path that refers to the same directory even if the directory is renamed or replaced (directory.py).
+    passes a /proc path that is based on an open file descriptor, where available (directory_handle.py). Such a path
+    stays valid if the directory is renamed or replaced.
     """
 
     def __init__(

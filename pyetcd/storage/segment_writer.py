@@ -89,8 +89,8 @@ class SegmentWriter:
         also gets its preallocated size back.
 
         The sync is needed because the previous process may have been killed before it synced its last records. Those
-        records are readable, but may exist only in the page cache. A later synced write would make only its own record
-        durable.
+        records are readable, but may exist only in the page cache. Later writes would not make those records durable,
+        because each write syncs only its own bytes.
         """
         fd = self._open[-1][1]
         self.files.truncate(fd, offset)

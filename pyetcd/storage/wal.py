@@ -197,17 +197,14 @@ class WriteAheadLog:
     def _note_state(self, entries: Sequence[Entry]) -> None:
         """Queue a Raft hard state record, to be written after ``entries`` in the same WAL write.
 
-        Crash recovery treats a commit index in the WAL as proof that the entries up to that index were completely
-        written (recovery.check_nothing_committed_after). The proof holds only if the commit index is stored in a later
-        write than those entries.
-
-        Some of ``entries`` may already be committed, for example on a follower that is catching up. The record then
-        gets the index just before ``entries`` as its commit index. The WAL remembers to store the actual commit index
-        in the next synced write, because the Raft engine does not report the same commit index again.
-
-        A commit index of 1 is never lowered. A single-node cluster stores and commits its first entry in the same
-        write, so crash recovery ignores that value.
+        If some of ``entries`` are already committed, as on a follower that is catching up, the record gets a lower
+        commit index: the index just before ``entries``. The next synced write stores the actual commit index, because
+        the Raft engine does not report that index again.
         """
+        # Crash recovery treats a commit index in the WAL as proof that the entries up to that index were completely
+        # written (recovery.check_nothing_committed_after). The proof holds only if the commit index is stored in a
+        # later write than those entries. A commit index of 1 is exempt, and recovery ignores that value, because a
+        # single-node cluster stores and commits its first entry in the same write.
         term, vote, commit = self._hard_state
         self._commit_withheld = bool(entries) and commit >= entries[0].index and commit > 1
         if self._commit_withheld:

@@ -81,10 +81,11 @@ class SnapshotRecord:
 class WalContents:
     """The Raft log that a WAL contains, and the position of the next write.
 
-    ``base_index`` is the index after which the caller asked to read, normally the last applied index. The list
-    ``entries`` has the consecutive entries after ``base_index``. The list ``earlier`` has consecutive entries up to and
-    including ``base_index``. That list may not reach back to the start of the log, because segments that contain only
-    such entries are not read.
+    Attributes:
+        base_index: The index that divides ``earlier`` from ``entries``, normally the last applied index.
+        entries: The consecutive entries after ``base_index``.
+        earlier: Consecutive entries up to and including ``base_index``. The list may not reach back to the start of the
+            log, because WAL segments that end at or before ``base_index`` are not read.
     """
 
     segments: list[Segment]
@@ -103,10 +104,10 @@ class WalContents:
     def is_blank(self) -> bool:
         """True if the member crashed during its first startup, before it finished writing its initial log entries.
 
-        Such a member has to be bootstrapped again. The initial entries are the only entries with term 1, and they are
-        known to be complete only after the WAL has marked them as committed. The WAL therefore counts as blank if its
-        term is at most 1, it has no vote and no commit index, and its log starts at the first entry.
+        Such a member has to be bootstrapped again.
         """
+        # Only the initial entries have term 1, and they are known to be complete only once they are committed. The last
+        # condition checks that the log starts at the first entry.
         term, vote, commit = self.hard_state
         return term <= 1 and vote == commit == 0 and self.last_index == len(self.entries)
 
@@ -188,7 +189,10 @@ def _read_segment(decoder: RecordDecoder, segment: Segment, last: bool, replay: 
 
 
 class LogReplay:
-    """Reconstructs the Raft log in ``contents`` from WAL records. ``applied`` is the database's last applied entry."""
+    """Reconstructs the Raft log from WAL records, and stores the result in ``contents``.
+
+    ``applied`` is the index of the last entry that was applied to the database.
+    """
 
     def __init__(self, contents: WalContents, applied: int) -> None:
         self.contents = contents
@@ -232,9 +236,10 @@ class LogReplay:
     def _precedes_imported_leftovers(self, snapshot: SnapshotRecord) -> bool:
         """Return whether all entries after ``snapshot`` are obsolete entries that were imported from etcd by mistake.
 
-        An earlier version of pyetcd also imported the entries that a follower had discarded when it installed a
-        snapshot. Those entries have a higher index than the snapshot, but they are uncommitted and have a lower term,
-        so they can be dropped. Any other entry must be kept, because it may have been acknowledged to a client.
+        When an etcd follower installs a snapshot, it discards its log entries, but they remain in its WAL. An earlier
+        version of pyetcd imported those entries along with the valid data. The entries have a higher index than the
+        snapshot, but they are uncommitted and have a lower term, so they can be dropped. Any other entry must be kept,
+        because it may have been acknowledged to a client.
         """
         contents = self.contents
         return (
@@ -311,11 +316,12 @@ class LogReplay:
     def _add_snapshot(self, snapshot: SnapshotRecord) -> None:
         """Add a snapshot record, which describes either a local checkpoint or a snapshot received from a leader.
 
-        A checkpoint record only says that the member saved its own database, so the log entries read so far are kept. A
-        snapshot from a leader replaces the log, so those entries are discarded.
+        The effect on the log entries that have been read so far depends on the record:
 
-        The exception is a snapshot that is newer than the database. The member then crashed after it wrote the record
-        but before it installed the snapshot, so the entries are kept.
+        - A checkpoint only says that the member saved its own database, so the entries are kept.
+        - A snapshot from a leader replaces the log, so the entries are discarded.
+        - A snapshot that is newer than the database was never installed, because the member crashed after it wrote the
+          record. The entries are kept.
         """
         contents = self.contents
         contents.snapshots.append(snapshot)

@@ -143,7 +143,7 @@ def test_failed_database_flush_is_reported_and_the_checkpoint_is_retried_after_t
     assert station.snaps() == ["0000000000000002-000000000000000b.snap"]
 
 
-def test_snap_file_write_error_fails_the_checkpoint_but_not_the_wal(station: Station) -> None:
+def test_checkpoint_fails_but_the_wal_still_works_if_the_snap_file_cannot_be_written(station: Station) -> None:
     """With --wal-dir, the snap file and the WAL can be on different disks."""
     (station.path / "0000000000000002-000000000000000a.snap").mkdir()
     for _ in range(10):

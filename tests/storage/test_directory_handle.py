@@ -34,7 +34,7 @@ def test_open_data_directory_stays_usable_after_it_is_renamed(tmp_path: Path) ->
     assert not os.listdir(tmp_path / "data")
 
 
-def test_without_procfs_writes_fail_if_the_data_directory_was_moved_and_another_took_its_path(
+def test_writes_fail_if_the_data_directory_is_replaced_and_procfs_is_unavailable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without /proc, only paths are available, so the path is checked before every write."""

@@ -57,7 +57,7 @@ def test_unsupported_synced_write_falls_back_to_pwrite_and_fdatasync(
     assert [entry.index for entry in log.read().entries] == [1, 2]
 
 
-def test_io_error_from_a_synced_write_is_raised_instead_of_falling_back_to_pwrite_and_fdatasync(
+def test_synced_write_raises_an_io_error_and_does_not_try_the_fallback(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(os, "pwritev", refusing(errno.EIO))

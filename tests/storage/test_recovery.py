@@ -144,7 +144,8 @@ def test_recovery_after_random_follower_operations_returns_the_same_log_as_an_in
         follower.wal.close()
 
 
-def test_reading_the_wal_also_returns_already_applied_entries_for_sending_to_lagging_members(tmp_path: Path) -> None:
+def test_wal_reader_also_returns_entries_that_are_already_applied(tmp_path: Path) -> None:
+    """A leader needs those entries to send them to lagging members."""
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 6), state=HardState(2, 0, 0))
     log.save(*entries(3, 4, 9), state=HardState(3, 0, 7))

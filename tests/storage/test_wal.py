@@ -185,7 +185,7 @@ def test_writes_use_the_worker_thread_while_the_disk_is_slow(stepped: OpenLog, c
     assert log.heard == [None] * 4
 
 
-def test_hard_state_that_changes_only_the_commit_index_is_written_with_the_next_synced_write(stepped: OpenLog) -> None:
+def test_wal_defers_a_commit_index_update_until_the_next_synced_write(stepped: OpenLog) -> None:
     log = stepped()
     log.save(value(1), state=HardState(2, 7, 0))
     log.save(state=HardState(2, 7, 1), must_sync=False)

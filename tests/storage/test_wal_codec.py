@@ -86,7 +86,7 @@ def test_fast_hard_state_encoder_matches_the_general_encoder(states, crc):
         assert fast.hard_state(*state) == general.record(RecordType.STATE, encode_hard_state(HardState(*state)))
 
 
-def test_consecutive_entries_round_trip_when_the_varint_of_their_index_becomes_one_byte_longer():
+def test_entries_are_encoded_correctly_when_the_index_needs_one_more_varint_byte():
     for boundary in (1 << 7, 1 << 14, 1 << 21, 1 << 28):
         encoder, batch = RecordEncoder(), [Entry(2, boundary + step, 0, b"data") for step in range(-2, 3)]
         out = [encoder.record(RecordType.CRC)]

@@ -137,7 +137,7 @@ class BboltReader:
     ) -> Iterator[list[Row]]:
         """Yield the rows of each leaf in the subtree at ``page``, and check that all keys lie in [low, high).
 
-        A leaf is not read if all of its keys sort before the key ``since``.
+        ``since`` is the first key of interest. Leaves that lie entirely before that key are skipped.
         """
         if depth > _MAX_DEPTH:
             raise ValueError(f"page {page}: the tree has more than {_MAX_DEPTH} levels")

@@ -108,10 +108,10 @@ class _Level:
         self._used = HEADER.size
 
     def add(self, child: Child) -> list[Child] | None:
-        """Add a child to the current branch node, or start a new node if the current node is full.
+        """Add a child to this level. Return the children of a branch node that is ready to be written, or None.
 
-        A full node is held back until the next node is also full. At that point, return the children of the earlier
-        node. Otherwise, return None.
+        If the current node is full, the child starts a new node. A full node is not ready until the next node is also
+        full, because ``rest`` may have to rebalance the last two nodes.
         """
         need = ELEMENT_BYTES + len(child[0])
         finished = None
@@ -123,10 +123,10 @@ class _Level:
         return finished
 
     def rest(self) -> list[list[Child]]:
-        """Return the children of the last one or two branch nodes of this level, after the last child was added.
+        """Return the one or two branch nodes that ``add`` has not returned, each as a list of children.
 
-        These are the node that is being filled and the full node that ``add`` has held back, if any. The two nodes are
-        rebalanced or merged if the last node has too few children.
+        Call this method after the last child has been added. If there are two nodes and the last node has too few
+        children, the nodes are rebalanced or merged.
         """
         if self._full is None:
             return [self._children]
