@@ -29,7 +29,11 @@ class Observed(Protocol):
     count: int
 
     def ended(self, code: int, size: int = -1, body: bytes | None = None) -> None:
-        """Record that the call is ending. ``size`` and ``body`` describe its response."""
+        """Report the end of the call, with the gRPC status ``code``.
+
+        ``size`` is the size of the response in bytes, or -1 if there is no response. ``body`` is the encoded response,
+        if it is available in one piece.
+        """
 
 
 class Call(Protocol):

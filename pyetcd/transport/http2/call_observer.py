@@ -1,8 +1,8 @@
-"""Observes calls until they end, for request logs, call histograms and traces.
+"""Measures the duration and outcome of gRPC calls, for request logs, call histograms and traces.
 
-An observed call has an ObservedCall in its ``observed`` attribute, and reports its end to that object. For some gRPC
-methods, an interceptor observes every call from its start. A call of any other method is observed only if the call
-turns out to be slow (see ``CallObserver.adopt``).
+A call that is being measured is said to be observed. The call holds an ObservedCall, and notifies that object when the
+call ends. For some gRPC methods, an interceptor observes every call from its start. A call of any other method is
+observed only if the call turns out to be slow (see ``CallObserver.adopt``).
 """
 
 from __future__ import annotations
@@ -19,10 +19,14 @@ class CallListener(Protocol):
     """A listener that is notified when an observed call ends."""
 
     def ended(self, seen: ObservedCall, seconds: float, code: int, size: int, body: bytes | None) -> None:
-        """Handle the end of the call ``seen``, which took ``seconds`` and has the gRPC status ``code``.
+        """Handle the end of a call.
 
-        ``size`` is the size of the response in bytes, or -1 if there is no response. ``body`` is the encoded response,
-        or None if the response is sent incrementally.
+        Args:
+            seen: The call that has ended.
+            seconds: The duration of the call.
+            code: The gRPC status code.
+            size: The size of the response in bytes, or -1 if there is no response.
+            body: The encoded response, or None if the response is sent incrementally.
         """
 
 
@@ -31,8 +35,8 @@ class ObservedCall:
 
     Attributes:
         began: The loop time at which the call started.
-        message: The request, or None for a bidirectional stream. The request is encoded if the call was observed from
-            its start. If the call was selected later because it was slow, the request is already parsed.
+        message: The request, or None for a bidirectional stream. The value is raw bytes if the call was observed from
+            its start. It is a parsed message if observation began only when the call turned out to be slow.
         count: The number of keys that a range found, or -1 if it is unknown.
     """
 
@@ -57,9 +61,11 @@ class ObservedCall:
 class CallObserver:
     """Measures the duration and the outcome of selected calls, and reports both to listeners when a call ends.
 
-    A selected call is said to be observed. Calls of a method that is wrapped with ``intercept`` are observed from their
-    start. A call of any other method is observed only if it turns out to be slow. ``counted`` selects a read that takes
-    longer than ``slow_threshold`` seconds, and the server passes a slow write to ``adopt``.
+    A call is selected (observed) in any of these cases:
+
+    - The call's handler is wrapped with ``intercept()``. Such a call is observed from its start.
+    - The call is a read that takes longer than ``slow_threshold`` seconds. Reads report their time to ``counted()``.
+    - The call is a slow write, which the server passes to ``adopt()``.
     """
 
     def __init__(self, now: Callable[[], float], slow_threshold: float = 0.3) -> None:

@@ -165,8 +165,8 @@ class Connection:
     def tick(self, now: float) -> None:
         """Run the timers that are due at the time ``now``.
 
-        The next timer is due at ``state.wake_at``, so call this method at that time. An earlier call is harmless, and a
-        later call only delays the timers.
+        The next timer is due at ``state.wake_at``, so call this method at that time. Calling too early is harmless, and
+        calling too late only delays the timers.
         """
         connection_timers.tick(self.state, now)
 
@@ -333,8 +333,8 @@ def _start_complete(state: ConnectionState) -> None:
     """Start the unary calls whose request message has arrived, and reject calls to unknown methods.
 
     A call is started or rejected even if the client has not ended its stream yet. This function runs only after all
-    received bytes have been parsed, so an END_STREAM flag that arrived together with the request has already been
-    processed. As in gRPC-Go, such a stream is half-closed when its call starts.
+    received bytes have been parsed. If END_STREAM arrived together with the request, the stream is therefore already
+    half-closed when the call starts, as in gRPC-Go.
     """
     whole, state.complete_calls = state.complete_calls, []
     for call in whole:

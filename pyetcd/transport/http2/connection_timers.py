@@ -39,15 +39,12 @@ def deadline(state: ConnectionState, timeout: float) -> float:
 def age(state: ConnectionState) -> None:
     """Mark the streams that have been open for at least LONG_LIVED_SECONDS as long-lived.
 
-    When a client resets a long-lived stream, the reset does not count against the client's rate limit.
-
-    The connection calls this function before it parses received data, if the time ``state.aging_at`` has been reached.
-    Each run sets ``aging_at`` to LONG_LIVED_SECONDS in the future. The streams that were open at the previous run are
-    therefore old enough, and are marked.
-
-    If ``aging_at`` passed at least LONG_LIVED_SECONDS ago, all open streams are marked. Any data after ``aging_at``
-    would have triggered an earlier run, so every stream must have been opened before that time.
+    When a client resets a long-lived stream, the reset does not count against the client's rate limit. The connection
+    calls this function before it parses received data, if the time ``state.aging_at`` has been reached.
     """
+    # Runs are at least LONG_LIVED_SECONDS apart, so the streams that were open at the previous run are old enough. The
+    # newer streams were all opened before aging_at, because later data triggers a run before it is parsed. Those
+    # streams are therefore also old enough once another LONG_LIVED_SECONDS have passed since aging_at.
     state.lasting = state.last_stream if state.now >= state.aging_at + LONG_LIVED_SECONDS else state.recent
     state.recent = state.last_stream
     state.aging_at = state.now + LONG_LIVED_SECONDS

@@ -149,7 +149,7 @@ def on_push_promise(_state: ConnectionState, _stream: int, _flags: int, _payload
 
 def on_ping(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
     if stream:
-        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "PING on a stream")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "a PING frame must have stream ID 0")
     if len(payload) != 8:
         raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "PING payload is not eight bytes")
     if flags & ACK:

@@ -34,7 +34,7 @@ _DEADLINE: Final = trailer_block(Code.DEADLINE_EXCEEDED, "context deadline excee
 
 def on_headers(state: ConnectionState, stream: int, flags: int, payload: bytes) -> None:
     if not stream:
-        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "HEADERS on stream 0")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "a HEADERS frame must not have stream ID 0")
     if flags & ~END_STREAM == END_HEADERS:
         _on_block(state, stream, flags, payload, False)
         return

@@ -136,10 +136,11 @@ class HeaderDecoder:
     def decode(self, block: bytes) -> tuple[Field, ...]:
         """Decode a header block and return its fields in order.
 
-        If the block has a grpc-timeout field that is encoded as an HPACK literal, that field is not returned, and its
-        value is stored in the attribute ``timeout``. The timeout differs on every call, whereas the other fields
-        usually repeat, so the caller can cache its result for those fields. A malformed block causes the connection
-        error COMPRESSION_ERROR.
+        A grpc-timeout field that is encoded as an HPACK literal is not returned. Its value is stored in the attribute
+        ``timeout`` instead, because the value differs on every call. The other fields usually repeat, so the caller can
+        use the returned tuple as a cache key.
+
+        A malformed block causes the connection error COMPRESSION_ERROR.
         """
         self.timeout = None
         try:

@@ -154,12 +154,11 @@ def _enqueue(output: Output, call: Stream) -> None:
 def take(output: Output) -> bytes | list[Piece]:
     """Remove and return the queued frames, plus up to BURST bytes of buffered response data.
 
-    If the output includes buffered response data and has at most MAX_PIECES pieces, the result is the list of pieces.
-    Otherwise, the pieces are joined into one byte string.
-
-    Buffered response data is large, so joining it is expensive. The kernel would have to allocate and zero several
-    hundred kilobytes each time, which costs more than sending the data.
+    The result is normally one byte string. If buffered response data is included, the result is a list of buffers
+    instead, provided that there are at most MAX_PIECES buffers.
     """
+    # Returning a list avoids joining large data. For each join, the kernel would have to allocate and zero several
+    # hundred kilobytes, which costs more than sending the data.
     large = bool(output.waiting)
     if large:
         _pump(output)

@@ -96,11 +96,11 @@ class RequestResolver:
     def resolve(self, fields: tuple[Field, ...], timeout: bytes | None = None) -> RequestHead:
         """Validate a request's header fields, and return a RequestHead with either the method to call or a rejection.
 
-        ``fields`` normally lacks the grpc-timeout header. Its value differs on every call, so ``HeaderDecoder.decode``
-        stores it separately, and the caller parses it.
-
-        ``timeout`` is None unless the caller failed to parse that header. The caller then passes the malformed value,
-        so that this method rejects the request.
+        Args:
+            fields: The header fields, normally without grpc-timeout. ``HeaderDecoder.decode`` stores that header
+                separately, because its value differs on every call.
+            timeout: A malformed grpc-timeout value, which makes this method reject the request. Pass None if the header
+                is valid or absent.
         """
         head = RequestHead()
         try:

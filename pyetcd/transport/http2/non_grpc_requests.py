@@ -1,7 +1,7 @@
 """Serves plain HTTP and gRPC on the same HTTP/2 connection, as a TLS port does (docs/protocol/grpc.md).
 
-A request without a gRPC content-type opens a PlainStream, which sends an HTTP response on the stream of a GrpcCall.
-Flow control, limits and resets work as they do for gRPC.
+A request without a gRPC content-type is handled by a PlainStream. The PlainStream reuses the class GrpcCall to manage
+the HTTP/2 stream, so flow control, limits and resets work as they do for gRPC.
 """
 
 from __future__ import annotations

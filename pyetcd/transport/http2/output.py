@@ -203,7 +203,10 @@ class Output:
         if size + self._most_credit > MAX_WINDOW:
             self._most_credit = max((call.credit for call in self.streams.values()), default=0)
             if size + self._most_credit > MAX_WINDOW:
-                raise HTTP2ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, "stream window above 2^31-1")
+                raise HTTP2ConnectionError(
+                    ErrorCode.FLOW_CONTROL_ERROR,
+                    "the new INITIAL_WINDOW_SIZE makes a stream window exceed 2^31-1 bytes",
+                )
         woken = len(self.stalled) if grown else 0
         if woken:
             self.waiting |= self.stalled

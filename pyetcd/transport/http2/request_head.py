@@ -43,7 +43,7 @@ class BodyReader(Protocol):
 
     @property
     def cut_off(self) -> bool:
-        """True if a message has arrived only in part, so that the client would truncate it by ending the stream now."""
+        """True if only part of a message has arrived. If the stream ends in this state, the message is truncated."""
         ...
 
     def feed(self, data: bytes) -> None: ...

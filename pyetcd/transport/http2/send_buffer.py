@@ -149,8 +149,8 @@ class SendBuffer:
     def take(self, limit: int) -> list[Piece]:
         """Remove and return up to ``limit`` bytes from the front of the buffer.
 
-        Parts of large chunks are returned as views, not copies. Raises ValueError if the iterator ``source``, which
-        supplies a large response on demand, does not have its declared length.
+        Parts of large chunks are returned as views, not copies. A large response can come from the iterator ``source``.
+        Raises ValueError if that iterator yields more or fewer bytes than ``source_left`` specifies.
         """
         parts: list[Piece] = []
         chunks = self.chunks

@@ -49,7 +49,10 @@ def percent_encoded(text: str) -> bytes:
 
 @functools.lru_cache(maxsize=1024)
 def trailer_block(code: int, text: str) -> bytes:
-    """Encode ``grpc-status`` and ``grpc-message``, which is sent even if empty (docs/protocol/grpc.md#responses)."""
+    """Encode the trailers ``grpc-status`` and ``grpc-message``.
+
+    ``grpc-message`` is included even if ``text`` is empty (docs/protocol/grpc.md#responses).
+    """
     return literal(b"grpc-status", b"%d" % code) + literal(b"grpc-message", percent_encoded(text))
 
 

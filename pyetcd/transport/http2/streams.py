@@ -20,8 +20,8 @@ _NO_MESSAGE: Final = "cardinality violation: received no request message from no
 def charge(state: ConnectionState, cost: int = 1) -> None:
     """Count a frame against the client's rate limit, which protects the server against frame floods.
 
-    Call this function for a frame that does not help any request make progress. Each request from the client and each
-    DATA frame from the server increases the number of such frames that the client may send.
+    Call this function for a frame that does not help any request make progress. Useful traffic raises the limit: the
+    client gets an extra allowance for each request that it sends and for each DATA frame that the server sends.
     """
     state.control.spend(state.now, state.last_stream // 2 + state.output.data_frames, cost)
 
@@ -59,7 +59,9 @@ def apply_input(state: ConnectionState, stream: int, stream_input: StreamInput) 
         else:
             state.output.reset_stream(stream, outcome.code)
     elif verdict is Verdict.CONNECTION_ERROR:
-        raise HTTP2ConnectionError(outcome.code, f"{stream_input.name} on a stream that is {outcome.state.name}")
+        raise HTTP2ConnectionError(
+            outcome.code, f"the event {stream_input.name} is not allowed in stream state {outcome.state.name}"
+        )
     return False
 
 

@@ -121,14 +121,19 @@ def _bound(family: int, where: object, reuse_port: bool, listen: bool) -> socket
 
 
 class PathSocket(socket.socket):
-    """A listening Unix socket that records the identity of its socket file, so that it removes only its own file."""
+    """A listening Unix socket that can remove its own socket file.
+
+    ``file`` has the device and inode numbers of that file, so that another server's file at the same path is never
+    removed.
+    """
 
     file: os.stat_result
 
     def remove_file(self) -> None:
         """Remove the socket file, unless another server has replaced it.
 
-        Call this before closing the socket, because the file's inode number can be reused afterward.
+        Call this method before closing the socket. The file is recognized by its inode number, and after the socket is
+        closed, another server's file can get the same number.
         """
         path = self.getsockname()
         with suppress(FileNotFoundError):

@@ -38,14 +38,18 @@ def detect_protocol(first: bytes) -> Detected | None:
 
 
 class ProtocolDetector(Protocol):
-    """The initial protocol of a connection. It is replaced once the client's protocol has been detected."""
+    """The Twisted Protocol object that handles a new connection until the client's wire protocol is known.
+
+    The detector then hands the connection to the handler for that wire protocol.
+    """
 
     transport: Any
 
     def __init__(self, port: Port, first_reserved: float = inf) -> None:
-        """Create a detector that refuses the connection if its file descriptor is ``first_reserved`` or higher.
+        """Create a detector for one connection.
 
-        Those descriptors are reserved for the WAL, the database and snapshots (fd_limit.py).
+        File descriptors from ``first_reserved`` upward are reserved for the WAL, the database and snapshots
+        (fd_limit.py). A connection that gets a reserved descriptor is refused.
         """
         self._port = port
         self._first_reserved = first_reserved

@@ -39,7 +39,10 @@ class ClientContexts:
         return self._context
 
     def verify_server(self, tls: ssl.SSLObject) -> None:
-        """Raise ConnectionError if the server's certificate has none of the names that are allowed for peers."""
+        """Check the certificate of the member that this member has connected to.
+
+        Raises ConnectionError if the certificate does not match --peer-cert-allowed-cn or --peer-cert-allowed-hostname.
+        """
         info = self._info
         der = tls.getpeercert(binary_form=True)
         if der and (info.allowed_cns or info.allowed_hostnames):

@@ -72,7 +72,7 @@ def test_server_initiated_resets_count_toward_the_reset_limit() -> None:
     assert ended_with(raw, CALM)
 
 
-def test_reset_flood_on_closed_streams_closes_the_connection() -> None:
+def test_server_disconnects_a_client_that_floods_a_closed_stream_with_resets() -> None:
     raw = Raw()
     raw.feed(raw.call(1))
     assert flood(raw, f.reset_frame(1, 8)) <= CONTROL[0] + 200
@@ -143,7 +143,7 @@ def test_small_window_updates_that_accompany_requests_are_not_treated_as_a_flood
     assert not raw.connection.state.closing
 
 
-def test_ping_flood_gets_goaway_too_many_pings() -> None:
+def test_server_responds_to_a_ping_flood_with_a_goaway_frame() -> None:
     raw = Raw()
     assert flood(raw, f.ping_frame(bytes(8)), batch=1) <= 4
     goaway = raw.goaway()

@@ -107,7 +107,7 @@ def test_server_streaming_and_bidi_calls_deliver_all_messages() -> None:
     assert OK.items() <= peer.trailers(1).items() and OK.items() <= peer.trailers(3).items()
 
 
-def test_bidi_stream_messages_are_parsed_whether_they_span_frames_or_share_a_frame_or_each_fill_one_frame() -> None:
+def test_bidi_stream_parses_messages_regardless_of_frame_boundaries() -> None:
     """One message per frame uses a fast path, and split or joined messages use the general path."""
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))

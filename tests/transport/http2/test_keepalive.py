@@ -60,7 +60,7 @@ def test_ping_ack_is_sent_together_with_the_pending_response() -> None:
     assert raw.sent[0] == PONG
 
 
-def test_ping_ack_delayed_for_a_pending_response_is_sent_after_a_short_timeout() -> None:
+def test_server_sends_a_delayed_ping_ack_after_a_short_timeout() -> None:
     raw = waiting_with_a_ping()
     assert raw.connection.state.wake_at == ACK_DELAY
     raw.connection.tick(ACK_DELAY / 2)
@@ -72,7 +72,7 @@ def test_ping_ack_delayed_for_a_pending_response_is_sent_after_a_short_timeout()
     assert raw.connection.state.wake_at == 7200.0
 
 
-def test_ping_ack_delayed_for_a_pending_response_is_sent_when_the_call_is_canceled() -> None:
+def test_server_sends_a_delayed_ping_ack_when_the_pending_call_is_canceled() -> None:
     raw = waiting_with_a_ping()
     assert raw.feed(f.reset_frame(1, f.ErrorCode.CANCEL)) == [PONG]
 

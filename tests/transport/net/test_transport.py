@@ -82,7 +82,7 @@ def test_large_read_is_delivered_in_chunks_over_several_iterations(connection: C
     assert connection.below.said == ["pause_reading", "resume_reading"]
 
 
-def test_chunks_of_received_data_stay_within_the_size_limit_even_if_they_are_processed_quickly() -> None:
+def test_chunk_size_never_grows_beyond_the_limit_for_a_fast_reader() -> None:
     connection = Connection(Reader())
     connection.transport.data_received(SENT)
     while connection.turns:

@@ -158,7 +158,7 @@ def test_every_mapped_cipher_suite_can_be_enabled_in_openssl() -> None:
     assert not forbidden_for_http2("TLSv1.3", "TLS_AES_128_GCM_SHA256")
 
 
-def test_address_of_a_tls_client_compares_equal_to_a_plain_string_but_also_carries_the_common_name() -> None:
+def test_tls_peer_address_is_a_string_that_also_stores_the_certificate_common_name() -> None:
     peer = SecurePeer("127.0.0.1:1", "alice")
     assert peer == "127.0.0.1:1" and peer_common_name(peer) == "alice"
     assert peer_common_name(str(peer)) is None and peer_common_name("127.0.0.1:1") is None

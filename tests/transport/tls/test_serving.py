@@ -229,7 +229,7 @@ def _raw(port: int, first: bytes) -> bytes:
         return received
 
 
-def test_with_a_separate_http_port_each_port_serves_the_same_protocols_as_in_etcd(tmp_path: Path) -> None:
+def test_ports_serve_the_same_protocols_as_etcd_when_http_has_a_separate_port(tmp_path: Path) -> None:
     """With --listen-client-http-urls, the other client ports serve only gRPC."""
     authority = Authority(tmp_path / "ca")
     pair = authority.server()
