@@ -1,8 +1,9 @@
-"""Parses transactions that exceed the default nesting limit of protobuf's C parser (100 messages, or 50 transactions).
+"""Parses transactions that are nested too deeply for the default limit of protobuf's C parser.
 
-etcd accepts 10,000 nested messages. The C parser's limit can be disabled, but a deeply nested request could then
-overflow the stack and crash the process. This module therefore measures the nesting depth without recursion, and
-disables the limit only if the depth is at most MAX_DEPTH.
+The default limit is 100 levels of messages, which is 50 levels of transactions. etcd accepts 10,000 levels of messages.
+The C parser's limit can be disabled, but a deeply nested request could then overflow the stack and crash the process.
+This module therefore measures the nesting depth without recursion, and disables the limit only if the depth is at most
+MAX_DEPTH.
 """
 
 from __future__ import annotations
