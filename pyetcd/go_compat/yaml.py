@@ -110,7 +110,7 @@ def parse_as_written(data: bytes) -> list[Any]:
 
 
 def _documents(data: bytes, meaning: Callable[[str], Any]) -> Iterator[Any]:
-    """Yield each YAML document in ``data``. The function ``meaning`` converts each unquoted scalar to its value."""
+    """Yield each YAML document in ``data``. Each unquoted scalar is converted by calling ``meaning(text)``."""
     loader = _Loader(data)
     loader.meaning = meaning
     try:
