@@ -1,7 +1,7 @@
-"""The client-visible differences between earlier etcd versions and 3.7, which ``--compat-release`` emulates.
+"""The client-visible behavior of etcd versions before 3.7. The flag ``--compat-release`` emulates this behavior.
 
-The differences were found by replaying test cases against each earlier etcd version and comparing the responses with
-the recorded responses of etcd 3.7.1. ``tests/compat/releases.py`` runs the comparison, and
+The differences from 3.7 were found by replaying test cases against each earlier etcd version and comparing the
+responses with the recorded responses of etcd 3.7.1. ``tests/compat/releases.py`` runs the comparison, and
 docs/reference/etcd-versions.md lists what is emulated.
 
 The table ``RELEASES`` is read once, when the member starts. The emulation adds almost no cost per request, because a

@@ -164,7 +164,7 @@ NotSupportedForLearner = LearnerRefuses
 
 
 class NotEnoughStarted(StateConflict):
-    """The membership change was rejected, because the started voters would be too few for a quorum after the change."""
+    """The membership change was rejected, because too few voting members have started to form a quorum afterward."""
 
 
 class UnhealthyCluster(StateConflict):

@@ -82,10 +82,12 @@ def run_in_slices(
 ) -> None:
     """Advance the iterator ``steps`` once per event loop iteration, until it yields a value other than None.
 
-    The function ``soon`` schedules each further step, so that other work can run between the steps.
-
-    The callback ``done`` receives the yielded value, or the EtcdError that a step raised. ``call`` is the request for
-    which the work is done. If that request ends first, the remaining steps are skipped and ``done`` is not called.
+    Args:
+        steps: The work to do.
+        soon: Schedules the next step, so that other work can run between the steps.
+        done: Receives the yielded value, or the EtcdError that a step raised.
+        call: The request for which the work is done. If the request ends first, the remaining steps are skipped and
+            ``done`` is not called.
     """
     if call is not None and not call.open:
         return

@@ -12,9 +12,11 @@ from math import inf
 class EndedLeases:
     """The IDs of the leases that have expired because a test advanced the server's clock.
 
-    A client in this process that keeps a lease alive checks the set ``ids`` every ``look_seconds`` seconds, so that it
-    notices the expiration before its next renewal is due. By default, ``look_seconds`` is infinite, which disables the
-    checks. pyetcd.testing sets a finite interval when it runs a server in this process.
+    Clients in this process poll the set ``ids`` while they keep a lease alive. A client can thus notice the expiration
+    before its next renewal is due.
+
+    ``look_seconds`` is the polling interval. The default is infinite, which disables polling. pyetcd.testing sets a
+    finite interval when it runs a server in this process.
     """
 
     def __init__(self) -> None:

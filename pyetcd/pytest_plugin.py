@@ -92,10 +92,11 @@ class PluginOptions:
             self._parser.optparser._option_string_actions.pop(flag, None)
 
     def pytest_plugin_registered(self) -> None:
-        """Give up this plugin's ``--etcd-NAME`` option if a conftest.py file loaded during collection defines it too.
+        """Stop using an ``--etcd-NAME`` option if a conftest.py file defines an option with the same name.
 
-        From then on, this plugin ignores ``--etcd-NAME`` and reads only ``--pyetcd-NAME``. If the user did not pass
-        ``--etcd-NAME``, its value is set to the default that the conftest.py file declares.
+        This hook handles the conftest.py files that pytest loads during collection. After a conflict, this plugin reads
+        only ``--pyetcd-NAME``. If the user did not pass ``--etcd-NAME``, that option gets the default that the
+        conftest.py file declares.
         """
         for name in list(self._short_names):
             if self._config is not None and (option := self._option_of_project(name)) is not None:
@@ -190,8 +191,8 @@ def _existing(url: str) -> Iterator[Any]:
     with ExistingEtcd(
         url,
         lambda name: pytest.skip(
-            f"cannot run with --etcd-endpoint: etcd.{name} needs an etcd of the test's own "
-            "(a server that is started for this test), not a shared server. To run this test, omit --etcd-endpoint"
+            f"--etcd-endpoint selects a shared server, but the fixture's etcd.{name} needs an etcd of the test's own. "
+            "To start a separate server for this test, omit --etcd-endpoint"
         ),
     ) as etcd:
         yield etcd
