@@ -136,9 +136,9 @@ def handle_line(handlers: dict[str, CommandHandler], line: bytes) -> dict[str, A
 
 
 def ask(data_dir: Path, verb: str, timeout: float | None = None, **arguments: Any) -> dict[str, Any]:
-    """Send a command to the process that runs on ``data_dir``, and return its response.
+    """Send a command to the migration process that uses ``data_dir``, and return the response.
 
-    Raises MigrateError if no process is running or if the command fails.
+    Raises MigrateError if no such process is running or if the command fails.
     """
     with _connect(data_dir, timeout) as connection:
         return _send_request(connection, {"verb": verb, **arguments})

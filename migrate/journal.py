@@ -36,9 +36,11 @@ VERIFIED = "verify.json"
 class Journal:
     """A migration's state file, which stores named values.
 
-    The ``note`` method saves values, and returns only after they are on disk. The in-memory copy is updated only after
-    the file has been replaced. Even after a failed write, the ``state`` property therefore returns the state that a
-    restarted process would read. The constructor raises MigrateError if the file does not contain a valid state.
+    The ``note`` method saves values, and returns only after they are on disk. The values in memory change only after
+    the file has been replaced. As a result, ``state`` is always the state that a restarted process would read, even if
+    a write fails.
+
+    The constructor raises MigrateError if the file does not contain a valid state.
     """
 
     def __init__(self, data_dir: Path) -> None:
@@ -102,9 +104,8 @@ class Journal:
     def _check_same_directory(self) -> None:
         """Raise OSError if the data directory has been moved or replaced.
 
-        Writing the state file can also create a marker file that identifies the data directory as a mirror. Without
-        this check, the marker could be created in an unrelated data directory that now has the same path. An ordinary
-        server refuses to start on a mirror's directory, so the member that owns that directory could no longer start.
+        Another server's data directory may now be at the same path. Saving the state could mark that directory as a
+        mirror, and the other server would then refuse to start.
         """
         if self._directory_fd is None:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -109,10 +109,8 @@ class Migration:
 
     def _advice(self) -> str:
         if self.journal.state in PRIMARY_STATES:
-            effect = "replace its keys with the keys of this member"
-        else:
-            effect = "replace the mirror with a copy of that cluster"
-        return f"Check --from, or pass --overwrite to accept the cluster at --from and {effect}"
+            return "Check --from, or pass --overwrite to replace the keys in the --from cluster with this member's keys"
+        return "Check --from, or pass --overwrite to replace the mirror's data with a copy of the --from cluster"
 
     # -- lifecycle ---------------------------------------------------------------------------------------------------
 
@@ -278,12 +276,9 @@ class Migration:
         return self.switches.cutover(options)
 
     def _force_cutover(self) -> dict[str, Any]:
-        """Make the mirror the primary after the source has been lost, and return the report.
-
-        Background tasks that need the source keep failing at this point. After the forced cutover, those tasks have
-        nothing to do, so they stop failing. ErrorTracker would log that as a recovery, although the source is still
-        lost. The method therefore disables the ErrorTracker's log first.
-        """
+        """Make the mirror the primary after the source has been lost, and return the report."""
+        # Silence the error tracker. The cutover ends the errors of the background tasks that need the source, and the
+        # tracker would log that as a recovery although the source is still lost.
         log, self.troubles.log = self.troubles.log, _DiscardedLog()
         try:
             return self.switches.forced_cutover()

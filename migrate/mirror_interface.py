@@ -107,9 +107,9 @@ class FencedMember(Replica, ReplicationSource, Protocol):
         """
 
     def open(self, remaining: dict[int, float]) -> int:
-        """Start accepting client writes, and return the member's revision from before the first such write.
+        """Start accepting client writes, and return the revision that the member had at that moment.
 
-        ``remaining`` maps lease IDs to TTLs in seconds. The member sets the remaining TTL of each lease to that value.
+        ``remaining`` maps each lease ID to the remaining TTL, in seconds, that the member sets for the lease.
         """
 
     def close(self, state: str = "refuse") -> int:
@@ -128,7 +128,7 @@ class FencedMember(Replica, ReplicationSource, Protocol):
     def admit_others(self) -> None:
         """Allow other members to be added to this member's cluster.
 
-        Only a single node can be a mirror. Call this method only when the member will never be a mirror again.
+        A mirror must be a single-node cluster, so call this method only when the member will never be a mirror again.
         """
 
     def stop(self) -> None:

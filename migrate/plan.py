@@ -39,11 +39,11 @@ NOT_PRESERVED = (
     "cluster and member IDs (the new member has its own IDs)",
     "auth tokens (clients authenticate again)",
     "alarms (they belong to the old members)",
-    "connections and watch streams (clients must connect to the new address, and resume from their last revision)",
+    "open connections and watches (clients must reconnect to the new address, and resume from their last revision)",
 )
 KINE_PRESERVED = (
     "all keys, with their values and their create and mod revisions, which are Kubernetes resource versions",
-    "the TTLs of keys, which start over when the new member begins to accept writes",
+    "the TTL of each expiring key (the countdown restarts when the new member begins to accept writes)",
 )
 KINE_STEPS = (
     "check that the replication lag is small and that a recent verification has passed",
@@ -54,11 +54,11 @@ KINE_STEPS = (
 KINE_WARNING = "kine cannot block writes, so stop the API server before the cutover. The cutover cannot be rolled back"
 CLOCK = Finding("clock", OK, "clocks do not need to be synchronized, because lease TTLs are copied as durations")
 FENCES = {
-    "auth": "revoke write access for all users except root, and enable authentication if it is disabled",
-    "nospace": "raise the NOSPACE alarm during the cutover; the alarm blocks puts but not deletes or lease expiry",
-    "corrupt": "raise the CORRUPT alarm during the cutover; the alarm blocks all writes and lease expiry",
-    "command": "run the command from --fence-command",
-    "none": "block nothing at the source, but pause the writes that the mirror forwards to the source",
+    "auth": "the cutover revokes write access for all users except root, and enables authentication if it is disabled",
+    "nospace": "the cutover temporarily raises the NOSPACE alarm, which blocks puts but not deletes or lease expiry",
+    "corrupt": "the cutover temporarily raises the CORRUPT alarm, which blocks all writes and lease expiry",
+    "command": "the cutover runs the command from --fence-command",
+    "none": "the cutover blocks nothing at the source, and pauses only the writes that the mirror forwards",
 }
 
 
@@ -193,7 +193,7 @@ def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:
 
 
 def _run(what: str, check: Callable[[], Iterable[Finding]]) -> list[Finding]:
-    """Run a check, and report an error as a blocker."""
+    """Run ``check`` and return its findings. If the check fails with an error, that error blocks the migration."""
     try:
         return list(check())
     except (grpc.RpcError, MigrateError) as error:
@@ -215,7 +215,7 @@ def _check_size(source: ClusterClient, data_dir: Path, quota_bytes: int) -> list
 
 
 def _observe(source: ClusterClient, fence: str) -> tuple[SourceUsage | None, list[Finding]]:
-    """Find out which clients use the source, and how a cutover would affect clients that stay connected to it."""
+    """Observe the clients of the source, and report what a cutover would do to the clients that stay connected."""
     if not source.has_quorum:
         return None, []
     try:

@@ -28,11 +28,11 @@ RELIABLE_PROGRESS = (3, 5, 13)
 OLDEST = (3, 4, 0)
 SHORT_TTL = 10
 MAX_LEASES = 200
-ONCE_ADVICE = "To copy its data without a cutover, pass --once"
+ONCE_ADVICE = "To copy the source's data without a cutover, pass --once"
 
 
 def check_members(source: ClusterClient, probes: dict[str, Probe]) -> Iterator[Finding]:
-    """Report the version and size of each member, or the reason why it does not respond."""
+    """Report each member's version and database size, or the reason why the member does not respond."""
     failed = {name: each for name, each in probes.items() if not isinstance(each, rpc.StatusResponse)}
     causes = explain(source, dict(failed))
     for name, probe in probes.items():
@@ -98,7 +98,10 @@ def check_quorum(source: ClusterClient, *, once: bool, copy: str) -> Iterator[Fi
 
 
 def check_copy(source: ClusterClient, copy: str) -> Iterator[Finding]:
-    """Start a snapshot and cancel it, to verify that the RPC exists and that the user may call it."""
+    """Check how the initial copy can be made, by starting a Snapshot RPC and canceling it.
+
+    The attempt shows whether the source supports snapshots and whether the user may request them.
+    """
     by_range = (
         "the initial copy uses range requests, which do not copy the revision history or the order of keys within "
         "transactions"
@@ -138,13 +141,14 @@ def check_alarms(source: ClusterClient, *, once: bool) -> Iterator[Finding]:
         yield Finding(
             "alarms",
             WARNING,
-            "NOSPACE: the source is full, because its database has reached the storage quota. The alarm is not copied",
+            "NOSPACE: the source is full, because its database has reached the storage quota. The copy can proceed, "
+            "and does not inherit the source's NOSPACE alarm",
         )
     else:
         text = (
-            "NOSPACE: the source is full, because its database has reached the storage quota. The alarm is not "
-            "copied, but a cutover must write to the source. Free some space or raise the source's quota, and run "
-            f"'etcdctl alarm disarm'. {ONCE_ADVICE}"
+            "NOSPACE: the source is full, because its database has reached the storage quota. The copy does not "
+            "inherit the source's NOSPACE alarm, but a cutover must write to the source. Free some space or raise the "
+            f"source's quota, and run 'etcdctl alarm disarm'. {ONCE_ADVICE}"
         )
         yield Finding("alarms", BLOCKER, text)
 

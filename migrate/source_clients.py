@@ -1,9 +1,8 @@
 """Find out which clients use the source cluster, by observing its metrics and its leases for a few seconds.
 
-Clients declare an API version in the ``client-api-version`` metadata of each request, and etcd counts requests
-separately for each version. pyetcd's tools declare the version CLIENT_VERSION. When a mirror forwards a client's
-request, it replaces the client's version with CLIENT_VERSION. A request that declares any other version therefore comes
-from a client that is connected directly to the source.
+etcd counts requests by the API version that the client declares in the ``client-api-version`` metadata. All requests
+from pyetcd's tools declare CLIENT_VERSION, including the requests that a mirror forwards. Any other version therefore
+indicates a client that is connected directly to the source.
 """
 
 from __future__ import annotations
@@ -106,7 +105,7 @@ class SourceUsage:
         return [*found, ("direct clients", "; ".join(filter(None, (self._activity() or quiet, self._blind_spot()))))]
 
     def cutover_warnings(self, fence: str, *, auth_enabled: bool, forwards: bool) -> list[str]:
-        """Return the warnings to show before a cutover about the clients that still use the source.
+        """Return warnings about the clients that still use the source. The warnings are shown before a cutover.
 
         Clients are detected by their requests and by their lease renewals. ``forwards`` says whether the mirror
         forwards writes to the source. Such a mirror also forwards renewals, so a renewed lease alone does not prove
@@ -114,7 +113,8 @@ class SourceUsage:
         """
         activity, blind_spot = self._activity(), self._blind_spot()
         if not activity and (forwards or not self.renewed_leases):
-            return [f"Check that no client still uses the source: {blind_spot}"] if blind_spot else []
+            warning = f"Clients may go undetected, because {blind_spot}. Check that no client still uses the source"
+            return [warning] if blind_spot else []
         warnings = [f"Clients still connect directly to the source{f': {activity}' if activity else ''}"]
         if leases := self._leases():
             warnings.append(
@@ -132,7 +132,7 @@ class SourceUsage:
         parts = [count(number, f"open {STREAMS[method]}") for method, number in self.direct_streams.items()]
         if self.direct_requests:
             requests, versions = count(sum(self.direct_requests.values()), "request"), listing(self.direct_requests)
-            parts.append(f"{requests} within {self.seconds:.0f} s from clients that declare API version {versions}")
+            parts.append(f"clients with API version {versions} sent {requests} in {self.seconds:.0f} s")
         return ", ".join(parts)
 
     def _leases(self) -> str:
@@ -175,10 +175,10 @@ class RenewalDetector:
 
     @property
     def expects_renewal(self) -> bool:
-        """Whether it is worth observing the source for longer, because a lease may be renewed soon.
+        """Whether a longer observation could reveal another lease renewal.
 
-        Clients usually renew a lease after a third of its TTL. The result is true if that interval is shorter than
-        MAX_SECONDS for a lease whose renewal has not been seen and is not overdue (a lease in ``undecided``).
+        Clients usually renew a lease after a third of its TTL. Waiting is worthwhile if a lease in ``undecided`` would
+        be renewed more often than every MAX_SECONDS.
         """
         return any(_interval(ttl) < MAX_SECONDS for ttl in self.undecided.values())
 

@@ -62,12 +62,12 @@ def _same_page(cluster: ClusterClient, member: FencedMember, revision: int) -> b
 
 
 def _same_unmodified_keys(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
-    """Return whether ``member`` has the same values and mod revisions as ``cluster`` for a sample of unmodified keys.
+    """Compare a sample of keys in ``cluster`` and ``member``, and return whether the values and mod revisions match.
 
-    The sample has only keys that ``cluster`` has not modified since ``revision``, so this check works even if
-    ``cluster`` has compacted that revision. Return None if the sample is empty, or if ``member`` has compacted the
-    revision.
+    The sample is taken from the keys that ``cluster`` has not modified since ``revision``. Return None if there are no
+    such keys, or if ``member`` has compacted ``revision``.
     """
+    # Read the current keys, because the cluster may have compacted ``revision``.
     start: bytes | None = b"\0"
     while start is not None:
         page = cluster.range(rpc.RangeRequest(key=start, range_end=b"\0", limit=PAGE))
@@ -141,7 +141,8 @@ def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, co
 
 
 def _compare_once(source: ClusterClient, replica: Replica, revision: int) -> dict[str, Any]:
-    """Hash the source and the mirror concurrently, because hashing time is proportional to the size of the history."""
+    """Hash the source and the mirror at ``revision``, and return both hashes and whether they are equal."""
+    # Hashing a large history is slow, so both sides hash at the same time.
     request = rpc.HashKVRequest(revision=revision)
     with ThreadPoolExecutor(1) as pool:
         mirror_hash = pool.submit(replica.hash_kv, revision)

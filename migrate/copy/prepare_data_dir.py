@@ -117,13 +117,14 @@ class Preparation:
     # -- cluster identity --------------------------------------------------------------------------------------------
 
     def _verify_source(self) -> None:
-        """Check that the endpoints belong to the source cluster that is recorded in the state file.
+        """Check, before the endpoints are used, that they belong to the source cluster recorded in the state file.
 
-        This check runs before the migration uses the endpoints. If the check fails, the method normally raises
-        WrongCluster. In two cases, the method instead makes the cluster at the endpoints the new source:
+        If the check fails, the method raises WrongCluster, except in these two cases:
 
         - ``--overwrite`` is set.
-        - The initial copy is unfinished, and there is no evidence of whether the cluster is the recorded source.
+        - The initial copy is unfinished, and the check was inconclusive.
+
+        In both cases, the migration continues and uses the cluster that it found as the source.
         """
         first_copy = not self._has_member()
         try:

@@ -120,9 +120,9 @@ def require_complete_listing(source: ClusterClient) -> None:
 
 
 def serialize_with_defaults(each: kv.KeyValue) -> bytes:
-    """Serialize a KeyValue, with defaults for a missing create revision or version.
+    """Serialize a KeyValue, and fill in the two fields that some etcd-compatible servers omit.
 
-    Some etcd-compatible servers omit these two fields. The defaults are the mod revision and version 1.
+    A missing create revision is set to the key's mod revision. A missing version is set to 1.
     """
     if not (each.create_revision and each.version):
         each.create_revision = each.create_revision or each.mod_revision

@@ -1,4 +1,7 @@
-"""Copy the source again while the running member keeps serving the previous copy."""
+"""Replace the mirror's data with a new copy of the source cluster.
+
+The mirror keeps serving its old data until the new copy is ready.
+"""
 
 from __future__ import annotations
 

@@ -159,9 +159,10 @@ class CutoverCoordinator:
     def _make_fence(self, options: CutoverOptions) -> Fence | None:
         """Return the fence (the method of blocking writes to the source) that ``options`` selects.
 
-        The result is None if the source runs kine (an etcd API layer on an SQL database) and the selected fence cannot
-        block writes to kine. The cutover then checks that clients have stopped writing instead. Raises MigrateError if
-        an option that the fence requires is missing.
+        Return None if the source runs kine (an etcd API layer on an SQL database) and the fence does not work with
+        kine. Without a fence, the cutover only checks that clients have stopped writing.
+
+        Raises MigrateError if an option that the fence requires is missing.
         """
         replication = self.replication
         forwarder = replication.member if replication is not None and replication.forwards else None

@@ -167,11 +167,10 @@ class Cutover:
             self._check_deadline()
 
     def _wait_for_expiring_leases(self) -> None:
-        """Wait up to EXPIRY_WAIT_SECONDS until no lease at the source has less than one second of TTL left.
+        """Wait up to EXPIRY_WAIT_SECONDS until no lease at the source is in its last second.
 
-        The cutover renews other leases that would expire soon, but these leases may have expired already. If the source
-        revoked an expired lease during the cutover, the source would delete the lease's keys, even while client writes
-        are blocked.
+        Such a lease may already have expired, so the cutover does not renew it. The wait lets the source revoke the
+        lease first. A revocation during the cutover would delete keys even though client writes are blocked.
         """
         deadline = time.monotonic() + EXPIRY_WAIT_SECONDS
         while (
@@ -181,7 +180,10 @@ class Cutover:
             time.sleep(0.1)
 
     def _leases(self) -> dict[int, float]:
-        """Return the remaining TTL of each lease by ID, and renew at the source any lease that would expire soon."""
+        """Renew the source cluster's leases that would expire soon, and return the remaining TTL of every lease by ID.
+
+        The TTLs are read before the renewal.
+        """
         remaining = self.leases.refresh()
         soon = [each for each, seconds in remaining.items() if EXPIRED_TTL_SECONDS < seconds < RENEW_BELOW_SECONDS]
         try:

@@ -26,7 +26,7 @@ def leftover_fence_message(journal: Journal) -> str:
     closed = journal.get("closed") or {}
     source = ",".join(closed.get("endpoints") or journal.get("source") or ["of this migration"])
     since = f" at {format_time(closed['since'])}" if closed else ""
-    return f"an interrupted cutover or rollback{since} may have left writes to the source {source} blocked"
+    return f"writes to the source {source} may still be blocked after an interrupted cutover or rollback{since}"
 
 
 def unfence_source(journal: Journal, log: Log) -> str:

@@ -29,10 +29,10 @@ from .primary_detection import PrimaryLease
 class ActiveFence:
     """Removes the fence and the migration lock that the last cutover placed on the source cluster.
 
-    The fence is the mechanism that blocks client writes to the source. An earlier migration process may have run that
-    cutover.
+    The fence is the mechanism that blocks client writes to the source. The removal also works if the migration process
+    has restarted since the cutover.
 
-    ``shutdown`` is set when this process is shutting down.
+    ``shutdown`` is an event that signals that this process is shutting down.
     """
 
     def __init__(
@@ -124,6 +124,7 @@ class ActiveFence:
             return f"fenced: only the users root and {self.source.access.user} can write. {undone}"
         path, endpoints = self.journal.folder / PASSWORD, ",".join(self.source.endpoints)
         return (
-            f"fenced: authentication is enabled, and the root password is in {path}. {undone}. To remove the fence "
-            f'manually, run: ETCDCTL_USER="root:$(cat {path})" etcdctl --endpoints={endpoints} auth disable'
+            f"fenced: the cutover enabled authentication to block client writes. The root password is in {path}. "
+            f"{undone}. To remove the fence manually, "
+            f'run: ETCDCTL_USER="root:$(cat {path})" etcdctl --endpoints={endpoints} auth disable'
         )

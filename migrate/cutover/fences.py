@@ -200,7 +200,7 @@ class AuthFence:
         return changes
 
     def _write_permissions(self, role: str) -> list[tuple[int, str, str]]:
-        """Return the (type, key, end) of each permission that lets a role write. The keys are hex-encoded."""
+        """Return the write permissions of ``role``, each as (permission type, key in hex, range end in hex)."""
         body = self._request("RoleGet", rpc.AuthRoleGetRequest(role=role))
         perms = rpc.AuthRoleGetResponse.FromString(body).perm
         return [(int(p.permType), p.key.hex(), p.range_end.hex()) for p in perms if p.permType != READ]
@@ -254,7 +254,10 @@ class AuthFence:
                 self._request("UserGrantRole", rpc.AuthUserGrantRoleRequest(user=name, role=ROOT))
 
     def _disable_auth(self) -> None:
-        """Undo the steps with which this fence enabled authentication, even if only some steps were completed."""
+        """Disable authentication on the source, and delete the root user and its password file.
+
+        This method also works if enabling authentication was interrupted partway.
+        """
         status = auth_status(self.source)
         if status is not None and status[0]:
             self._request("AuthDisable", rpc.AuthDisableRequest())

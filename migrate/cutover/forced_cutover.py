@@ -31,15 +31,15 @@ STEPS = (
     "make this member the primary: start accepting writes, and restart every lease with its full TTL",
 )
 OLD_CLUSTER = (
-    "abandoned and not fenced. Do not start the old members again, because they would accept writes that never reach "
-    "the new member"
+    "the old cluster is abandoned, and writes to it are not blocked. Do not start the old members again, because they "
+    "would accept writes that never reach the new member"
 )
 
 
 def promote(member: FencedMember, journal: Journal, report: dict[str, Any]) -> None:
-    """Complete the migration and make the member accept writes. Replication must have stopped.
+    """Complete the migration, and make the member accept writes. Stop replication before calling this function.
 
-    The state file saves ``report`` as the result of the cutover.
+    ``report`` is saved in the state file as the result of the cutover.
     """
     journal.decide(State.DONE, cutover={**report, "at": time.time()}, next_ready=None)
     member.admit_others()
@@ -61,9 +61,9 @@ def state_condition(state: State, *, has_copy: bool) -> Condition:
 
 
 def source_condition(source: ClusterClient, journal: Journal) -> Condition:
-    """Check that the source is unavailable, and return the result as a Condition.
+    """Return a Condition that is met if the source cluster is unavailable.
 
-    Promoting the mirror while the source still works would create two primaries.
+    A forced cutover does not block writes to the source. If the source still worked, both clusters would accept writes.
     """
     with ThreadPoolExecutor() as pool:
         problems = list(pool.map(partial(_endpoint_problem, source, journal), source.endpoints))
@@ -125,7 +125,7 @@ def loss_report(journal: Journal, revision: int, source_revision: int = 0, synce
 
 
 def current_loss(replication: Replication) -> dict[str, Any]:
-    """Return the report of which writes a forced cutover could lose, based on the live state of replication."""
+    """Return a report on the writes that would be at risk if a cutover were forced now."""
     lag = replication.follower.lag
     source_revision = max(lag.source if lag is not None else 0, replication.health.source_revision)
     return loss_report(replication.journal, replication.member.revision, source_revision, replication.health.synced_at)

@@ -13,6 +13,7 @@ from ..errors import MigrateError
 from ..mirror_interface import FencedMember
 from .migration_lock import Claim, lock_held_message
 
+# Each problem in this module is printed after a subject, such as "the source" or "this member".
 ALARMS = {
     "NOSPACE": "is full (NOSPACE alarm): delete keys, compact, defragment, and then run 'etcdctl alarm disarm'",
     "CORRUPT": "is corrupt (CORRUPT alarm): its members have different data",
@@ -26,9 +27,10 @@ TRANSIENT_PREFIXES = ("has no leader", "does not respond", "did not report")
 class Health:
     """Tracks whether the source cluster and the mirror can accept writes, and when the two were last in sync.
 
+    The last poll determines two lists of problems that prevent writes: ``there`` for the source cluster, and ``here``
+    for the mirror.
+
     Attributes:
-        there: The problems that prevented the source cluster from accepting writes at the last poll.
-        here: The problems that prevented the mirror from accepting writes at the last poll.
         claimed: An error message if another migration holds the migration lock in the source, or "".
         synced_at: The latest Unix time up to which the mirror has all writes of the source, or 0 if unknown.
         source_revision: The revision that the source last reported, or 0 if unknown.
@@ -64,12 +66,10 @@ class Health:
     def _track_sync(self, now: float, revision: int) -> None:
         """Update ``synced_at``, the latest time up to which the mirror is known to have all writes of the source.
 
-        ``revision`` is the revision that the source reported at the Unix time ``now``. If the mirror already has that
-        revision, ``synced_at`` becomes ``now``.
-
-        If the mirror is behind, the revision and the time are saved as a target. The first call after the mirror
-        reaches the target's revision sets ``synced_at`` to the target's time. Only one target is saved at a time.
+        The source was at ``revision`` at the Unix time ``now``. When a call finds that the mirror has reached that
+        revision, ``synced_at`` advances to that time.
         """
+        # While the mirror is behind, remember only one (time, revision) pair, until the mirror reaches that revision.
         self.source_revision, unreached = revision, self._unreached
         if self.member.revision >= revision:
             self.synced_at, self._unreached = now, None

@@ -87,11 +87,8 @@ class Claim:
             )
 
     def check(self, member: FencedMember) -> None:
-        """Check that this migration still holds the migration lock. Raises MigrateError.
-
-        The method reads the mirror's copy of the lock key, because the fence that blocks writes to the source at this
-        point can also block reads.
-        """
+        """Raise MigrateError unless this migration still holds the migration lock."""
+        # Read the mirror's copy of the lock key. The source is already fenced, and a fence can also block reads.
         found = self._mirrored(member)
         if found is None or found.value != self._value():
             raise MigrateError(
@@ -135,8 +132,8 @@ class Claim:
             self.source.call(TXN, request, rpc.TxnResponse.FromString)
         elif time.monotonic() < self._in_doubt_until:
             raise Unanswered(
-                "cannot confirm the release of the migration lock yet. The request to acquire the lock got no "
-                "response, and the source may still apply that request within a few seconds"
+                "cannot release the migration lock yet, because the lock may still be created. An earlier request to "
+                "acquire the lock got no response, and the source may apply that request within a few seconds"
             )
 
     def _value(self) -> bytes:

@@ -28,11 +28,12 @@ IF_LOST = "if the source is permanently lost, run 'pyetcd migrate cutover --forc
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """One precondition of a cutover or rollback, and whether it is met.
+    """One precondition of a cutover or rollback.
 
-    ``text`` describes the condition with the relevant values, and gives a remedy if the condition is not met.
-    ``passing`` is true if a failure of the condition may be temporary, so that a short wait can help. Only ``met`` says
-    whether the check passed.
+    Attributes:
+        met: Whether the precondition is met.
+        text: A description with the relevant values, and a remedy if the precondition is not met.
+        passing: Whether a failure may be transient, so that a short wait can help. The name means "temporary".
     """
 
     met: bool
@@ -116,7 +117,7 @@ def require_all(found: list[Condition]) -> None:
 
 
 def all_blockers_transient(found: Iterable[Condition]) -> bool:
-    """Return whether at least one condition is unmet and every unmet condition may be met after a short wait."""
+    """Return True if some preconditions failed, but all of the failures may be temporary."""
     unmet = [each for each in found if not each.met]
     return bool(unmet) and all(each.passing for each in unmet)
 

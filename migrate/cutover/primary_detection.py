@@ -37,10 +37,11 @@ BOOT = Path("/proc/sys/kernel/random/boot_id")
 
 
 class PrimaryLease:
-    """A lease that the primary keeps alive in the old cluster, so that other processes can see that it is running.
+    """A lease in the old cluster that signals that the primary is running.
 
-    The primary is the process that accepts writes. The lease ID is derived from the value of the migration lock. That
-    value is saved in the state file, so a process on a copy of the data directory computes the same lease ID.
+    The primary is the process that accepts writes after the cutover, and it keeps renewing this lease. A process that
+    starts on a copy of the data directory checks the lease to avoid becoming a second primary. Both processes compute
+    the same lease ID from the migration lock that is recorded in the state file.
     """
 
     def __init__(self, source: ClusterClient, journal: Journal) -> None:
@@ -51,10 +52,7 @@ class PrimaryLease:
 
     @property
     def lease(self) -> int:
-        """The ID of the lease that the primary keeps alive in the old cluster.
-
-        The ID is derived from the value of the migration lock, and is 0 if the state file records no such lock.
-        """
+        """The ID of this lease, or 0 if the state file has no migration lock from which to compute the ID."""
         return primary_lease_id(self.journal.get("claim"))
 
     def begin(self) -> None:
@@ -63,8 +61,8 @@ class PrimaryLease:
         takes_writes = self.journal.state is State.REVERSING
         if takes_writes and self.lease and self.journal.get("home") != home and self._is_renewed():
             raise MigrateError(
-                f"this data directory is a copy, and the member {self.journal.get('claim')['name']} is already running "
-                "as the primary on another copy of the same data. To use this directory, stop the running member first"
+                f"the member {self.journal.get('claim')['name']} is already running as the primary on another copy of "
+                "this data directory. To use this directory, stop that member first"
             )
         if self.journal.path.exists():
             with suppress(OSError):  # without this record, the next start observes the lease for a few seconds
@@ -118,11 +116,11 @@ class PrimaryLease:
         return [BOOT.read_text().strip() if BOOT.exists() else "", found.st_dev, found.st_ino]
 
     def _is_renewed(self) -> bool:
-        """Return whether another process already accepts writes as the primary of this migration.
+        """Return whether another process is renewing the lease, which means that a primary is already running.
 
-        The primary keeps renewing a lease in the old cluster, so the method watches whether the remaining TTL of that
-        lease rises. The result is False if the old cluster is unreachable.
+        Return False if the old cluster is unreachable.
         """
+        # A renewal shows as an increase in the remaining TTL.
         deadline, lowest = time.monotonic() + WATCH_SECONDS, TTL + 1
         with suppress(grpc.RpcError, MigrateError):
             cluster = self._short_timeout_client()

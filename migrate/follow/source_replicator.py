@@ -1,7 +1,7 @@
 """Keep the mirror (the new pyetcd server) in sync by watching one endpoint of the source cluster at a time.
 
-If the watch fails, replication opens a new watch at the next endpoint. If the source has compacted revisions that the
-mirror needs, or if their histories differ, the source is copied again.
+If the watch fails, replication opens a new watch at the next endpoint. The source is copied again if it has compacted
+revisions that the mirror needs, or if the mirror's history differs from the source's history.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ class Follower:
     """Keeps the mirror in sync with the source.
 
     ``lag`` is None until replication first starts. ``diverged`` is true if the mirror's history differs from the
-    source's history. While ``diverged`` is true, the migration does not compare the two histories to verify that an
-    endpoint belongs to the source.
+    source's history. A diverged history is useless for recognizing the source cluster, so the identity check then skips
+    its history comparison.
     """
 
     def __init__(self, leases: Leases, users: Users, journal: Journal, renewal: Recopy, troubles: ErrorTracker) -> None:

@@ -43,7 +43,10 @@ class Users:
         return self._poller.status(fresh=True)
 
     def are_current(self) -> bool:
-        """Return whether the mirror has the source's auth revision, or True if the source reports no auth revision."""
+        """Return whether the mirror's users and roles are up to date, according to the auth revisions.
+
+        If the source reports no auth revision, they are assumed to be up to date.
+        """
         remote, local = self.source_status(), self.member.auth()
         return remote is None or remote == (local.enabled, local.revision)
 

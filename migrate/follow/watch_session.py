@@ -113,7 +113,10 @@ class FollowSession:
                     self._poll_revision()
 
     def _poll_revision(self) -> None:
-        """Read the revision of a source that does not respond to progress requests, such as etcd's gRPC proxy."""
+        """Get the source's current revision with a separate request.
+
+        This is the fallback for servers that ignore watch progress requests, such as etcd's gRPC proxy.
+        """
         with suppress(grpc.RpcError, SourceLost):  # a source that stays silent ends the session
             revision = self.source.only(self.endpoint, POLL_TIMEOUT_SECONDS).revision()
             self.lag.answered(revision)

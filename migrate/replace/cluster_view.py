@@ -92,20 +92,20 @@ class MemberAddress:
 
 @dataclass(frozen=True, slots=True)
 class MemberPair:
-    """The plan for replacing one cluster member: an old member leaves, and a new member joins instead.
+    """The plan for replacing one cluster member: one member leaves, and another member joins in its place.
 
-    Normally the old member runs etcd and the new member runs pyetcd. A rollback reverses each pair, so that the pyetcd
-    member is the old member and the etcd member is the new member.
+    Normally an etcd member leaves and a pyetcd member joins. In a rollback, the roles are swapped. The code calls the
+    leaving member "old" and the joining member "new" in both directions.
 
     Attributes:
-        leaver: The ID of the old member, or 0 if that member has already left.
-        old: The name and URLs of the old member. A rollback needs them.
-        joins: The name and URLs of the new member, which joins the cluster.
-        stays: Whether the new member is already a voter, and therefore stays in the cluster instead of joining. For
-            example, if a rollback begins before the etcd member was removed, the etcd member stays.
-        compared: Whether the new member's hash was verified to match the hashes of the other members.
-        completes: Whether the user has asked to complete the migration. The new member must then be restarted, so that
-            it stops emulating an older etcd version.
+        leaver: The ID of the leaving member, or 0 if that member has already left.
+        old: The name and URLs of the leaving member. A rollback needs them.
+        joins: The name and URLs of the joining member.
+        stays: Whether the joining member is already a voter and does not have to be added. This happens if a rollback
+            begins before the etcd member was removed.
+        compared: Whether the joining member's hash was verified to match the hashes of the other members.
+        completes: Whether the user has asked to complete the migration. The pyetcd member must then be restarted, so
+            that it stops emulating an older etcd version.
     """
 
     leaver: int
@@ -121,10 +121,10 @@ class MemberPair:
 
     @property
     def is_idle(self) -> bool:
-        """Whether this pair needs no membership change, because no member has to join or leave.
+        """Whether there is nothing to do, because no member has to join or leave.
 
-        For example, a rollback has nothing to undo for an etcd member that the migration had not started to replace.
-        The state file still keeps the pair, so that the etcd member is replaced if the user resumes the migration.
+        This happens if a rollback begins before this member's replacement has started. The state file keeps the
+        MemberPair in case the user resumes the migration.
         """
         return self.stays and not self.leaver
 

@@ -29,8 +29,8 @@ def mark_for_completion(view: ClusterView, exchanges: Sequence[MemberPair]) -> l
         )
     if unresponsive := [each.display_name for each in view.members if not each.answers]:
         raise MigrateError(
-            f"cannot restart the members while these members do not respond: {', '.join(unresponsive)}. Start them, "
-            "and try again"
+            f"cannot complete the migration while these members do not respond: {', '.join(unresponsive)}. Start "
+            "them, and try again"
         )
     return [replace(each, completes=True) for each in exchanges]
 

@@ -15,7 +15,7 @@ CommandLineLookup = Callable[[MemberView], Sequence[str]]
 def with_addresses(
     exchanges: Iterable[MemberPair], view: ClusterView, command_of: CommandLineLookup
 ) -> list[MemberPair]:
-    """Return the member pairs with the listen URLs of each old member filled in, if those URLs can be found.
+    """Return a copy of each MemberPair in ``exchanges``, with the old member's listen URLs added where possible.
 
     If an old member has already left, the URLs are read from the new member, which has inherited them.
     """

@@ -95,12 +95,10 @@ def _unresponsive_advice(view: ClusterView) -> str:
 
 
 def correct_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the pairs of leaving and joining members, updated for membership changes that the user made manually.
+    """Return the planned replacements in ``exchanges``, updated for the user's manual membership changes.
 
-    If the user added a leaving member back to the cluster, that member has a different ID, which the pair must record.
-
-    A pair has ``stays`` set if its joining member was already in the cluster. If the user has since removed that
-    member, ``stays`` is cleared, so that the member is added again.
+    - If the user added an old member again after it was removed, the plan gets that member's new ID.
+    - If the user removed a member that was meant to stay, the plan changes so that the member is added again.
     """
     return [_correct_pair(view, each) for each in exchanges]
 
@@ -119,11 +117,11 @@ def _is_learner(view: ClusterView, place: MemberAddress) -> bool:
 
 
 def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the member pairs for a rollback, which can begin at any stage of the replacement.
+    """Return the plan for a rollback, by reversing each MemberPair in ``exchanges``.
 
-    In a rollback, each old member rejoins the cluster, or stays if it was never removed. Each new member that was
-    already added is removed. The result keeps every pair, even if its replacement had not started, so that the rollback
-    can itself be reversed. Raises MigrateError.
+    A rollback can begin at any stage. Each old member rejoins the cluster, or stays if it was never removed. Each new
+    member that was already added is removed. Pairs with nothing to undo remain in the result, so that the rollback can
+    itself be reversed. Raises MigrateError.
     """
     return [_reverse_pair(view, each) for each in exchanges]
 

@@ -120,9 +120,9 @@ class Membership:
         return next(filter(None, (command_of(url, self.access) for url in member.client_urls)), [])
 
     def check_v2(self, view: ClusterView, *, accept_loss: bool) -> Iterator[Finding]:
-        """Yield a finding that says whether the responding members have v2 keys or clients that use the v2 API.
+        """Check the responding members for v2 keys and for v2 API clients, and yield the finding.
 
-        Any use of the v2 API is a blocker, or only a warning if ``accept_loss`` is true.
+        Any use of v2 blocks the replacement. If ``accept_loss`` is true, the finding is only a warning.
         """
         endpoints = [normalize_endpoint(url) for each in view.members if each.answers for url in each.client_urls]
         return check_v2(self._all_members, endpoints, accept_loss=accept_loss)

@@ -22,9 +22,9 @@ CLIENTS = (
         "client endpoints: if a new member runs on the same machine as an old member, it takes over the old member's "
         "address. For other new members, add their client URLs to your clients before you start"
     ),
-    "load balancers: add the same client URLs as backends. The health check is still GET /health",
+    "load balancers: add any new client URLs as backends. The health check is still GET /health",
     "certificates: each new member needs a certificate for its host name, from a CA that clients and members trust",
-    "connections: a removed member closes its connections, and clients fail over to another endpoint",
+    "open connections: when a member is removed, its clients are disconnected and fail over to another endpoint",
 )
 
 
@@ -67,7 +67,10 @@ class ReplacePlan(PlanResult):
 
 
 def remaining_steps(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[str]:
-    """Return a description of each remaining step of the replacement, in order. ``exchanges`` has the member pairs."""
+    """Return a description of each remaining step of the replacement, in order.
+
+    Each item of ``exchanges`` names a member that leaves and the member that replaces it.
+    """
     lines: list[str] = []
     remaining = list(exchanges)
     while exchange := next_pair(view, remaining):

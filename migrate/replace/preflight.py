@@ -67,7 +67,7 @@ def _members(membership: Membership, view: ClusterView, exchanges: Sequence[Memb
 def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Finding:
     """Check that one member is a running, reachable voter, and return the result.
 
-    ``there`` has the IDs of the members that take part in Raft, or is empty if they are unknown.
+    The argument ``there`` lists the IDs of the members that take part in Raft. It is empty if the IDs are unknown.
     """
     level, id = BLOCKER, f"{member.id:x}"
     if not member.answers and there and member.id not in there and _has_release(view, LISTS_STALE_MEMBERS):
@@ -76,7 +76,10 @@ def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Fi
         text = f"was added but never started; start it, or run 'etcdctl member remove {id}'"
     elif not member.answers:
         where = ",".join(member.client_urls)
-        text = f"does not respond at {where}; start it, make it reachable from this machine, or remove it (ID {id})"
+        text = (
+            f"does not respond at {where}. Start the member, make its URL reachable from this machine, or remove the "
+            f"member (ID {id})"
+        )
         if not there and _has_release(view, LISTS_STALE_MEMBERS):
             text += f". If it was already removed once, do not remove it: etcd {LISTS_STALE_MEMBERS} would crash"
     elif member.is_learner:

@@ -138,10 +138,10 @@ class Replacement:
         return command_line(self._program, exchange, view, str(self.record.path.parent.resolve()))
 
     def _start(self, view: ClusterView, exchange: MemberPair) -> None:
-        """Start the joining member of ``exchange``, which pairs a leaving member with its replacement.
+        """Start the new member of ``exchange``.
 
-        Raises MigrateError if the member has already run with a data directory that this command does not manage.
-        Starting such a member on an empty directory would make the member forget how it voted in Raft elections.
+        Raises MigrateError if the new member has run before with a data directory that this command does not manage. If
+        it were restarted on an empty directory, it would forget how it voted in Raft elections.
         """
         new, address, argv = exchange.new_member(view), exchange.joins, self._command_line(view, exchange)
         if new and new.name and not self._launcher.has_started(address, argv):

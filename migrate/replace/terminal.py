@@ -56,9 +56,9 @@ def _steps(status: dict[str, Any]) -> Table:
 
 
 def _marks(names: list[str], next_action: str | None) -> list[str]:
-    """Return a symbol for each step that shows whether the step is done, in progress or pending.
+    """Return one progress symbol per step: "✓" for done, "…" for in progress, and "" for pending.
 
-    If ``next_action`` is None, the progress is unknown, and each symbol is an empty string.
+    If ``next_action`` is None, the progress is unknown, and every symbol is "".
     """
     if next_action is None:
         return [""] * len(names)

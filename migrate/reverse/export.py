@@ -42,13 +42,13 @@ DELETE = 1
 COMPACTION_SECONDS = 2.0
 SAVE_INTERVAL_SECONDS = 1.0
 NOT_EXPORTED = (
-    "users and roles (the export writes as a client, and a client cannot copy password hashes)",
+    "users and roles (they are not exported, because etcd's client API cannot copy password hashes)",
     "the remaining TTLs of leases (the export renews each lease in the target for as long as the lease exists in the "
     "source)",
-    "the atomicity of transactions with more than 128 operations (such a transaction is split, so the target's "
-    "revision numbers then differ from the source's)",
-    "the revision history and each key's create revision, mod revision and version (these are preserved only while "
-    "both clusters have the same revision numbers)",
+    "the atomicity of large transactions (the export splits a transaction that has more than 128 operations, and the "
+    "revision numbers of the two clusters differ from then on)",
+    "the revision history and each key's create revision, mod revision and version (they are lost once the revision "
+    "numbers of the two clusters differ)",
 )
 REMEDY = (
     "Check the URL, or pass --overwrite to continue with the cluster that is now at that URL. --overwrite replaces "
@@ -214,15 +214,17 @@ class Export:
     # -- starting position -------------------------------------------------------------------------------------------
 
     def _find_position(self) -> None:
-        """Find the source revision up to which the target has all changes, and store it in ``position``.
+        """Set ``position``, the source revision up to which the target has all changes.
 
-        While the two clusters have the same revision numbers (lockstep), the method compares their hashes at the
-        target's current revision. If the hashes match, that revision is the position. Without lockstep, the position
-        that an earlier run saved is used.
+        The method uses the first of these cases that applies:
 
-        If the hashes differ, or if no position was saved, the method compares all keys and updates the target to match
-        the source. The position is then the source revision that was compared. An export of a prefix also starts with
-        this full comparison, which finds the leases that the exported keys use.
+        - The target is an exact copy of the source at some revision, as their hashes show. That revision is the
+          position. This is checked only on the first run, or while both clusters have the same revision numbers
+          (lockstep).
+        - The clusters are not in lockstep, and a position is already known. That position is kept.
+        - Otherwise, all keys are compared, and the target is updated to match. The compared revision is the position.
+
+        An export of a prefix always starts with the full comparison, which finds the leases that its keys use.
         """
         target_revision = self.target.revision()
         if self.lockstep and target_revision == self.position:
@@ -236,8 +238,12 @@ class Export:
             self._save_position()
             return
         if fresh and not self.overwrite and self._holds_keys():
-            which = f"with the prefix {format_key(self.prefix)}" if self.prefix else "and is not a copy of the source"
-            raise MigrateError(f"the target already contains keys {which}; pass --overwrite to replace those keys")
+            problem = (
+                f"the target already contains keys with the prefix {format_key(self.prefix)}"
+                if self.prefix
+                else "the target already contains keys and is not a copy of the source"
+            )
+            raise MigrateError(f"{problem}; pass --overwrite to replace those keys")
         if fresh:
             self._target_identity().settle()
         if self.lockstep or not self.position or not self._knows_leases:
@@ -333,7 +339,7 @@ class Export:
     def _save_position(self) -> None:
         """Save the last replicated revision in the state file.
 
-        A failed write is harmless, because the export can determine its position from the target.
+        An error while saving is not fatal, because ``_find_position`` can work out where to resume after a restart.
         """
         self._saved_at = time.monotonic()
         values = {"position": self.position, "lockstep": self.lockstep, "prefix_hex": self.prefix.hex() or None}

@@ -27,17 +27,17 @@ LOST_TTL = 60  # the TTL for a lease that ended here before its put was replicat
 
 
 class ReverseLeases:
-    """Replicates this member's leases to the old cluster or to an export target, on a background thread.
+    """Replicates leases to a destination cluster, on a background thread.
 
-    Other threads may call ``ensure_granted``.
+    The destination is the old cluster after a cutover, or the target of an export. Other threads may call
+    ``ensure_granted``.
 
     Args:
-        source: The client for the cluster that receives the leases (the destination). The argument is named
-            ``source`` because the old cluster was the source of the migration until the cutover.
+        source: The client for the destination. The name comes from the old cluster, which was the migration's source.
         original: The member or cluster from which the leases are copied.
-        has: Returns whether the destination has all changes up to a given revision of ``original``.
+        has: A function that takes a revision of ``original``, and returns whether the destination has caught up to it.
         troubles: The tracker that records errors.
-        spared: The ID of a lease in the destination that was not replicated and must not be modified.
+        spared: The ID of a lease that belongs only to the destination and must be left alone.
         only_used: If true, only the leases that were passed to ``ensure_granted`` are renewed and revoked. Set this
             option if other applications also use the destination.
     """
@@ -85,9 +85,9 @@ class ReverseLeases:
                     self._grant(lease, local.get(lease, LOST_TTL))
 
     def ensure_all_granted(self) -> None:
-        """Grant all of this member's leases in the old cluster, including leases without keys.
+        """Make sure that the old cluster has every lease that this member has, including leases without keys.
 
-        Raises the same errors as ``ensure_granted``.
+        Raises grpc.RpcError or SourceLost.
         """
         self.forget()
         self.ensure_granted(self.original.leases())
@@ -134,9 +134,9 @@ class ReverseLeases:
         self.known.add(lease)
 
     def _revoke_empty(self, leases: list[int]) -> None:
-        """Revoke each of ``leases`` in the old cluster if replication has deleted all of the lease's keys there.
+        """Ask the old cluster to revoke those of ``leases`` that have no keys left.
 
-        ``leases`` has the IDs of leases that no longer exist on this member.
+        ``leases`` lists the IDs of leases that no longer exist on this member. Replication deletes their keys.
         """
         empty = [each.ID for each in describe_leases(self.source, leases, keys=True) if not each.keys]
         with self._lock:
@@ -169,10 +169,10 @@ class ReverseLeases:
 
 
 def primary_lease_id(claim: dict[str, Any] | None) -> int:
-    """Return the ID of the lease that shows other processes that the new member is running as the primary.
+    """Compute the ID of the primary's lease from ``claim``, the value of the migration lock. Return 0 for None.
 
-    The new member keeps this lease alive in the old cluster (see cutover/primary_detection.py). The ID is derived from
-    ``claim``, the value of the migration lock. The result is 0 if ``claim`` is None.
+    The new member renews this lease in the old cluster to signal that it is running as the primary. See
+    cutover/primary_detection.py.
     """
     return int(claim["id"], 16) >> 1 if claim else 0
 

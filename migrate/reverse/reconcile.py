@@ -48,9 +48,9 @@ def reconcile(
 def _differences(
     there: Any, here: Any, leases: ReverseLeases, spared: Callable[[Any, bool], bool]
 ) -> list[rpc.RequestOp]:
-    """Return the puts and deletes that make a page of the old cluster's keys match this member's keys.
+    """Compare one range of keys, and return the puts and deletes that bring the old cluster up to date.
 
-    ``there`` has the keys of the old cluster, and ``here`` has this member's keys in the same range.
+    The arguments ``there`` and ``here`` are the KeyValues of that range in the old cluster and on this member.
     """
     wanted = {kv.key: (kv.value, kv.lease) for kv in here}
     leases.ensure_granted({lease for _, lease in wanted.values() if lease})

@@ -106,8 +106,8 @@ class ReverseReplicator:
     def _handle_failure(self, problem: Exception) -> float:
         """Prepare to retry after an error, and return the number of seconds to wait before the retry.
 
-        The old cluster may have applied a write whose response was lost, so the retry first determines which changes
-        the old cluster has. The wait lets any write that is still in flight finish before that check.
+        The retry starts by checking which changes the old cluster has, because a write may have been applied without a
+        response. If a write may still be in flight, the wait is long enough for that write to finish.
         """
         self._has_begun = False
         self.source.identity.doubt()  # the error may have come from a different cluster, whose revision is irrelevant

@@ -36,10 +36,10 @@ Guards = list[rpc.Compare]
 
 
 class Step(NamedTuple):
-    """One transaction of this member that is waiting to be replicated to the other cluster.
+    """A transaction that is waiting to be replicated to the destination cluster.
 
-    ``atomic`` is true if the other cluster accepts the transaction unchanged, in a single request. For that, the
-    operations must fit within the other cluster's request limits, and must not change any key twice.
+    ``atomic`` is true if the transaction can be sent unchanged, as one request. Such a transaction fits within the
+    destination's request limits and changes no key twice.
     """
 
     revision: int
@@ -61,11 +61,13 @@ class LockstepWriter:
         self.together = 1
 
     def write_all(self, changes: Iterable[tuple[int, Changes]]) -> Iterator[tuple[int, int]]:
-        """Write all changes to ``cluster``, and yield each transaction's original revision and its revision there.
+        """Write the transactions in ``changes`` to the destination cluster, in order.
 
-        The transactions are yielded in order. The two revisions are equal as long as no other client writes to
-        ``cluster`` and no transaction has to be split. Raises grpc.RpcError, SourceLost, or Unanswered as ``write``
-        does. The transactions that were written before the error have already been yielded.
+        For each written transaction, yield (original revision, revision in the destination). The two revisions are
+        equal as long as no other client writes to the destination and no transaction has to be split.
+
+        Raises Unanswered if the outcome of a write is unknown, and grpc.RpcError or SourceLost for other failures. The
+        transactions that were written before the error have already been yielded.
         """
         waiting = deque(make_step(revision, each) for revision, each in changes)
         while waiting:
@@ -97,10 +99,10 @@ def make_step(revision: int, changes: Changes) -> Step:
 
 
 def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[Step, Guards]]:
-    """Return the first transactions in ``waiting`` that can be in flight together. ``most`` is the maximum number.
+    """Return up to ``most`` transactions from the start of ``waiting`` that can be in flight together.
 
-    Each transaction is paired with its guards, which are the comparisons that prevent it from being applied out of
-    order. ``left`` has the guards for the first transaction, which only check that the transaction reaches the intended
+    Each transaction is paired with its guards, the comparisons that prevent it from being applied out of order. The
+    first transaction gets the guards passed as ``left``. Those guards check only the identity of the destination
     cluster.
     """
     window: list[tuple[Step, Guards]] = []
@@ -119,8 +121,8 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
 class PendingChanges:
     """Tracks the keys that pipelined transactions change, and builds guards from those keys.
 
-    A guard is a comparison that prevents a transaction from being applied out of order. ``left`` is the list of initial
-    guards, which are the comparisons that hold in the destination cluster before the first transaction is applied.
+    A guard is a comparison that prevents a transaction from being applied out of order. Pass the guards of the first
+    transaction as ``left``.
     """
 
     def __init__(self, left: Guards) -> None:
@@ -129,15 +131,13 @@ class PendingChanges:
         self._touched: set[bytes] = set()
 
     def after(self, step: Step) -> Guards | None:
-        """Record the transaction ``step``, and return the guards for the transaction that follows it.
+        """Record the transaction ``step``, and return the guards for the next transaction.
 
-        The guards are comparisons that hold only after ``step`` has been applied. They also fail if the request reaches
-        a cluster other than the destination. Return None if there are no such comparisons.
-
-        If ``step`` only deletes keys, the guard checks that one deleted key is absent. The method picks a key that no
-        earlier transaction in flight changes. Any other key could make the guard pass too early. For example, a key
-        that an earlier transaction creates is also absent before either transaction is applied.
+        The guards pass only in the destination cluster, and only after ``step`` has been applied. Return None if no
+        such guards can be built.
         """
+        # If ``step`` only deletes keys, the guard checks that one of those keys is gone. Pick a key that no earlier
+        # transaction in flight changes. For example, a key that is yet to be created would already look deleted.
         keys = list(map(operation_key, step.operations))
         gone = next((key for key in keys if key not in self._touched), None)
         self._touched.update(keys)
@@ -174,9 +174,8 @@ def operation_key(operation: rpc.RequestOp) -> bytes:
 def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[Step, Guards]]) -> Iterator[int]:
     """Send all transactions in ``window`` concurrently, and yield the revision of each applied transaction.
 
-    If requests fail, the function raises the first error after all requests have finished. An Unanswered error is
-    raised in preference to other errors, because it makes the caller wait before it retries. Without that wait, the
-    unanswered write could be applied during the retry.
+    Errors are raised after all requests have finished. Raises Unanswered if the outcome of any request is unknown.
+    Otherwise, raises the first grpc.RpcError.
     """
     requests = [rpc.TxnRequest(success=step.operations, compare=guards) for step, guards in window]
     responses = cluster.together(TXN, requests, rpc.TxnResponse.FromString, RESPONSE_TIMEOUT_SECONDS)
@@ -186,6 +185,7 @@ def _write_pipelined(cluster: ClusterClient, window: Sequence[tuple[Step, Guards
             break
         cluster.identity.wrote(step.operations, response.header.revision)
         yield response.header.revision
+    # Unanswered takes priority, because the caller must wait for such a write to finish before it retries.
     for error in errors:
         if error.code() in RETRYABLE_CODES:
             raise Unanswered(details(error)) from None

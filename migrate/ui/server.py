@@ -50,7 +50,8 @@ class PageModel:
     Attributes:
         picture: Returns all data that the page shows, for JSON output. The server calls it twice a second.
         metrics: Returns the metrics in the Prometheus text format.
-        plan: Receives the name of a fence, and returns the dry run of a cutover with that fence. Raises MigrateError.
+        plan: Returns the dry run of a cutover, or raises MigrateError. Its argument is a value of ``--fence``, which
+            selects how writes to the source are blocked.
     """
 
     page: Page

@@ -86,7 +86,7 @@ def test_mirror_detects_a_skipped_transaction_when_a_later_transaction_changes_t
         replay_revision(here, 3, told[1][1])
 
 
-def test_lag_in_seconds_is_the_time_since_the_last_progress_request_that_the_mirror_has_caught_up_with(
+def test_lag_in_seconds_is_the_time_since_the_mirror_was_last_known_to_be_in_sync(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     now = [100.0]

@@ -37,7 +37,7 @@ def test_forced_cutover_requires_that_the_initial_copy_has_finished_and_the_memb
     assert not state_condition(state, has_copy=False).met
 
 
-def test_last_sync_time_advances_only_when_the_mirror_reaches_a_revision_that_the_source_reported() -> None:
+def test_mirror_counts_as_synced_only_after_it_reaches_a_revision_the_source_reported() -> None:
     member: Any = SimpleNamespace(revision=5)
     health = Health(member, member, member)
     for now, (source_revision, member.revision, synced_at) in enumerate(

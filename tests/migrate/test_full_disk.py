@@ -102,7 +102,9 @@ def look(mirror: Mirror) -> dict[str, Any]:
 
 
 @pytest.mark.all
-def test_disk_full_at_any_write_leaves_cutover_finished_or_reverted(source: Server, mirror: Mirror, disk: Disk) -> None:
+def test_cutover_either_finishes_or_is_undone_if_the_disk_fills_up_at_any_point(
+    source: Server, mirror: Mirror, disk: Disk
+) -> None:
     """Cutover, rollback and completion each run with a disk that is full from the first, second, ... write on."""
     both = [source.endpoint, mirror.endpoint]
     writers = [Writer(f"w{n}", *both, seed=n) for n in range(2)]

@@ -240,7 +240,7 @@ def test_overwrite_flag_allows_migration_to_continue_with_a_different_cluster(
         assert etcdctl(each.endpoint, "alarm", "disarm").returncode == 0
     run_subcommand("cutover", other.data_dir, "--fence", "corrupt")
     other.kill()
-    refused(right, source.endpoint, "replace its keys with the keys of this member")
+    refused(right, source.endpoint, "replace the keys in the --from cluster with this member's keys")
     back = Mirror([source.endpoint], tmp_path / "mirror", "--overwrite")
     back.start()
     try:
@@ -254,7 +254,7 @@ def test_overwrite_flag_allows_migration_to_continue_with_a_different_cluster(
 
 
 @pytest.mark.all
-def test_identity_of_a_compacted_source_can_be_verified_only_while_a_known_key_remains_unchanged(
+def test_source_cannot_be_verified_once_all_keys_have_changed_and_history_is_compacted(
     source: Server, tmp_path: Path
 ) -> None:
     """The source first compacts everything that the mirror knows except for one old key among many newer keys."""
@@ -284,7 +284,7 @@ def test_identity_of_a_compacted_source_can_be_verified_only_while_a_known_key_r
 
 
 @pytest.mark.all
-def test_identity_check_tells_the_old_cluster_from_another_even_after_clients_write_to_the_old_cluster(
+def test_old_cluster_is_still_recognized_after_other_clients_write_to_it(
     source: Server, twin: Server, tmp_path: Path
 ) -> None:
     """Other clients write to the old cluster, which also compacts. The migration is killed and restarted."""

@@ -171,7 +171,7 @@ def test_any_migrate_command_unblocks_writes_to_the_source_after_the_mirror_is_k
 
 
 @pytest.mark.all
-def test_revoked_write_permissions_are_restored_after_a_crash_without_storing_the_root_password(tmp_path: Path) -> None:
+def test_crash_recovery_restores_write_permissions_and_needs_no_stored_password(tmp_path: Path) -> None:
     """Authentication was already enabled. The fence has revoked permissions, and no process knows a password."""
     require_tool("etcd")
     source = upstream_server(tmp_path / "source")
@@ -224,7 +224,7 @@ def test_status_command_removes_a_leftover_fence_even_if_the_state_file_has_an_o
     journal.write_text(json.dumps({"state": "cutting over", "source": ["http://127.0.0.1:1"], "fence": fence}))
     assert main(["status", f"--data-dir={tmp_path}", "--json"]) == 0
     said = capsys.readouterr()
-    assert "may have left writes to the source http://127.0.0.1:1 blocked" in said.err
+    assert "writes to the source http://127.0.0.1:1 may still be blocked" in said.err
     assert "The fence has been removed" in said.err
     assert not closed.exists() and json.loads(said.out)["state"] == "following"
 

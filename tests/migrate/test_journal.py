@@ -62,7 +62,7 @@ def test_state_in_memory_matches_state_file_after_disk_error(
     assert sorted(path.name for path in journal.folder.iterdir() if path.name != "fenced") == ["state.json"]
 
 
-def test_new_state_takes_effect_after_a_disk_error_only_if_the_state_file_was_already_replaced(
+def test_disk_error_keeps_the_old_state_unless_the_state_file_was_already_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     journal = Journal(tmp_path)
@@ -77,7 +77,7 @@ def test_new_state_takes_effect_after_a_disk_error_only_if_the_state_file_was_al
     assert journal.state is Journal(tmp_path).state is State.REVERSING
 
 
-def test_query_for_the_source_revision_passes_an_unexpected_exception_to_its_callback() -> None:
+def test_callback_receives_an_unexpected_error_from_reading_the_source_revision() -> None:
     def fail() -> int:
         raise ValueError("nobody foresaw this")
 

@@ -115,6 +115,6 @@ def test_transition_table_covers_all_states_and_events() -> None:
     assert all(len(line) == len(states) + 1 and set(line[1:]) <= {*RULES, *CANNOT} for line in lines)
 
 
-def test_lifecycle_tests_that_run_by_default_cover_every_migration_state_and_event() -> None:
+def test_default_test_run_covers_every_migration_state_and_event() -> None:
     states, played, _ = zip(*(cell.values for cell in cells() if not cell.marks), strict=True)
     assert (set(states), set(played)) == (set(RULES), set(EVENTS))

@@ -130,13 +130,13 @@ def test_each_replicated_transaction_is_rejected_if_it_reaches_the_wrong_cluster
         del waiting[: len(window)]
 
 
-def test_deletes_are_still_pipelined_if_the_first_transaction_also_checks_the_cluster_identity() -> None:
+def test_cluster_identity_check_does_not_prevent_pipelining_of_deletes() -> None:
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)] + [[(KEYS[n], True)] for n in range(4)])
     deletes = [make_step(revision, changes) for revision, changes in history[4:]]
     assert len(next_window(deletes, MAX_IN_FLIGHT, [Recognised().condition()])) == 4
 
 
-def test_transactions_are_sent_only_once_if_the_target_cluster_receives_them_in_order() -> None:
+def test_no_transaction_is_resent_if_the_target_receives_them_in_order() -> None:
     history, _ = history_of([[(KEYS[n % 4], False)] for n in range(200)])
 
     class InOrder(random.Random):

@@ -48,7 +48,7 @@ def test_status_output_contains_no_raw_dicts_lists_timestamps_or_hex_keys(
 @pytest.mark.parametrize(
     ("fields", "shown"), [({"name": "saving the state file"}, "saving the state file"), ({}, "the journal")]
 )
-def test_status_shows_the_name_field_of_a_stalled_task_and_falls_back_to_the_what_field(fields, shown):
+def test_status_shows_a_stalled_task_by_its_display_name_if_it_has_one(fields, shown):
     status = RUNNING | {"stands_still": [{"what": "the journal", "why": "disk full", "since": AT, **fields}]}
     assert f"{shown}, since" in reports.format_status(status, terminal=True)
 

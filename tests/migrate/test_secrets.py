@@ -115,7 +115,7 @@ def test_mirror_still_has_the_source_password_after_it_restarts_itself_to_load_a
         mirror.kill()
 
 
-def test_missing_password_without_tty_suggests_env_variable(source: Server, tmp_path: Path) -> None:
+def test_error_suggests_etcdctl_password_if_there_is_no_terminal_to_prompt_on(source: Server, tmp_path: Path) -> None:
     refused = run_subcommand("plan", tmp_path / "mirror", f"--from={source.endpoint}", "--user=root", check=False)
     assert refused["exit_status"] == 1 and "ETCDCTL_PASSWORD" in refused["stderr"]
 

@@ -41,7 +41,7 @@ def reading(own: int, others: int, **open_streams: int) -> dict[str, Counters]:
     return {"a": Counters("a", Counter(open_streams), Counter(), Counter({CLIENT_VERSION: own, "3.5": others}))}
 
 
-def test_client_counts_exclude_the_migrations_own_requests_and_any_short_lived_streams() -> None:
+def test_requests_of_the_migration_and_short_lived_streams_are_not_counted_as_clients() -> None:
     found = count_requests([reading(1, 7, Watch=1), reading(90, 7, Watch=1, LeaseKeepAlive=1)], own_watches=1)
     assert (found["direct_requests"], found["direct_streams"], found["client_versions"]) == ({}, {}, {"3.5": 7})
 

@@ -72,7 +72,7 @@ def running_on_a_terminal(folder: Path, words: list[str], until_text: bytes) -> 
 
 
 @pytest.mark.all
-def test_whole_migration_on_a_terminal_needs_no_data_dir_option_and_prints_text_instead_of_json(
+def test_commands_in_a_terminal_find_the_data_directory_and_print_text_instead_of_json(
     source: Server, tmp_path: Path
 ) -> None:
     Client(source.endpoint).put(b"k", b"v")
@@ -119,9 +119,7 @@ def test_one_time_copy_has_the_data_of_the_source_and_does_not_change_the_source
 
 
 @pytest.mark.all
-def test_one_time_copy_updates_the_directory_of_a_stopped_mirror_while_clients_write_to_the_source(
-    source: Server, mirror: Mirror
-) -> None:
+def test_single_copy_can_reuse_the_directory_of_a_stopped_mirror_during_writes(source: Server, mirror: Mirror) -> None:
     mirror.kill()
     writer = Writer("w", source.endpoint)
     writer.start()
@@ -140,7 +138,7 @@ def test_resumed_one_time_copy_starts_over_if_the_source_has_compacted(source: S
 
 
 @pytest.mark.all
-def test_once_option_copies_users_from_a_tls_source_with_credentials_from_the_environment(
+def test_single_copy_from_a_tls_source_includes_users_and_uses_environment_credentials(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     secured = SecuredSource(tmp_path / "source", "secret")

@@ -35,9 +35,7 @@ def status(endpoint: str) -> rpc.StatusResponse:
         return source.status()
 
 
-def test_plan_start_verify_and_top_commands_add_no_raft_entries_to_an_idle_source(
-    source: Server, tmp_path: Path
-) -> None:
+def test_commands_that_only_read_the_source_add_no_raft_entries_to_it(source: Server, tmp_path: Path) -> None:
     Client(source.endpoint).put(b"a", b"1")
     assert until(lambda: status(source.endpoint).storageVersion)  # The server has written its own first entries.
     index, mirror = status(source.endpoint).raftIndex, Mirror([source.endpoint], tmp_path / "mirror")
@@ -141,9 +139,7 @@ def test_commands_skip_a_learner_that_is_the_first_source_endpoint(source: Serve
 
 
 @pytest.mark.parametrize("key", ["service/leader", "_hidden"])
-def test_v2_keys_block_a_copy_and_a_rolling_replacement_unless_the_user_accepts_their_loss(
-    tmp_path: Path, key: str
-) -> None:
+def test_migration_is_refused_if_the_source_has_v2_keys_unless_their_loss_is_accepted(tmp_path: Path, key: str) -> None:
     source = upstream_server(tmp_path / "source", "--enable-v2", program=(str(require_tool("etcd-3.5")),))
     source.flags += (f"--advertise-client-urls=http://{source.endpoint}",)
     new = "--new=new=" + ",".join(f"http://127.0.0.1:{next(free_ports)}" for _ in range(2))

@@ -102,7 +102,7 @@ def test_mapping_of_old_to_new_members_is_corrected_after_manual_membership_chan
     assert correct_pairs(view, untouched) == untouched
 
 
-def test_rollback_pairs_each_new_member_with_the_original_member_at_its_original_address() -> None:
+def test_rollback_replaces_each_new_member_with_the_original_at_its_old_address() -> None:
     """Member p has replaced a, q has joined while b is still present, and c is unchanged."""
     there = [
         MemberPair(1, make_address("a"), make_address("p")),

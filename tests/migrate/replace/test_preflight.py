@@ -63,7 +63,7 @@ def test_plan_suggests_removing_member_that_is_down(tmp_path: Path) -> None:
     with Cluster("666", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         id = cluster.id_of("c")
         cluster.members["c"].kill()
-        assert f"or remove it (ID {id})" in finding(replacing, "member c")
+        assert f"or remove the member (ID {id})" in finding(replacing, "member c")
         cluster.ask("a", "member", "remove", id)
         cluster.ask("a", "put", "a", "b")
 

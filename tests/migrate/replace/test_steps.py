@@ -41,7 +41,7 @@ def test_rollback_from_any_step_restores_original_members(turns: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_alternating_rollbacks_and_resumes_end_with_exactly_the_members_that_the_last_command_asked_for(
+def test_last_command_determines_the_members_after_repeated_rollback_and_resume(
     seed: int,
 ) -> None:
     """A member that was dropped from the plan during a reversal would never be replaced."""
