@@ -16,11 +16,10 @@ SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 def on_shutdown(on_signal: Callable[[], object]) -> None:
-    """Call ``on_signal`` whenever the process receives SIGTERM, SIGINT or SIGHUP.
+    """Call ``on_signal`` whenever the process receives SIGTERM, SIGINT or SIGHUP (sent when the terminal closes).
 
-    For all three signals, the SIGTERM handler that was installed before this call runs after ``on_signal``. That
-    handler shuts down a running member gracefully. SIGHUP is included because the process receives it when its terminal
-    closes.
+    After ``on_signal``, each of these signals also triggers the previous SIGTERM handler, which shuts down a running
+    member gracefully.
 
     Call this function on the main thread, after server/process/signals.py has installed the member's own handler.
     """

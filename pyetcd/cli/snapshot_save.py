@@ -45,7 +45,7 @@ def _save(args: argparse.Namespace) -> int:
 
     saved = save_snapshot(args.data_dir, args.wal_dir, args.filename, committed_only=args.committed_only)
     if saved.unconfirmed:
-        entries = "entry" if saved.unconfirmed == 1 else f"{saved.unconfirmed} entries"
+        entries = "WAL entry" if saved.unconfirmed == 1 else f"{saved.unconfirmed} WAL entries"
         effect = (
             "The snapshot includes only entries that were recorded as committed, so acknowledged writes may be missing."
             if args.committed_only

@@ -22,9 +22,9 @@ NOTICE = "Showing writes only. This command cannot show reads or identify client
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Print a table after each interval, until Ctrl-C is pressed or ``--count`` tables have been printed.
+    """Print a table after each interval, and return the exit status.
 
-    Return the exit status.
+    The command runs until the user presses Ctrl-C. The ``--count`` option limits the number of tables.
     """
     args = build_parser().parse_args(arguments)
     import grpc

@@ -131,7 +131,7 @@ class CommandParser(argparse.ArgumentParser):
 
 
 class _Formatter(argparse.RawDescriptionHelpFormatter):
-    """Wraps the help of an option without splitting the names of other options at their hyphens."""
+    """Wraps help text only at spaces, so that a name such as ``--data-dir`` is never split across lines."""
 
     def _split_lines(self, text: str, width: int) -> list[str]:
         return wrap(text, width).splitlines()

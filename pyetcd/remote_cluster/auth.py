@@ -86,9 +86,9 @@ def auth_status(source: ClusterClient) -> AuthStatus | None:
 
     The revision is 0 if it is unknown. The result is None if the cluster does not support authentication.
 
-    This function prefers the AuthStatus RPC, which adds an entry to the Raft log although it only reads. Commands that
-    must not write to the cluster should call ``read_auth_status`` instead. The result of the AuthStatus RPC is up to
-    date even behind a load balancer, whereas the metrics that ``read_auth_status`` uses may come from a lagging member.
+    This function tries the AuthStatus RPC first, and then the cluster's metrics. The RPC is up to date even behind a
+    load balancer, whereas the metrics may come from a lagging member. However, the RPC adds an entry to the Raft log.
+    Commands that must not write to the cluster should call ``read_auth_status`` instead.
     """
     if not source.is_kine and (status := _from_rpc(source) or _from_metrics(source, None)):
         return status
@@ -182,16 +182,13 @@ def _from_rpc(source: ClusterClient) -> AuthStatus | None:
 
 
 def _all_members_know_auth_status(source: ClusterClient) -> bool:
-    """Return whether all members support the AuthStatus RPC, which requires etcd 3.5 or later.
-
-    The members of a cluster differ by at most one minor version. The version of the connected member therefore decides
-    the result, unless that member runs 3.5 and could have a 3.4 peer. In that case, the function asks the cluster to
-    validate a downgrade to 3.4. That request changes nothing. etcd allows a downgrade only to one minor version below
-    the lowest version in the cluster. Success therefore proves that the lowest version is 3.5.
-    """
+    """Return whether all members support the AuthStatus RPC, which requires etcd 3.5 or later."""
+    # Members differ by at most one minor version, so only a 3.5 member leaves the answer open.
     version = parse_version(source.status().version)
     if version is None or version[:2] != (3, 5):
         return version is None or version >= (3, 6)
+    # Look for a 3.4 peer by validating a downgrade, which changes nothing. etcd accepts only the version just below
+    # the oldest member's version, so a downgrade to 3.4 is valid only if the oldest member runs 3.5.
     try:
         source.call(DOWNGRADE, rpc.DowngradeRequest(action=rpc.DowngradeRequest.VALIDATE, version="3.4"), bytes)
     except grpc.RpcError as error:

@@ -39,10 +39,9 @@ class ChangeSink(Protocol):
         """Append ``body``, an encoded WatchResponse, to the buffer. ``last`` is its newest revision."""
 
     def ends_with(self, events: Iterable[Any]) -> bool:
-        """Return whether ``events`` are the events of the last revision in the buffer.
+        """Return whether ``events`` are the same as the events that were added for revision ``last``.
 
-        Each new watch starts at that revision, so the caller can use this method to check that the source's history is
-        unchanged.
+        A new watch receives that revision again. If the events differ, the history of the watched cluster has changed.
         """
 
     def close(self) -> None:
@@ -121,12 +120,9 @@ class ChangeStream:
                 self._call.cancel()
 
     def _watch(self, endpoint: str) -> None:
-        """Open one watch at ``endpoint``, and process its responses.
-
-        If the last received revision is N, the watch starts at N instead of N + 1. A compaction at N + 1 can remove
-        events of revision N + 1, and a watch that starts at N + 1 would miss those events without an error. A watch
-        that starts at N makes the source report the compaction.
-        """
+        """Open one watch at ``endpoint``, starting at the last received revision, and process its responses."""
+        # Do not start at the next revision. If the source has compacted exactly at that revision, the watch could
+        # silently miss some of its events. A watch that starts one revision earlier reports the compaction.
         self._is_known_complete, self._partial_events = True, []
         create = rpc.WatchCreateRequest(
             key=EVERYTHING, range_end=EVERYTHING, start_revision=max(self.buffer.last, 1), fragment=True
@@ -172,11 +168,10 @@ class ChangeStream:
     def _check_not_compacted(self, endpoint: str) -> None:
         """Raise SourceLost if the latest watch response may lack events because of a compaction.
 
-        A member sends stored events to a watcher that is behind. If the member has just compacted up to the revision
-        that the watcher needs next, the member omits the compacted events and reports no error. After SourceLost, the
-        stream opens a new watch at the revision of the last complete transaction that it received. That revision is
-        compacted, so the member reports the compaction.
+        If a member compacts up to the next revision that a lagging watch needs, the watch silently skips the compacted
+        events. This method detects that case by reading at the last revision that was received completely.
         """
+        # After SourceLost, the stream opens a new watch at that revision, and the new watch fails as compacted.
         request = rpc.RangeRequest(key=b"\0", revision=self.buffer.last, count_only=True, serializable=True)
         try:
             self.source.call(RANGE, request, rpc.RangeResponse.FromString, endpoint=endpoint)

@@ -277,7 +277,10 @@ class ClusterClient:
     def together(
         self, path: str, requests: Sequence[Any], answer: Callable[[bytes], T], timeout: float
     ) -> list[T | grpc.RpcError]:
-        """Pipeline requests in order over one connection, without retries. Return each response or error."""
+        """Send all ``requests`` in order over one connection, without waiting for a response in between.
+
+        Return the response or the error of each request. Failed requests are not retried.
+        """
         target = self.endpoint
         method, metadata = self._channels[target].unary_unary(path), self._checked_metadata(target, path)
         in_flight = [method.future(r.SerializeToString(), metadata=metadata, timeout=timeout) for r in requests]

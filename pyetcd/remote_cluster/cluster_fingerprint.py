@@ -19,12 +19,12 @@ LastChanges = dict[bytes, int]
 
 
 class KnownChanges:
-    """The keys and mod revisions that distinguish one cluster from all others.
+    """A cluster's fingerprint: a few keys, each with a revision at which the key was modified.
 
-    A change is a key together with a revision that modified the key. The attributes ``standing`` and ``past`` both map
-    keys to such revisions. ``standing`` has the changes that are still the latest change to their key, as far as is
-    known. ``past`` has the changes whose key may have been modified again. Those older changes still identify the
-    cluster, because they remain part of its history.
+    Attributes:
+        standing: The mod revision of each key that is believed to be unchanged since it was recorded.
+        past: The recorded mod revision of each key that may have changed since. These revisions still identify the
+            cluster, because they remain part of its history.
     """
 
     def __init__(self, standing: LastChanges) -> None:
@@ -48,11 +48,9 @@ class KnownChanges:
         return {**self.past, **self.standing}
 
     def add(self, key: bytes, revision: int, lease: int) -> None:
-        """Record that ``revision`` modified ``key``. A ``revision`` of 0 records a deletion.
+        """Add to the fingerprint that ``key`` was modified at ``revision``. Pass a ``revision`` of 0 for a deletion.
 
-        The recorded changes are used to recognize the cluster later. A key with a lease is less useful for that
-        purpose, because the key is deleted when the lease expires. Such a key is recorded only if no other key has a
-        known current mod revision.
+        A key with a lease disappears when the lease expires, so such a key is added only if ``standing`` is empty.
         """
         self.retire(key)
         if revision and not (lease and self.standing):
@@ -61,11 +59,7 @@ class KnownChanges:
             del self.standing[list(self.standing)[MAX_CHANGES // 2]]
 
     def retire(self, key: bytes) -> None:
-        """Mark the recorded mod revision of ``key`` as outdated, because the key may have been modified again.
-
-        The entry moves from the current entries (``standing``) to the outdated entries (``past``). An outdated entry
-        still helps to recognize the cluster, because a read at that old revision shows the change.
-        """
+        """Move ``key`` from ``self.standing`` to ``self.past``, because its recorded mod revision may be outdated."""
         if key in self.standing:
             self.past.pop(key, None)
             self.past[key] = self.standing.pop(key)
@@ -73,10 +67,10 @@ class KnownChanges:
                 del self.past[next(iter(self.past))]
 
     def replace(self, standing: LastChanges) -> None:
-        """Store the current mod revisions of some keys. ``standing`` has these values, freshly read from the cluster.
+        """Update the fingerprint with keys and mod revisions that were just read from the cluster.
 
-        A previously stored entry is outdated if its key is missing from the new values or has a different revision.
-        Outdated entries are kept separately, in ``past``.
+        The argument becomes the new ``self.standing``. Each (key, mod revision) pair that it drops moves to
+        ``self.past``.
         """
         for key in [key for key, revision in self.standing.items() if standing.get(key) != revision]:
             self.retire(key)

@@ -42,25 +42,25 @@ class IdentityCheck(Protocol):
         """Mark this endpoint, or all endpoints, as unverified, because a different cluster may now use the address."""
 
     def condition(self) -> rpc.Compare | None:
-        """Return the comparison to add to each transaction, so that the transaction fails on any other cluster."""
+        """Return a comparison to add to each transaction, so that only the intended cluster applies the transaction."""
 
     def refused(self) -> None:
-        """Record that a transaction failed the cluster identity comparison, which ``condition()`` provides."""
+        """Handle a rejected transaction. Call this method if the comparison returned by ``condition()`` was false."""
 
     def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
         """Record a transaction that this process has committed."""
 
     def is_foreign(self, kv: Any) -> bool:
-        """Return whether another client wrote this key to the cluster."""
+        """Return whether the KeyValue ``kv`` was written to the cluster by a client other than this process."""
 
     def owns(self, revision: int) -> None:
         """Treat all of the cluster's changes up to ``revision`` as written by this process and not by other clients."""
 
     def saw(self, event: Any) -> None:
-        """Record a watch event (mvccpb.Event), so that later checks can recognize the cluster by that change."""
+        """Remember the key and mod revision of a watch event (mvccpb.Event), to recognize the cluster later."""
 
     def learn(self, changes: dict[bytes, int]) -> None:
-        """Record keys and their mod revisions, which later checks look for to recognize the cluster.
+        """Add keys and their mod revisions to the fingerprint by which the intended cluster is recognized.
 
         ``changes`` maps keys to their mod revisions, and was read from a copy of the cluster's data.
         """

@@ -108,16 +108,16 @@ def choose_endpoint(source: ClusterClient, probes: dict[str, Probe], *, without_
 
 
 def explain(source: ClusterClient, probes: dict[str, Probe]) -> dict[str, str]:
-    """Return for each of the probed endpoints the reason why it cannot be used."""
+    """Return a dict that maps each probed endpoint to the reason why the endpoint cannot be used."""
     silent = [name for name, each in probes.items() if _is_silent(each)]
     causes = dict(zip(silent, source.diagnose(silent), strict=True))
     return {name: causes.get(name) or _explain_response(each) for name, each in probes.items()}
 
 
 def _is_silent(probe: Probe) -> bool:
-    """Return whether the probe got no response from a gRPC server.
+    """Return True if no gRPC server responded to the probe.
 
-    A response from an ordinary web server does not count, although grpcio reports its HTTP status as a gRPC error.
+    The result is also True if an ordinary web server responded. grpcio reports such an HTTP status as a gRPC error.
     """
     if isinstance(probe, rpc.StatusResponse) or details(probe).startswith("etcdserver: "):
         return False

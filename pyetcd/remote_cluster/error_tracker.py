@@ -106,10 +106,9 @@ class ErrorTracker:
             self.log.error(f"{self._work}: stalled, retrying: {what}", error=problem)
 
     def attempt(self, what: str, action: Callable[[], object]) -> None:
-        """Run ``action`` once without raising. The caller is responsible for retrying.
+        """Run ``action`` once, and record any exception instead of raising it. The caller is responsible for retrying.
 
-        ``what`` is the name of a component. The method marks that component as stalled if the action fails, and clears
-        the mark if the action succeeds.
+        A failure marks the component named ``what`` as stalled, and a success clears that mark.
         """
         try:
             action()

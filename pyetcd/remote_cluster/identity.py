@@ -52,9 +52,12 @@ class Journal(Protocol):
 class ClusterIdentity:
     """Verifies that an endpoint still belongs to the expected cluster.
 
-    ``source`` is the client whose endpoints are verified. ``journal`` is the state file, which stores the identity of
-    the expected cluster. ``name`` is the name of that entry in the state file. ``work`` names the operation in error
-    messages, as in "this migration". The function ``advice`` returns the remedy that is appended to those messages.
+    Args:
+        source: The client whose endpoints are verified.
+        journal: The state file.
+        name: The field of the state file that stores the identity of the expected cluster.
+        advice: A function that returns the remedy to append to error messages.
+        work: The name of the operation in error messages, such as "this migration".
     """
 
     def __init__(
@@ -110,12 +113,11 @@ class ClusterIdentity:
             self._verified.clear()
 
     def condition(self) -> rpc.Compare:
-        """Return a transaction comparison that holds in the expected cluster, and almost certainly in no other.
+        """Return a transaction comparison that is true in the expected cluster, and almost certainly in no other.
 
-        This object records the mod revisions of a few keys of the expected cluster. The comparison checks the mod
-        revision of the recorded key that changed last. An older change would be a weaker check, because a copy of the
-        cluster also has the older changes.
+        The comparison checks that one key still has the mod revision that is recorded in ``self.known``.
         """
+        # Use the newest change, because a cluster that was restored from a backup also has the older changes.
         with self._lock:
             key, revision = self.known.newest()
         change = rpc.Compare(result=rpc.Compare.EQUAL, target=rpc.Compare.MOD, key=key, mod_revision=revision)
@@ -124,9 +126,10 @@ class ClusterIdentity:
         return change
 
     def refused(self) -> None:
-        """Handle a transaction that failed the comparison from ``condition``, by choosing a different key to compare.
+        """Handle a transaction that was rejected because the comparison returned by ``condition()`` was false.
 
-        Another client may keep modifying the key that was compared, which would make every comparison on that key fail.
+        That comparison checks the mod revision of one key. Another client may keep modifying that key, so the next
+        comparison uses a different key. All endpoints must also be verified again.
         """
         with self._lock:
             self.known.retire(self.known.newest()[0])
@@ -237,13 +240,14 @@ class ClusterIdentity:
             raise self._wrong_cluster(
                 endpoint,
                 header,
-                f"its revision is {header.revision}, but the expected cluster had already reached {before}",
+                f"the endpoint is at revision {header.revision}, but the expected cluster had already reached "
+                f"revision {before}",
             )
         recognized = self._has_known_change(cluster, endpoint, header) or self._is_empty(cluster)
         shares = self._shares(endpoint)
         if shares is False:
             raise self._wrong_cluster(
-                endpoint, header, "its revision history does not match the history of the expected cluster"
+                endpoint, header, "the endpoint's revision history does not match the history of the expected cluster"
             )
         if not (recognized or shares):
             raise UnverifiedCluster(
@@ -255,15 +259,11 @@ class ClusterIdentity:
         self._verified.add(endpoint)
 
     def _header(self, cluster: ClusterClient, endpoint: str) -> rpc.ResponseHeader:
-        """Return a response header from ``endpoint``. Raises WrongCluster if the header has an unexpected cluster ID.
-
-        The header normally comes from a Range request. If that request fails, the method asks for a header without
-        logging in. The endpoint may have rejected the credentials because it belongs to the wrong cluster, and the
-        cluster ID in the header reveals that.
-        """
+        """Return a response header from ``endpoint``. Raises WrongCluster if its cluster ID is not the expected ID."""
         try:
             header = cluster.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
         except grpc.RpcError:
+            # A different cluster may have rejected the credentials, so get its cluster ID without logging in.
             found = cluster.unauthenticated_header()
             if found is None or found.cluster_id == self.cluster_id:
                 raise
@@ -273,11 +273,12 @@ class ClusterIdentity:
         return header
 
     def _has_known_change(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
-        """Check that ``cluster`` modified each remembered key at the remembered revision, as the expected cluster did.
+        """Check ``cluster`` against the fingerprint in ``self.known``, a few keys with their mod revisions.
 
-        Raises WrongCluster if one of these changes is missing. A change at a compacted revision cannot be checked and
-        is skipped. Return True if at least one change was confirmed, or False if none could be checked. ``there`` is
-        the response header from ``endpoint``, which is used in the error message.
+        Raises WrongCluster if a key was not modified at its recorded revision. Compacted revisions are skipped. Return
+        True if at least one key was confirmed, or False if none could be checked.
+
+        The arguments ``endpoint`` and ``there`` (the endpoint's response header) are used only in the error message.
         """
         recognized = False
         for key, revision in self._latest_first():
@@ -294,9 +295,9 @@ class ClusterIdentity:
         return recognized
 
     def _is_empty(self, cluster: ClusterClient) -> bool:
-        """Return whether ``cluster`` is empty and this object has recorded no keys of the expected cluster.
+        """Return True if ``cluster`` has no keys and no keys are expected, because ``self.known`` is empty too.
 
-        An empty cluster cannot be recognized by its keys. It is accepted anyway, because it has no data that a write
+        Such a cluster cannot be recognized by its keys. It is accepted anyway, because it has no data that a write
         could damage.
         """
         everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True)
@@ -313,9 +314,9 @@ class ClusterIdentity:
             return self.known.latest_first()
 
     def _wrong_cluster(self, endpoint: str, there: rpc.ResponseHeader, found: str) -> WrongCluster:
-        ids = f"its cluster ID is {there.cluster_id:x}, expected {self.cluster_id or 0:x}"
         return WrongCluster(
-            f"{endpoint} does not belong to the cluster that {self.work} uses: {found} ({ids}). The cluster at "
+            f"{endpoint} does not belong to the cluster that {self.work} uses, because {found}. The endpoint reports "
+            f"cluster ID {there.cluster_id:x}, and the expected ID is {self.cluster_id or 0:x}. The cluster at "
             f"{endpoint} was not modified. {self.advice()}"
         )
 

@@ -62,7 +62,7 @@ class Supervised:
 
     @property
     def stands_still(self) -> str:
-        """The reason why this component is stalled, or "" if it is not stalled."""
+        """A message that says why this component is stalled. The message is empty if the component is not stalled."""
         return self._errors.why(self.name)
 
     def run(self) -> None:

@@ -1,8 +1,7 @@
-"""Detect keys that other clients write to a replication target, so that replication does not delete them.
+"""Detect writes by other clients to a replication target, so that replication does not delete their keys.
 
-If only replication writes to the target cluster, the replicated transactions get consecutive revisions there. A gap
-between those revisions therefore means that another client has written. To find out which keys the client wrote, this
-module opens a watch at the start of the gap, which replays the past events.
+Replicated transactions normally get consecutive revisions in the target cluster. A gap between those revisions means
+that another client has written. This module finds the written keys by replaying the revisions of the gap with a watch.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ def run(line: str, capsys: pytest.CaptureFixture[str]) -> tuple[object, str, str
 
 
 @pytest.mark.parametrize("parser", PARSERS, ids=lambda parser: parser.prog)
-def test_help_of_each_command_has_a_description_and_valid_examples_and_explains_every_option(
+def test_every_command_has_a_description_valid_examples_and_help_for_each_option(
     parser: CommandParser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("shutil.which", lambda name: name)  # --kube-apiserver checks that its program exists.
@@ -158,7 +158,7 @@ def test_old_option_names_and_abbreviations_work_like_the_current_option_name(
             assert getattr(ROOT.parse_args([*command.split(), *arguments]), attribute) == value
 
 
-def test_backup_subcommand_named_page_is_an_alias_of_the_ui_subcommand() -> None:
+def test_backup_page_command_is_an_alias_of_backup_ui() -> None:
     assert ROOT.parse_args(["backup", "page", "a"]).run is ROOT.parse_args(["backup", "ui", "a"]).run
 
 

@@ -64,7 +64,7 @@ def test_polling_the_auth_status_detects_changes_without_adding_raft_entries(ser
 
 
 @pytest.mark.parametrize("server", PROGRAMS[:2], indirect=True)
-def test_poller_that_falls_back_to_the_auth_status_rpc_adds_no_raft_entry_while_nothing_changes(
+def test_polling_without_metrics_adds_no_raft_entry_if_the_source_is_idle(
     server: Server,
 ) -> None:
     server.flags += (f"--listen-client-http-urls=http://127.0.0.1:{next(free_ports)}",)

@@ -7,7 +7,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster import kine
 
 
-def test_pagination_uses_the_stored_key_name_if_the_previous_page_ended_at_the_key_that_kine_renames() -> None:
+def test_page_after_the_compact_rev_key_starts_from_the_name_that_kine_stores() -> None:
     request = rpc.RangeRequest(key=kine.COMPACT_KEY + b"\0", range_end=b"\0", limit=1, serializable=True)
     expected = rpc.RangeRequest(key=kine.STORED_COMPACT_KEY + b"\0", range_end=kine.END_OF_KEYS, limit=2)
     assert kine.adapt_range(request) == expected

@@ -30,7 +30,8 @@ def read_encryption_key(args: argparse.Namespace) -> bytes:
 def is_snapshot_file(args: argparse.Namespace) -> bool:
     """Return whether the ARCHIVE argument names a single snapshot file instead of an archive.
 
-    Raises EncryptionKeyError if a key was passed for such a file.
+    Raises EncryptionKeyError if a snapshot file is combined with ``--encryption-key-file``, which applies only to
+    archives.
     """
     is_file = os.path.isfile(args.archive)
     if is_file and args.key_file is not None:

@@ -62,8 +62,8 @@ def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevi
 def _latest(archive: Archive) -> ResolvedRevision:
     """Return the newest restorable revision.
 
-    Raises NotRestorable if the archive had newer revisions whose files were lost, so that ``--at latest`` never
-    silently restores older data.
+    Raises NotRestorable if the files with the most recent changes were lost, so that ``--at latest`` never silently
+    restores older data.
     """
     timeline = archive.timeline
     ranges = timeline.restorable_ranges()
@@ -119,8 +119,9 @@ def to_server_state(
 ) -> PastState:
     """Convert a restore point to the form that the server uses to write a snapshot file or to serve the data.
 
-    If ``is_dense`` is true, the result omits the old revisions of keys that the source cluster had already compacted,
-    which saves space. Raises CorruptArchive, BrokenFile or OSError.
+    Set ``is_dense`` to save space. The result then omits the history that the source cluster had already compacted.
+
+    Raises CorruptArchive, BrokenFile or OSError.
     """
     leases = restore_point.leases
     check_snapshot_revision(restore_point.archive, restore_point.way.base, restore_point.base)

@@ -42,7 +42,8 @@ def _serve(args: argparse.Namespace, storage: OpenFileCache) -> None:
     except PageError as error:
         raise BackupError(str(error)) from None
     print(
-        f"{server.url} shows the archive {args.archive}. Open this URL in a browser. Press Ctrl-C to stop.", flush=True
+        f"{server.url} is the web UI for the archive {args.archive}. Open this URL in a browser. Press Ctrl-C to stop.",
+        flush=True,
     )
     stopped.wait()
     server.close()

@@ -84,9 +84,10 @@ def choose_data_dir(endpoints: Sequence[str], *, once: bool) -> str:
     """Return the data directory to use if the user did not specify a directory.
 
     If the current directory has an unfinished migration of the same source, that migration is resumed. Otherwise, the
-    result is ``migrated.etcd``, or ``migrated-2.etcd`` if that name is taken, and so on. A one-time copy (``once``)
-    never reuses the directory of a continuous migration, because that migration may be a disaster recovery mirror,
-    which is left unfinished on purpose.
+    result is ``migrated.etcd``, or ``migrated-2.etcd`` if that name is taken, and so on.
+
+    A one-time copy (``once``) never reuses the directory of a continuous migration. A continuous migration may be left
+    unfinished on purpose, as a mirror for disaster recovery.
     """
     targets = set(map(normalize_endpoint, endpoints))
     for path in sorted(Path().glob("migrated*.etcd")):

@@ -71,7 +71,7 @@ def _with_member(data_dir: Path, task: FinalTask) -> dict[str, Any]:
 
 
 def _source_condition(endpoints: list[str]) -> Condition:
-    """Return a Condition that is met if the source is unavailable, which a forced cutover requires.
+    """Check the precondition of a forced cutover: the source must be unavailable.
 
     This command does not have the source's credentials, so it checks only whether the source's ports accept
     connections.
@@ -82,8 +82,8 @@ def _source_condition(endpoints: list[str]) -> Condition:
         return Condition(
             False,
             f"a server is still listening at {listening[0]}, so the source may still accept writes. Stop that server. "
-            "Alternatively, resume the mirror with 'pyetcd migrate start' and repeat this command, because only a "
-            "running mirror can check whether that server has lost its quorum",
+            "If the server has lost its quorum, you can instead run 'pyetcd migrate start' and then repeat this "
+            "command. Only a running mirror can check the quorum",
         )
     return Condition(True, f"the source is unavailable: no server accepts connections at {', '.join(endpoints)}")
 

@@ -1,7 +1,6 @@
-"""The internal command ``pyetcd migrate replace restart COMMAND``.
+"""Restart a member with a given command line (the internal command ``pyetcd migrate replace restart COMMAND``).
 
-COMMAND is a member's command line. This command stops the process that uses the ``--data-dir`` in COMMAND, and then
-executes COMMAND.
+The restart first stops the process that uses the same ``--data-dir``, and then executes the given command line.
 """
 
 from __future__ import annotations

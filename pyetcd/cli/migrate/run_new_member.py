@@ -49,7 +49,7 @@ def serve_mirror(
 
 
 class FinalTask:
-    """A task that runs on its own thread while the member is running, and that stops the member when it finishes."""
+    """Runs a function on a separate thread while the member is running, and stops the member afterward."""
 
     def __init__(self, work: Callable[[MirrorControl], dict[str, Any]]) -> None:
         self._work = work

@@ -70,7 +70,7 @@ class LogFile:
 
 
 def as_sentence(line: dict[str, Any]) -> str:
-    """Return the text that a person should see for a log line, or "" if the line belongs only in the log."""
+    """Convert a JSON log line to a sentence for the terminal. Return "" if the terminal should not show the line."""
     is_about_migration, text = line["msg"].startswith("mirror: "), line["msg"].removeprefix("mirror: ")
     cause = line.get("problem") or line.get("error")
     detailed = f"{text}: {cause}" if cause else text

@@ -27,10 +27,10 @@ MAX_HASHES = 5
 
 
 class RecordedHash(NamedTuple):
-    """A hash that the cluster reported during the backup, together with the timeline of the hashed revision.
+    """A hash that the cluster reported during the backup.
 
-    A timeline is one sequence of revisions in the archive. A new timeline starts if the source cluster is restored from
-    an older backup, or if the clock of the backup machine is changed.
+    ``history`` is the number of the timeline that contains the hashed revision. A timeline is one sequence of revisions
+    in the archive. backup/file_names.py explains when a new timeline starts.
     """
 
     history: int
