@@ -55,7 +55,7 @@ def test_aging_benchmark_passes_if_resource_usage_and_latency_drift_less_than_te
     assert failures(run_with(10, FULL_RUN, **dict.fromkeys(NAMES, factor))) == []
 
 
-def test_baseline_is_measured_in_the_second_tenth_of_the_run_to_exclude_warm_up() -> None:
+def test_baseline_is_measured_from_10_to_20_percent_of_the_run_to_skip_warm_up() -> None:
     assert failures(run_with(1, memory=0.5)) == []
     assert failures(run_with(2, memory=0.5)) == ["Memory (MiB) changed by +100.0%, from 100.0 to 200.0"]
 
@@ -95,7 +95,7 @@ def docs(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_aging_run_of_ten_million_writes_is_published_in_the_docs_even_if_memory_grew_too_much(docs: Path) -> None:
+def test_publishing_a_full_length_run_updates_the_docs_even_if_the_run_missed_a_goal(docs: Path) -> None:
     publish(run_with(10, memory=1.5), docs / "plot.svg", docs)
     page = (docs / PAGE).read_text()
     assert "| Memory (MiB) | 200 | 300 | +50.0% | **No** |" in page and f"](../{IMAGE})" in page

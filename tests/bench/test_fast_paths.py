@@ -299,7 +299,7 @@ FAST_PATHS = [
 
 @pytest.mark.parametrize("variant", [0, 1], ids=["fast", "plain"])
 @pytest.mark.parametrize("fast_path", FAST_PATHS, ids=lambda each: each.__name__)
-def test_each_fast_path_returns_the_same_result_as_its_unoptimized_implementation(
+def test_benchmark_each_fast_path_against_its_plain_implementation(
     benchmark: Any, fast_path: Callable[[], tuple[Implementation, Implementation]], variant: int
 ) -> None:
     benchmark.group = fast_path.__name__
@@ -318,7 +318,7 @@ def rocks(tmp_path: Path) -> Iterator[RocksBackend]:
 
 
 @pytest.mark.parametrize("held", [VALUE, None], ids=["fast", "plain"])
-def test_speed_of_deleting_2000_database_rows_when_the_caller_supplies_their_current_values(
+def test_benchmark_deleting_2000_database_rows_whose_values_are_known(
     benchmark: Any, rocks: RocksBackend, held: bytes | None
 ) -> None:
     benchmark.group = "delete_2000_rows_with_known_values"
@@ -332,7 +332,7 @@ def test_speed_of_deleting_2000_database_rows_when_the_caller_supplies_their_cur
 
 
 @pytest.mark.parametrize("read", [read_segment, read_bytes], ids=["fast", "plain"])
-def test_speed_of_reading_a_preallocated_wal_segment(
+def test_benchmark_reading_a_preallocated_wal_segment(
     benchmark: Any, tmp_path: Path, read: Callable[[str], Bytes]
 ) -> None:
     benchmark.group = "read_preallocated_wal_segment"

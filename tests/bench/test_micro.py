@@ -43,28 +43,28 @@ def store() -> Store:
     return filled
 
 
-def test_speed_of_encoding_a_key_value(benchmark: Benchmark) -> None:
+def test_benchmark_encoding_a_key_value(benchmark: Benchmark) -> None:
     body = benchmark(encode_kv, name(1), 5, 900_000, 12, VALUE, 7)
     kv = kv_pb2.KeyValue.FromString(body)
     assert (kv.key, kv.create_revision, kv.mod_revision, kv.version, kv.lease) == (name(1), 5, 900_000, 12, 7)
 
 
-def test_speed_of_put_on_an_existing_key(benchmark: Benchmark, store: Store) -> None:
+def test_benchmark_put_on_an_existing_key(benchmark: Benchmark, store: Store) -> None:
     numbers = itertools.cycle(range(KEYS))
     change = benchmark(lambda: store.put(name(next(numbers)), VALUE))
     assert key_value_codec.mod_of(change.kv) == store.revision
 
 
-def test_speed_of_reading_one_key_from_the_store(benchmark: Benchmark, store: Store) -> None:
+def test_benchmark_reading_one_key_from_the_store(benchmark: Benchmark, store: Store) -> None:
     assert benchmark(lambda: store.range(Query(name(777))).returned) == 1
 
 
-def test_speed_of_reading_and_serializing_1000_keys(benchmark: Benchmark, store: Store) -> None:
+def test_benchmark_reading_and_serializing_1000_keys(benchmark: Benchmark, store: Store) -> None:
     query = Query(name(2000), name(3000))
     assert len(benchmark(lambda: store.range(query).kvs.join())) > 1000 * 256
 
 
-def test_speed_of_reading_the_first_500_keys_of_a_range_and_counting_all_keys_in_the_range(
+def test_benchmark_reading_the_first_500_keys_of_a_range_with_the_total_count(
     benchmark: Benchmark, store: Store
 ) -> None:
     found = benchmark(lambda: store.range(Query(name(0), name(KEYS), limit=500)))
@@ -93,7 +93,7 @@ class Sink:
         """This stream never fails."""
 
 
-def test_speed_of_sending_one_event_to_1000_watchers_on_ten_streams(benchmark: Benchmark, store: Store) -> None:
+def test_benchmark_sending_one_event_to_1000_watchers_on_ten_streams(benchmark: Benchmark, store: Store) -> None:
     hub = WatchHub(store)
     sink = Sink()
     for _ in range(10):
@@ -163,7 +163,7 @@ class Client:
         return b"".join(pieces)
 
 
-def test_speed_of_handling_100_unary_calls_from_one_socket_read(benchmark: Benchmark) -> None:
+def test_benchmark_handling_100_unary_calls_from_one_socket_read(benchmark: Benchmark) -> None:
     client = Client()
     connection = Connection(Echo(), now=0.0)
     connection.receive(client.greeting() + client.calls(), 0.0)

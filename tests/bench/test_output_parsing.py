@@ -79,7 +79,7 @@ def test_cpu_time_includes_descendant_processes() -> None:
     process.communicate(b"\n")
 
 
-def test_settle_returns_before_its_time_limit_if_the_process_is_idle() -> None:
+def test_waiting_for_a_process_to_become_idle_ends_early_if_it_is_already_idle() -> None:
     process = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
     started_at = time.monotonic()
     measure.settle(process.pid, limit=600)

@@ -13,9 +13,7 @@ import pytest
 
 
 @pytest.mark.parametrize(("kind", "size"), [(dict, 2_730), (dict, 699_050), (set, 629_144)])
-def test_duration_of_the_insert_that_makes_a_set_or_dict_resize_its_hash_table(
-    benchmark: Any, kind: Any, size: int
-) -> None:
+def test_benchmark_hash_table_resize_of_a_set_or_dict(benchmark: Any, kind: Any, size: int) -> None:
     """Adding one element to ``size`` elements triggers the resize."""
     benchmark.group = "container_resize"
     numbers = dict.fromkeys(range(size))
@@ -45,7 +43,7 @@ BESIDE: dict[str, Callable[[range], object]] = {
 
 @pytest.mark.all
 @pytest.mark.parametrize("kind", BESIDE)
-def test_duration_of_garbage_collection_pause_with_500000_keys(benchmark: Any, kind: str) -> None:
+def test_benchmark_garbage_collection_pause_with_500000_keys(benchmark: Any, kind: str) -> None:
     """The collector traverses sets and lists, but skips dictionaries and tuples of plain values."""
     benchmark.group = "garbage_collection_with_half_a_million_keys"
     gc.collect()

@@ -54,7 +54,7 @@ def decoded_txn(body: bytes) -> Txn:
 
 
 @pytest.mark.parametrize("read", [simple_put.parse, decoded_put], ids=["fast", "plain"])
-def test_speed_of_put_request(benchmark: Any, read: Any) -> None:
+def test_benchmark_put_request(benchmark: Any, read: Any) -> None:
     benchmark.group = "put"
     writes, body = applier(), rpc.PutRequest(key=KEY, value=VALUE).SerializeToString()
     benchmark(lambda: writes.put(read(body)))
@@ -62,7 +62,7 @@ def test_speed_of_put_request(benchmark: Any, read: Any) -> None:
 
 
 @pytest.mark.parametrize("read", [compare_and_put.parse, decoded_txn], ids=["fast", "plain"])
-def test_speed_of_compare_and_put_transaction(benchmark: Any, read: Any) -> None:
+def test_benchmark_compare_and_put_transaction(benchmark: Any, read: Any) -> None:
     benchmark.group = "compare_and_put"
     writes = applier()
     body = rpc.TxnRequest(
@@ -90,7 +90,7 @@ class Call:
 
 
 @pytest.mark.parametrize("way", ["range", "range_in_full"], ids=["fast", "plain"])
-def test_speed_of_single_key_range_request(benchmark: Any, way: str) -> None:
+def test_benchmark_single_key_range_request(benchmark: Any, way: str) -> None:
     benchmark.group = "range_of_one_key"
     world = World()
     world.elect()

@@ -65,9 +65,7 @@ def test_learner_that_joins_and_leaves_is_reported_in_logs_and_metrics(kinds: st
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_leader_counts_lease_renewals_and_late_heartbeats_and_a_leadership_transfer_keeps_watches_open(
-    kinds: str, tmp_path: Path
-) -> None:
+def test_leader_reports_its_metrics_and_watches_survive_a_leadership_transfer(kinds: str, tmp_path: Path) -> None:
     """The long election timeout keeps the leader in place while it is paused."""
     with Cluster(kinds, tmp_path, ["--election-timeout=5000"]) as cluster:
         leader = cluster.leader()

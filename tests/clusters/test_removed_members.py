@@ -35,7 +35,7 @@ def test_removed_member_still_listed_in_an_etcd_3_5_directory_is_not_a_voter(tmp
 
 
 @pytest.mark.all  # requires an earlier etcd version
-def test_member_list_of_a_new_member_omits_a_removed_member_that_the_leaders_snapshot_still_lists(
+def test_new_member_ignores_a_removed_member_left_in_the_snapshot_from_the_leader(
     tmp_path: Path,
 ) -> None:
     """etcd 3.6 lists such members but does not count them. A new member would count them after a restart."""

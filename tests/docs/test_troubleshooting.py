@@ -46,6 +46,6 @@ def test_every_message_quoted_in_the_troubleshooting_guide_exists_in_the_source_
     assert [message for message in messages if not is_in_source(message)] == []
 
 
-def test_is_in_source_helper_accepts_a_real_error_message_and_rejects_its_words_in_another_order() -> None:
+def test_search_for_a_quoted_message_fails_if_the_word_order_is_wrong() -> None:
     assert is_in_source("etcdserver: no leader")
     assert not is_in_source("etcdserver: leader no")

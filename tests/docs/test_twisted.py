@@ -85,9 +85,7 @@ def test_twistd_plugin_rejects_an_unknown_flag() -> None:
 
 @pytest.mark.all
 @REACTORS
-def test_twistd_exits_cleanly_after_the_member_that_it_runs_is_removed_from_the_cluster(
-    reactor: list[str], tmp_path: Path
-) -> None:
+def test_twistd_exits_cleanly_when_its_member_is_removed_from_the_cluster(reactor: list[str], tmp_path: Path) -> None:
     require_raft_extension()
     cluster = Cluster("ppp", tmp_path)
     member, pidfile = cluster.members["c"], tmp_path / "twistd.pid"

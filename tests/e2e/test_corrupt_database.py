@@ -122,7 +122,7 @@ def test_reading_the_latest_value_and_writing_a_key_succeed_while_a_rocksdb_tabl
     call(channel, KV + "Put", rpc.PutRequest(key=b"new", value=b"v"))
 
 
-def test_compaction_with_a_corrupt_rocksdb_table_returns_an_error_only_if_the_physical_option_is_set(
+def test_corrupt_rocksdb_file_fails_a_compact_request_only_if_physical_is_true(
     channel: grpc.Channel,
 ) -> None:
     call(channel, KV + "Compact", rpc.CompactionRequest(revision=KEYS - 1))

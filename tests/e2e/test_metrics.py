@@ -118,7 +118,7 @@ def pages(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Page, Page
     yield found[0], found[1]
 
 
-def test_metric_families_types_and_help_texts_match_etcd(pages: tuple[Page, Page]) -> None:
+def test_every_metric_has_the_same_name_type_and_help_text_as_in_etcd(pages: tuple[Page, Page]) -> None:
     official, ours = ([line for line in page.comments if " go_" not in line] for page in pages)
     assert ours == official
     kinds = [[line for line in page.comments if line.startswith("# TYPE go_")] for page in pages]

@@ -141,7 +141,7 @@ def test_spans_carry_service_name_and_instance_id(collectors: tuple[Collector, C
         assert (named["service.name"], named["service.instance.id"]) == ("etcd", "one")
 
 
-def test_without_a_sampling_rate_spans_are_exported_only_for_traces_that_the_client_started(tmp_path: Path) -> None:
+def test_only_traces_started_by_the_client_are_exported_if_no_sampling_rate_is_set(tmp_path: Path) -> None:
     collector = run(tmp_path, command_under_test())
     assert {span.trace_id.hex() for span in collector.spans()} == {TRACE}
 

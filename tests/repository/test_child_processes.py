@@ -16,7 +16,7 @@ def test_every_python_child_process_is_started_with_the_safe_path_flag():
     assert not unsafe, "these files start Python without -P. Pass -P, or use launch.python_command.python_module."
 
 
-def test_unsafe_command_pattern_matches_only_python_commands_that_lack_the_dash_p_option():
+def test_python_command_is_flagged_only_if_it_lacks_the_safe_path_flag():
     assert UNSAFE_COMMAND.search('[sys.executable, "-m", "venv"]')
     assert UNSAFE_COMMAND.search('["{python}", "-uc", "pass"]')
     assert not UNSAFE_COMMAND.search('["{python}", "-P", "-m", "venv"]')

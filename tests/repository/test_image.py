@@ -105,7 +105,7 @@ def test_entry_point_keeps_the_default_data_dir_flag_if_the_etcd_data_dir_variab
     assert start(volume, *DEFAULTS, "etcd", ETCD_DATA_DIR="").stdout.splitlines() == ["etcd", *DEFAULTS]
 
 
-def test_dockerfile_stage_named_etcd_has_the_same_programs_and_user_and_command_as_the_upstream_image():
+def test_etcd_compatible_image_has_the_programs_user_and_command_of_the_upstream_image():
     instructions = DOCKERFILE.partition("FROM programs AS etcd\n")[2].partition("\nFROM ")[0]
     assert 'CMD ["/usr/local/bin/etcd"]' in instructions
     common = DOCKERFILE.partition(" AS programs\n")[2].partition("\nFROM ")[0]

@@ -78,7 +78,7 @@ def test_no_child_process_outlives_the_suite(suite):
     assert not [pid for pid in pids if psutil.pid_exists(pid)]
 
 
-def test_open_file_is_not_reported_as_a_leak_if_the_offline_option_skips_the_test_midway(tmp_path):
+def test_leak_check_ignores_a_file_left_open_by_a_test_skipped_in_offline_mode(tmp_path):
     code = "def test():\n    descriptor = os.open(os.devnull, os.O_RDONLY)\n    child()\n    os.close(descriptor)"
     (tmp_path / "test_interrupted.py").write_text(f"{PREAMBLE}\n{code}\n")
     done = run_pytest(tmp_path, "-p", "tests.plugins.offline", "--offline")

@@ -26,7 +26,7 @@ def test_selected_test_cases_are_converted_to_a_pattern_for_the_run_flag_of_go_t
     assert pattern("TestA", ["TestA/one/x.y", "TestA/two"]) == r"^TestA$/^(one|two)$/^(x\.y)$"
 
 
-def test_report_on_etcds_test_suites_lists_each_failed_test_with_its_reason_or_as_unexplained() -> None:
+def test_each_failed_upstream_test_is_listed_with_a_reason_or_marked_unexplained() -> None:
     chosen = [Line("e2e", "TestA/one", "pass"), Line("e2e", "TestB", "pass")]
     results = {("e2e", "TestA/one"): "fail", ("e2e", "TestB"): "fail"}
     text = report.failing(chosen, [Line("e2e", "TestA/*", "because")], results)

@@ -13,9 +13,7 @@ from tests.upstream_tools import require_raft_extension
 
 
 @pytest.mark.parametrize("seed", range(1, 8))
-def test_follower_restarts_after_a_power_loss_during_a_wal_write_that_has_both_entries_and_their_commit_index(
-    seed: int, tmp_path: Path
-) -> None:
+def test_follower_restarts_after_losing_power_while_writing_committed_entries(seed: int, tmp_path: Path) -> None:
     """The follower receives entries together with their commit, but part of the write may not reach the disk."""
     require_raft_extension()
     script = "voters 3; isolate 3; propose on=1 count=3 size=700; propose on=2 count=3 size=700; wait 3"
@@ -33,7 +31,7 @@ def test_request_gets_its_full_timeout_even_if_it_is_batched_with_older_proposal
     run_script(f"slow-disk 6.9; put z 0; wait 10; {batch}; wait 9", tmp_path / "world")
 
 
-def test_write_that_reached_the_disk_is_not_reported_as_failed_when_allocating_space_for_the_next_write_fails(
+def test_durable_write_is_not_reported_as_failed_if_preallocation_fails_afterward(
     tmp_path: Path,
 ) -> None:
     """The write succeeds, but allocating space for the next write fails."""

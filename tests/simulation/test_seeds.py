@@ -63,7 +63,9 @@ def test_simulation_detects_write_without_fsync(monkeypatch: pytest.MonkeyPatch)
     assert first_violation(script, SEEDS)
 
 
-def test_simulation_detects_wal_truncated_before_database_flush(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_fails_if_the_wal_is_truncated_before_the_database_is_flushed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(MemoryBackend, "flush", MemoryBackend.commit)
     assert first_violation(script, SEEDS)
 

@@ -47,7 +47,7 @@ def test_server_started_on_a_data_directory_from_an_earlier_version_keeps_the_da
 @pytest.mark.parametrize(
     "command", [command_under_test(), WITHOUT_ENGINE], ids=["as installed", "without the Raft extension"]
 )
-def test_data_directory_of_a_cluster_member_from_an_earlier_version_starts_with_the_force_new_cluster_flag(
+def test_force_new_cluster_works_on_member_data_from_an_earlier_version(
     version: str, command: Sequence[str], told: Any, tmp_path: Path
 ) -> None:
     with unpacked(f"{version}-member", Server(command, tmp_path, ["--force-new-cluster"])) as server:
