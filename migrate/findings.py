@@ -40,4 +40,4 @@ class PlanResult:
         """Return a text report with the result of each check, the additional ``lines``, and the overall result."""
         found = [f"{each.level:8} {each.what}: {each.text}" for each in self.findings]
         end = "possible" if self.possible else "not possible: fix the blockers listed above"
-        return "\n".join([*found, "", *lines, "", f"the migration is {end}"])
+        return "\n".join([*found, "", *lines, "", end])  # Scripts may compare the last line.
