@@ -36,7 +36,7 @@ def process_batches(engine: Engine) -> None:
 
 @pytest.mark.parametrize("size", [1, 64])
 @pytest.mark.parametrize("kind", ENGINES)
-def test_speed_of_committing_entries_by_batch_size(benchmark: Any, kind: str, size: int) -> None:
+def test_benchmark_committing_entries_by_batch_size(benchmark: Any, kind: str, size: int) -> None:
     engine = ENGINES[kind]()
     process_batches(engine)
     engine.campaign()

@@ -55,14 +55,14 @@ def status() -> PeerStatus:
 def deliver(_message: bytes) -> None: ...
 
 
-def test_speed_of_reading_a_peer_stream(benchmark: Benchmark, status: PeerStatus) -> None:
+def test_benchmark_reading_a_peer_stream(benchmark: Benchmark, status: PeerStatus) -> None:
     answer = StreamResponseReader(Clock(), decode_appends(deliver, 1, 2), lambda: None, status)
     answer.makeConnection(StringTransport())
     answer.dataReceived(HEAD + chunk(encode_append(MESSAGE)))
     benchmark(lambda: [answer.dataReceived(CONTINUED) for _ in range(TIMES)])
 
 
-def test_speed_of_reading_a_peer_stream_with_the_twisted_http_parser(benchmark: Benchmark) -> None:
+def test_benchmark_reading_a_peer_stream_with_the_twisted_http_parser(benchmark: Benchmark) -> None:
     """For comparison, this benchmark uses the HTTP parser of Twisted's Agent instead of pyetcd's parser."""
     parser = HTTPClientParser(Request(b"GET", b"/", Headers({b"host": [b"a"]}), None), lambda _: None)
     parser.makeConnection(DiscardingTransport())
@@ -86,6 +86,6 @@ def exchange() -> Iterator[ResponseWriter]:
     yield GatewayRequest(channel, False)
 
 
-def test_speed_of_writing_a_peer_stream(benchmark: Benchmark, status: PeerStatus, exchange: ResponseWriter) -> None:
+def test_benchmark_writing_a_peer_stream(benchmark: Benchmark, status: PeerStatus, exchange: ResponseWriter) -> None:
     writer = StreamWriter("msgapp", exchange.upgrade(HEAD, None), status)  # type: ignore[arg-type]
     benchmark(lambda: [writer.write(MESSAGE) for _ in range(TIMES)])

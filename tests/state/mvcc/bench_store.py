@@ -73,7 +73,7 @@ def measure(benchmark: Any) -> Callable[[Callable[[], object]], None]:
     return run
 
 
-def test_speed_of_loading_the_store(benchmark: Any, keys: list[bytes]) -> None:
+def test_benchmark_loading_the_store(benchmark: Any, keys: list[bytes]) -> None:
     backend = filled(MemoryBackend(), keys)
 
     def load() -> None:
@@ -84,38 +84,38 @@ def test_speed_of_loading_the_store(benchmark: Any, keys: list[bytes]) -> None:
     benchmark.pedantic(load, rounds=2)
 
 
-def test_speed_of_overwriting_a_random_key(measure: Any, store: Store, keys: list[bytes]) -> None:
+def test_benchmark_overwriting_a_random_key(measure: Any, store: Store, keys: list[bytes]) -> None:
     turn = itertools.cycle(random.Random(2).sample(keys, 5000))
     measure(lambda: store.put(next(turn), VALUE))
 
 
-def test_speed_of_putting_a_new_key(measure: Any, store: Store) -> None:
+def test_benchmark_putting_a_new_key(measure: Any, store: Store) -> None:
     turn = itertools.count()
     measure(lambda: store.put(b"/registry/new/%08d" % (next(turn) * 7919 % 1000003), VALUE))
 
 
-def test_speed_of_reading_one_random_key(measure: Any, store: Store, keys: list[bytes]) -> None:
+def test_benchmark_reading_one_random_key(measure: Any, store: Store, keys: list[bytes]) -> None:
     turn = itertools.cycle([Query(key) for key in random.Random(3).sample(keys, 5000)])
     measure(lambda: store.range(next(turn)))
 
 
-def test_speed_of_reading_10000_keys(measure: Any, store: Store, keys: list[bytes]) -> None:
+def test_benchmark_reading_10000_keys(measure: Any, store: Store, keys: list[bytes]) -> None:
     ordered = sorted(keys)
     q = Query(ordered[KEYS // 2], ordered[KEYS // 2 + 10_000])
     measure(lambda: store.range(q))
 
 
-def test_speed_of_reading_and_serializing_10000_keys(measure: Any, store: Store, keys: list[bytes]) -> None:
+def test_benchmark_reading_and_serializing_10000_keys(measure: Any, store: Store, keys: list[bytes]) -> None:
     ordered = sorted(keys)
     q = Query(ordered[KEYS // 2], ordered[KEYS // 2 + 10_000])
     measure(lambda: store.range(q).kvs.join())
 
 
-def test_speed_of_reading_a_page_of_500_keys(measure: Any, store: Store) -> None:
+def test_benchmark_reading_a_page_of_500_keys(measure: Any, store: Store) -> None:
     measure(lambda: store.range(Query(*EVERYTHING, limit=500)))
 
 
-def test_speed_of_reading_a_page_of_500_keys_at_an_old_revision(measure: Any, store: Store, keys: list[bytes]) -> None:
+def test_benchmark_reading_a_page_of_500_keys_at_an_old_revision(measure: Any, store: Store, keys: list[bytes]) -> None:
     """Kubernetes continues a paginated list at the revision of its first page while other writes continue."""
     revision = store.revision
     for key in keys[:2000]:
@@ -123,15 +123,15 @@ def test_speed_of_reading_a_page_of_500_keys_at_an_old_revision(measure: Any, st
     measure(lambda: store.range(Query(*EVERYTHING, limit=500, revision=revision)))
 
 
-def test_speed_of_counting_all_keys(measure: Any, store: Store) -> None:
+def test_benchmark_counting_all_keys(measure: Any, store: Store) -> None:
     measure(lambda: store.range(Query(*EVERYTHING, count_only=True)))
 
 
-def test_speed_of_reading_all_keys(measure: Any, store: Store) -> None:
+def test_benchmark_reading_all_keys(measure: Any, store: Store) -> None:
     measure(lambda: store.range(Query(*EVERYTHING)))
 
 
-def test_duration_of_the_longest_step_of_a_sorted_range_read(benchmark: Any, store: Store) -> None:
+def test_benchmark_the_longest_step_of_a_sorted_range_read(benchmark: Any, store: Store) -> None:
     """The benchmark reports the longest single step of sorting all keys by value."""
     worst = 0.0
     steps = store.range_steps(Query(*EVERYTHING, order=2, target=3, keys_only=True))
