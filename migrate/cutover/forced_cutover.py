@@ -31,8 +31,8 @@ STEPS = (
     "make this member the primary: start accepting writes, and restart every lease with its full TTL",
 )
 OLD_CLUSTER = (
-    "the old cluster is abandoned, and writes to it are not blocked. Do not start the old members again, because they "
-    "would accept writes that never reach the new member"
+    "abandoned and not fenced: nothing blocks writes to the old cluster. Do not start the old members again, because "
+    "they would accept writes that never reach the new member"
 )
 
 
