@@ -120,7 +120,7 @@ def _add_selection(parser: argparse.ArgumentParser) -> None:
 def _run(arguments: argparse.Namespace) -> int:
     from rich.console import Console
 
-    from .client_discovery import select
+    from .client_catalog import select
     from .report import Report, show, write_html, write_json
     from .runner import Commands, run_client
     from .server_launcher import read_version
@@ -147,7 +147,7 @@ def _run(arguments: argparse.Namespace) -> int:
 
 
 def _list(arguments: argparse.Namespace) -> int:
-    from .client_discovery import select
+    from .client_catalog import select
 
     for client in select(arguments.only, arguments.skip, fast=arguments.fast):
         print(f"{client.name:16} {client.title}: {', '.join(client.features)}")

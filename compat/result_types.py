@@ -78,7 +78,7 @@ class Client(Protocol):
 
     Each feature is a column of the result matrix.
 
-    ``client_config.py`` loads a client from its ``client.toml``, and ``client_discovery.py`` lists all clients.
+    ``client_config.py`` loads a client from its ``client.toml``, and ``client_catalog.py`` lists all clients.
     """
 
     name: str

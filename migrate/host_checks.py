@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from .findings import BLOCKER, OK, Finding
+from .preflight_results import BLOCKER, OK, Finding
 from .ui.formatting import size
 
 COPIES = 3  # disk space as a multiple of the source's size: the snapshot, the new data directory and the old one

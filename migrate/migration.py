@@ -22,28 +22,28 @@ from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, L
 from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.supervised_thread import Supervised, until_done
 
+from .background_task_names import FENCE, HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY
 from .compare.verify import Verification
 from .copy.auth import AuthReader
+from .copy.full_resync import Recopy
 from .copy.prepare_data_dir import Preparation
-from .copy.repeat_copy import Recopy
 from .cutover.coordinator import MAX_LAG, CutoverCoordinator
+from .cutover.duplicate_member_check import RENEW_SECONDS
 from .cutover.fence_recovery import UNFENCE_TIMEOUT_SECONDS, leftover_fence_message
 from .cutover.fence_removal import ActiveFence
 from .cutover.operation_lock import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.options import CutoverOptions
-from .cutover.primary_detection import RENEW_SECONDS
 from .errors import MigrateError
-from .follow.compaction import follow_compaction
+from .follow.auth_sync import Users
+from .follow.compaction_sync import follow_compaction
 from .follow.leases import Leases
 from .follow.source_replicator import Follower
-from .follow.users import Users
 from .follow.write_forwarding import Forward
 from .journal import Journal
 from .mirror_interface import Builder, FencedMember
 from .options import Options
 from .replication_direction import Replication
 from .states import PRIMARY_STATES, State
-from .task_names import FENCE, HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY
 
 LEASE_SECONDS = 5.0
 COMPACTION_SECONDS = 2.0

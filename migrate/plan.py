@@ -20,10 +20,10 @@ from pyetcd.remote_cluster.endpoint_selection import choose_endpoint, connect, p
 from pyetcd.remote_cluster.error_tracker import describe_error
 
 from . import source_checks as checks
+from .detect_source_clients import SourceUsage, fence_effect, observe_usage
 from .errors import MigrateError
-from .findings import BLOCKER, OK, WARNING, Finding, PlanResult
 from .host_checks import check_disk, check_ports, check_quota
-from .source_clients import SourceUsage, fence_effect, observe_usage
+from .preflight_results import BLOCKER, OK, WARNING, Finding, PlanResult
 from .v2_usage import check_v2
 
 TIMEOUT_SECONDS = 5.0  # short, because a user is waiting for the plan

@@ -8,6 +8,7 @@ from typing import Any
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.supervised_thread import until_done
 
+from .background_task_names import JOURNAL
 from .compare.hashes import same_history
 from .cutover.fence_removal import ActiveFence
 from .cutover.health import Health
@@ -15,7 +16,6 @@ from .cutover.operation_lock import OperationLock
 from .follow.source_replicator import Follower
 from .reverse.reverse_replication import ReverseReplicator
 from .states import State
-from .task_names import JOURNAL
 
 
 class Replication:

@@ -21,7 +21,7 @@ from pyetcd.remote_cluster.versions import parse_version
 from .copy.range_copy import require_complete_listing
 from .cutover.fences import ROOT
 from .cutover.migration_lock import PREFIX, lock_held_message
-from .findings import BLOCKER, OK, WARNING, Finding
+from .preflight_results import BLOCKER, OK, WARNING, Finding
 from .ui.formatting import size
 
 RELIABLE_PROGRESS = (3, 5, 13)

@@ -11,7 +11,7 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.metrics import samples
 
 from .errors import MigrateError
-from .findings import BLOCKER, OK, WARNING, Finding
+from .preflight_results import BLOCKER, OK, WARNING, Finding
 
 MAX_NAMES = 3
 WRITES = ("PUT", "POST", "DELETE")

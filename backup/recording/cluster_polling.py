@@ -18,7 +18,7 @@ from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 from ..time_to_revision import RevisionTimestamp
 from .buffer import ChangeBuffer
 from .cluster_id_guard import PinnedClient
-from .restored_source_check import SourceGuard
+from .detect_cluster_restore import SourceGuard
 
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"
 FAST_RESPONSE_MILLISECONDS = 1000

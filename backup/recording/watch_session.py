@@ -18,7 +18,7 @@ from pyetcd.remote_cluster.auth import AuthPoller
 from pyetcd.remote_cluster.change_stream import ChangeStream, WatchCompacted
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError, TimelineChanged
-from pyetcd.remote_cluster.operation_progress import Progress
+from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.snapshot import download
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
@@ -30,7 +30,7 @@ from ..storage.storage import Storage
 from .buffer import ChangeBuffer
 from .cluster_id_guard import PinnedClient
 from .cluster_polling import SourcePoller, minor_version
-from .restored_source_check import SourceGuard
+from .detect_cluster_restore import SourceGuard
 
 POLL_SECONDS = 1.0
 STOP_SECONDS = 1.0

@@ -19,10 +19,10 @@ from ..key_index import KeySelector
 from ..time_format import now
 from ..time_parser import find_zone, parse_time
 from ..value_format import changed_lines, cut, format_key, format_value, is_secret
+from .archive_queries import ArchiveView, Step
 from .histogram import count_revisions
 from .key_history import ChangeFinder, QueryTimeout, Version
-from .listing import PAGE, SLASH, Entry, keys_at, keys_changed
-from .view import ArchiveView, Step
+from .key_listing import PAGE, SLASH, Entry, keys_at, keys_changed
 
 T = TypeVar("T")
 VERSIONS_PAGE = 50

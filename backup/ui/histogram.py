@@ -9,7 +9,7 @@ from itertools import pairwise
 from ..errors import CorruptArchive
 from ..file_names import ChangeFile
 from ..key_index import index_name
-from .view import ArchiveView
+from .archive_queries import ArchiveView
 
 BARS = 240
 READ_BYTES = 32 << 20

@@ -22,7 +22,7 @@ from ..change_files import iter_changes
 from ..errors import BackupError, CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
 from ..key_index import DELETED, KeyIndex, KeySelector
-from .view import ArchiveView, Step
+from .archive_queries import ArchiveView, Step
 
 QUERY_SECONDS = 5.0
 CACHED_KEYS = 16

@@ -18,13 +18,13 @@ from .leases import Leases
 from .plan.ordering import RACED_WITH_WRITE
 from .plan.planner import Plan
 from .plan.steps import Compaction, LeasesEnded, Phase, Place, Step
-from .recreate_revision import rebuild
 from .replay_state import ReplayState, ReplayStopped
 from .requests import RACED_WITH_LEASE, Requests
 from .server_under_test.connection import Candidate
 from .server_under_test.process import Snapshot
 from .verdict_counts import Results
 from .watches import Watches
+from .writes_from_watch_events import rebuild
 
 DRAIN_INTERVAL = 16
 """The number of steps or rebuilt revisions after which the watch events that have arrived are compared."""

@@ -18,9 +18,9 @@ from ..case_format.schema import Rpc, rpc_for
 from ..case_format.text_format import parse
 from ..targets.target import Session
 from ..wire.client import LARGE, Call, call_unary, close_channel, connect, to_outcome
-from ..wire.http_steps import fetch
+from ..wire.http_requests import fetch
 from ..wire.pending_watch_responses import next_response, settle
-from ..wire.snapshot import describe_snapshot
+from ..wire.snapshot_rpc import describe_snapshot
 
 CALL_SECONDS = 20.0
 EXPECT_SECONDS = 10.0

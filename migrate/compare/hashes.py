@@ -16,7 +16,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, details, is_compacted, is_unimplemented
 
-from ..follow.compaction import follow_compaction
+from ..follow.compaction_sync import follow_compaction
 from ..mirror_interface import FencedMember, Replica
 from .diff import PAGE, Diff, compare_pages
 

@@ -16,11 +16,11 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceLost
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised, until_done
 
+from ..background_task_names import VERIFICATION_FILE
 from ..errors import MigrateError
+from ..follow.auth_sync import Users, comparable
 from ..follow.leases import Leases
-from ..follow.users import Users, comparable
 from ..journal import VERIFIED, Journal
-from ..task_names import VERIFICATION_FILE
 from .diff import Diff, run_diff
 from .hashes import compare_hashes
 

@@ -6,10 +6,10 @@ from threading import Lock
 
 from pyetcd.pb.mirror_pb2 import MirroredAuth
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.operation_progress import Progress
+from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.snapshot import download
 
-from ..follow.users import auth_by_api
+from ..follow.auth_sync import auth_by_api
 from ..journal import Journal
 from ..mirror_interface import Builder
 

@@ -17,7 +17,7 @@ from pyetcd.durable_files import sync_directory
 from pyetcd.remote_cluster.client import ClusterClient, details, is_retryable
 from pyetcd.remote_cluster.errors import SourceLost
 from pyetcd.remote_cluster.leases import describe_leases, granted_seconds
-from pyetcd.remote_cluster.operation_progress import Progress
+from pyetcd.remote_cluster.progress_meter import Progress
 from pyetcd.remote_cluster.snapshot import NoSnapshot, download
 
 from ..errors import MigrateError

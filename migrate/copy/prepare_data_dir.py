@@ -11,14 +11,14 @@ from pyetcd.remote_cluster.endpoint_selection import connect
 from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
 from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
 from pyetcd.remote_cluster.identity import ClusterIdentity
-from pyetcd.remote_cluster.operation_progress import Progress
+from pyetcd.remote_cluster.progress_meter import Progress
 
+from ..background_task_names import JOURNAL
 from ..errors import MigrateError
 from ..journal import Journal
 from ..mirror_interface import Builder
 from ..options import Options
 from ..states import PRIMARY_STATES, State
-from ..task_names import JOURNAL
 from ..v2_usage import refuse_v2_loss
 from .initial_copy import copy, discard_copy, install_copy, retry_while_unreachable
 

@@ -18,7 +18,7 @@ from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import RANGE, ClusterClient, is_compacted
 from pyetcd.remote_cluster.kine import HEALTH_KEY
-from pyetcd.remote_cluster.operation_progress import Progress
+from pyetcd.remote_cluster.progress_meter import Progress
 
 from ..compare.diff import PAGE, next_size
 from ..errors import MigrateError

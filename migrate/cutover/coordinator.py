@@ -10,14 +10,14 @@ from typing import Any
 from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import until_done
 
+from ..background_task_names import JOURNAL
 from ..compare.verify import Verification
+from ..detect_source_clients import observe_usage
 from ..errors import MigrateError
 from ..journal import Journal
 from ..plan import KINE_STEPS, KINE_WARNING, cutover_steps
 from ..replication_direction import Replication
-from ..source_clients import observe_usage
 from ..states import State
-from ..task_names import JOURNAL
 from .cutover import Cutover
 from .fence_removal import ActiveFence
 from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, make_fence

@@ -18,13 +18,13 @@ from pyetcd.errors import EtcdError
 from pyetcd.remote_cluster.client import RETRY_SECONDS, details
 from pyetcd.remote_cluster.error_tracker import describe_error
 
+from ..background_task_names import FENCE, MIRROR
 from ..compare.hashes import compare_hashes
 from ..errors import MigrateError
-from ..follow.compaction import follow_compaction
+from ..follow.compaction_sync import follow_compaction
 from ..replication_direction import Replication
 from ..reverse.leases import renew
 from ..states import State
-from ..task_names import FENCE, MIRROR
 from .fences import Fence, HoldFence
 from .options import CutoverOptions
 

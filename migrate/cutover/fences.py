@@ -23,7 +23,7 @@ from pyetcd.remote_cluster.errors import SourceLost
 from ..errors import MigrateError
 from ..journal import Journal
 from ..mirror_interface import FencedMember
-from .shell_command import run_command
+from .run_fence_command import run_command
 
 GET, ACTIVATE, DEACTIVATE = 0, 1, 2
 ALARMS = {"nospace": 1, "corrupt": 2}

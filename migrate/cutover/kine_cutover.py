@@ -12,10 +12,10 @@ from typing import Any
 
 from pyetcd.remote_cluster.error_tracker import describe_error
 
+from ..background_task_names import MIRROR
 from ..errors import MigrateError
 from ..replication_direction import Replication
 from ..states import State
-from ..task_names import MIRROR
 from .fences import Fence
 from .forced_cutover import promote
 from .options import CutoverOptions

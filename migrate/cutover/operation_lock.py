@@ -10,8 +10,8 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import until_done
 
+from ..background_task_names import SWITCH
 from ..errors import MigrateError
-from ..task_names import SWITCH
 
 SHUTDOWN_TIMEOUT_SECONDS = 2.0
 

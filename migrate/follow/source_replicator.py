@@ -13,13 +13,13 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import Diverged, SourceCompacted
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
-from ..copy.repeat_copy import Recopy
+from ..background_task_names import MIRROR
+from ..copy.full_resync import Recopy
 from ..errors import MigrateError
 from ..journal import Journal
-from ..task_names import MIRROR
+from .auth_sync import Users
 from .lag import Lag
 from .leases import Leases
-from .users import Users
 from .watch_session import FollowSession
 
 FREE_BYTES = 200 << 20

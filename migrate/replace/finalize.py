@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from ..errors import MigrateError
-from .cluster_view import ClusterView, MemberPair
+from .membership_model import ClusterView, MemberPair
 
 
 def mark_for_completion(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:

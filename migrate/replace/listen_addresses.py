@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from .cluster_view import ClusterView, MemberAddress, MemberPair, MemberView
 from .member_pairing import NO_ADDRESS
+from .membership_model import ClusterView, MemberAddress, MemberPair, MemberView
 
 CommandLineLookup = Callable[[MemberView], Sequence[str]]
 

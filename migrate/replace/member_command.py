@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 
 from pyetcd.remote_cluster.versions import parse_version
 
-from .cluster_view import OLDER_RELEASES, ClusterView, MemberAddress, MemberPair, MemberView
 from .member_pairing import peer_host
+from .membership_model import OLDER_RELEASES, ClusterView, MemberAddress, MemberPair, MemberView
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from ..errors import MigrateError
-from .cluster_view import ClusterView, MemberAddress, MemberPair, MemberView
+from .membership_model import ClusterView, MemberAddress, MemberPair, MemberView
 
 NO_ADDRESS = MemberAddress("", (), ())
 

@@ -14,10 +14,10 @@ from pyetcd.remote_cluster.errors import Diverged, SourceLost, WrongCluster
 
 from ..compare.hashes import HASH_KV
 from ..errors import MigrateError
-from ..findings import Finding
+from ..preflight_results import Finding
 from ..v2_usage import check_v2
-from .cluster_view import ClusterView, MemberView
 from .member_http import command_of, raft_members
+from .membership_model import ClusterView, MemberView
 
 T = TypeVar("T")
 CLUSTER = "/etcdserverpb.Cluster/"

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ..findings import Finding, PlanResult
+from ..preflight_results import Finding, PlanResult
 from ..ui.formatting import duration, size
-from .cluster_view import ClusterView, MemberPair
 from .member_pairing import peer_host
 from .membership import Membership
+from .membership_model import ClusterView, MemberPair
 from .preflight import run_preflight_checks
 from .steps import STEPS, Action, ReplaceStep, next_pair, next_step
 

@@ -14,15 +14,15 @@ from pyetcd.remote_cluster.client import AUTH_ADVICE, details
 from pyetcd.remote_cluster.versions import parse_version
 
 from ..errors import MigrateError
-from ..findings import BLOCKER, OK, WARNING, Finding
 from ..host_checks import DEFAULT_QUOTA, free_space
+from ..preflight_results import BLOCKER, OK, WARNING, Finding
 from ..ui.formatting import size
-from .cluster_view import ClusterView, MemberAddress, MemberPair, MemberView
 from .launch import is_local_host
 from .member_command import oldest_release
 from .member_http import clock_offset
 from .member_pairing import peer_host
 from .membership import Membership
+from .membership_model import ClusterView, MemberAddress, MemberPair, MemberView
 
 OLDEST = (3, 5, 0)
 NEWEST = (3, 8, 0)

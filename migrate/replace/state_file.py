@@ -20,8 +20,8 @@ from pyetcd.durable_files import write_atomically
 from pyetcd.remote_cluster.client import normalize_endpoint
 
 from ..errors import MigrateError
-from .cluster_view import ClusterView, MemberAddress, MemberPair, MemberView
 from .member_pairing import pair_as_dict, pair_from_dict, pair_members, parse_addresses, reverse_pairs
+from .membership_model import ClusterView, MemberAddress, MemberPair, MemberView
 
 NAME = "replace.json"
 TO_PYETCD, TO_UPSTREAM = "pyetcd", "official"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from .cluster_view import ClusterView, MemberPair, MemberView
+from .membership_model import ClusterView, MemberPair, MemberView
 from .state_file import ReplaceRecord
 from .steps import Action, next_step
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import Enum
 
-from .cluster_view import ClusterView, MemberPair, MemberView
+from .membership_model import ClusterView, MemberPair, MemberView
 
 MAX_PROMOTION_LAG = 500
 """The maximum number of entries by which a learner may lag at promotion. etcd itself requires 90% of the log."""

@@ -14,7 +14,7 @@ from ..ui.actions import REPLACEMENT_ACTIONS, Actions
 from ..ui.metrics import render_metrics, stall_metrics
 from ..ui.page import live_page
 from ..ui.server import PageModel
-from .replacement import Replacement
+from .replacement_loop import Replacement
 from .state_file import TO_PYETCD
 from .status import action_names, display_name, member_role
 

@@ -24,14 +24,14 @@ from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, Unanswered, 
 from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
+from ..background_task_names import IDENTIFIERS, JOURNAL
 from ..compare.diff import format_key
 from ..compare.hashes import HASH_KV, compare_hashes, equal_hashes
 from ..errors import MigrateError
-from ..follow.compaction import follow_compaction
+from ..follow.compaction_sync import follow_compaction
 from ..follow.lag import Lag
 from ..follow.watch_session import FollowSession
 from ..journal import Journal
-from ..task_names import IDENTIFIERS, JOURNAL
 from .export_source import SourceMember, check_same_prefix, prefix_range
 from .leases import ReverseLeases
 from .reconcile import reconcile

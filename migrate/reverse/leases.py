@@ -18,8 +18,8 @@ from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.leases import GRANT, KEEP_ALIVE, REVOKE, describe_leases, lease_ids
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
+from ..background_task_names import REVERSE_LEASES
 from ..mirror_interface import ReplicationSource
-from ..task_names import REVERSE_LEASES
 
 ROUND_SECONDS = 0.5
 RENEWALS_PER_TTL = 3  # number of renewals per TTL
@@ -172,7 +172,7 @@ def primary_lease_id(claim: dict[str, Any] | None) -> int:
     """Compute the ID of the primary's lease from ``claim``, the value of the migration lock. Return 0 for None.
 
     The new member renews this lease in the old cluster to signal that it is running as the primary. See
-    cutover/primary_detection.py.
+    cutover/duplicate_member_check.py.
     """
     return int(claim["id"], 16) >> 1 if claim else 0
 

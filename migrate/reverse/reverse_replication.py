@@ -25,11 +25,11 @@ from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker
 from pyetcd.remote_cluster.errors import Unanswered
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
+from ..background_task_names import JOURNAL, REVERSE_REPLICATION
 from ..compare.hashes import compare_hashes, same_history
 from ..errors import MigrateError
 from ..journal import Journal
 from ..mirror_interface import FencedMember
-from ..task_names import JOURNAL, REVERSE_REPLICATION
 from .leases import ReverseLeases, primary_lease_id
 from .reconcile import reconcile
 from .target_writer import IN_DOUBT_SECONDS, Changes, write_merged

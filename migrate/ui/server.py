@@ -31,8 +31,8 @@ from pyetcd.webui.address import PageError, create_access_check, page_url
 from pyetcd.webui.page import Page
 from pyetcd.webui.server import JSON, PageHandler, PageServer
 
+from ..background_task_names import WEB_UI
 from ..errors import MigrateError
-from ..task_names import WEB_UI
 from .access_token import load_or_create_token
 from .actions import Actions
 from .status_feed import Feed

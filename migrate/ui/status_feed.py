@@ -11,7 +11,7 @@ from typing import Any
 from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
-from ..task_names import WEB_UI_DATA
+from ..background_task_names import WEB_UI_DATA
 
 SECONDS = 0.5  # interval between updates
 STOP_SECONDS = 2.0  # how long ``stop`` waits for an update in progress

@@ -12,7 +12,7 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.remote_cluster.connection_flags import access_flags, access_from_args, split_endpoints
 
 if TYPE_CHECKING:
-    from pyetcd.backup.write_counts import WriteCounter, WriteStats
+    from pyetcd.backup.writes_by_prefix import WriteCounter, WriteStats
 
 FAILED = 1
 RETRY_SECONDS = 1.0  # how long a failed first connection is retried
@@ -30,8 +30,8 @@ def main(arguments: Sequence[str]) -> int:
     import grpc
 
     from pyetcd.backup.errors import BackupError
-    from pyetcd.backup.metrics_port import serve_metrics
-    from pyetcd.backup.write_counts import WriteCounter, WriteMetrics
+    from pyetcd.backup.metrics_server import serve_metrics
+    from pyetcd.backup.writes_by_prefix import WriteCounter, WriteMetrics
     from pyetcd.remote_cluster.client import ClusterClient
     from pyetcd.remote_cluster.endpoint_selection import connect
     from pyetcd.remote_cluster.error_tracker import describe_error
@@ -122,7 +122,7 @@ def table(seconds: float, counts: dict[str, WriteStats], lines: int) -> str:
     ``seconds`` is the length of the interval. The table shows at most ``lines`` prefixes, starting with the prefix that
     had the most writes and deletes.
     """
-    from pyetcd.backup.write_counts import total
+    from pyetcd.backup.writes_by_prefix import total
     from pyetcd.go_compat.sizes import human_bytes
 
     def row(name: str, churn: WriteStats) -> str:

@@ -57,8 +57,10 @@ from .aio.context_managers import (
     AsyncWatch,
 )
 from .channels import Tls
+from .core import key_value_types as _key_value_types
+from .core import pagination as _pagination
 from .core.failures import ClientClosed, LeaseLost, NotAcquired, NotHeld, Unanswered
-from .core.items import Change, Item
+from .core.key_value_types import Change, Item
 from .core.service_registration import Instance
 from .core.transactions import (
     Outcome,
@@ -82,6 +84,8 @@ from .sync.context_managers import Lease, LiveMapping, Lock, Observation, Office
 
 # These modules can still be imported under their earlier names.
 sys.modules[f"{__name__}.aio.bodies"] = _cancel_on_lock_loss
+sys.modules[f"{__name__}.core.items"] = _key_value_types
+sys.modules[f"{__name__}.core.pages"] = _pagination
 sys.modules[f"{__name__}.sync.running"] = _coroutine_runner
 
 # Each alias is the same class object as the original, so ``except``, ``isinstance`` and ``__name__`` are unaffected.

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pyetcd.consensus.raft.wal_records import Entry
-from pyetcd.event_loop import EventLoop
+from pyetcd.event_loop_interface import EventLoop
 from pyetcd.member.proposal import Proposal
 
 WAIT: Final = 0.003

@@ -11,10 +11,10 @@ from typing import Final
 
 from pyetcd.consensus.raft.ready import ReadState
 from pyetcd.errors import EtcdError, LeaderChanged, NoLeader, Timeout
-from pyetcd.event_loop import WaitingCall
+from pyetcd.event_loop_interface import WaitingCall
 from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.log_interface import NO_LOG, LineLog
-from pyetcd.member.dependencies import Loop
+from pyetcd.member.injected_dependencies import Loop
 from pyetcd.member.raft_state import Consensus
 
 Action = Callable[[EtcdError | None], object]

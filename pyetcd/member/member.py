@@ -18,10 +18,10 @@ from pyetcd.consensus.raft.conf_change import ConfChange, encode_conf_change
 from pyetcd.consensus.raft.engine import Engine, Role
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLarge, Stopped
-from pyetcd.event_loop import WaitingCall, for_call
+from pyetcd.event_loop_interface import WaitingCall, for_call
 from pyetcd.member.applier import Applier
 from pyetcd.member.commit_broadcast import CommitBroadcaster
-from pyetcd.member.dependencies import Events, Limits, Loop, State, Wal
+from pyetcd.member.injected_dependencies import Events, Limits, Loop, State, Wal
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.leadership import Leadership
 from pyetcd.member.lifecycle import Availability, Event

@@ -16,7 +16,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .client import ClusterClient, details, is_retryable, is_unimplemented
 from .errors import SourceError, SourceLost
-from .operation_progress import Progress
+from .progress_meter import Progress
 
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 

@@ -20,13 +20,13 @@ from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.classify import classify_directory, missing_wal_message
+from pyetcd.server.disk_storage import DiskStorage, Storage
 from pyetcd.server.joining.concurrent_lookups import Lookups
 from pyetcd.server.joining.discovery import with_discovered_cluster
 from pyetcd.server.memory_storage import MemoryStorage
 from pyetcd.server.peers.raft_engine_selection import first_engine, next_engine
 from pyetcd.server.server_loop import ServerLoop
 from pyetcd.server.startup_log import starting_fields
-from pyetcd.server.storage import DiskStorage, Storage
 from pyetcd.state.auth.records import REVISION_KEY
 from pyetcd.state.cluster.alarms import Alarms
 from pyetcd.state.cluster.membership import MemberInfo, Membership
@@ -35,7 +35,7 @@ from pyetcd.state.mvcc.backend import Backend, Bucket
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.key_value_codec import lease_of
 from pyetcd.state.mvcc.store import Store
-from pyetcd.storage.directory import DataDirectory, DirectoryInUse
+from pyetcd.storage.data_directory import DataDirectory, DirectoryInUse
 from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover

@@ -11,7 +11,7 @@ from pyetcd.errors import EtcdError
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.dependencies import Events, Limits, State
+from pyetcd.member.injected_dependencies import Events, Limits, State
 from pyetcd.member.member import Member
 from pyetcd.member.request_id import request_ids
 from pyetcd.operations.config.config import Config

@@ -7,7 +7,7 @@ from functools import partial
 
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.consensus.raft.wal_records import ConfState
-from pyetcd.histogram import Histogram
+from pyetcd.latency_histogram import Histogram
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.storage.bbolt_size import COUNTED, PageAccount, share

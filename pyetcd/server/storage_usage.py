@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.server.storage import StateBackend
+from pyetcd.server.disk_storage import StateBackend
 from pyetcd.storage.worker_thread import Worker
 
 

@@ -22,7 +22,7 @@ from time import perf_counter
 from typing import Final, Protocol
 
 from pyetcd.consensus.raft.wal_records import ConfState
-from pyetcd.histogram import Histogram
+from pyetcd.latency_histogram import Histogram
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.snap_files import encode_snap, purge_snaps, write_encoded
 from pyetcd.storage.wal import WriteAheadLog

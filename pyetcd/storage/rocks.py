@@ -28,7 +28,7 @@ from typing import Any, Final
 from rocksdict import AccessType, CompactOptions, Rdict, WriteBatch, WriteOptions
 
 from pyetcd.errors import DamagedState, DiskFailure
-from pyetcd.histogram import Histogram
+from pyetcd.latency_histogram import Histogram
 from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, scan_columns, take_batch
 from pyetcd.storage.bbolt_size import COUNTED, SHARES, SMALL, PageAccount, share, shares
 from pyetcd.storage.directory_handle import readable

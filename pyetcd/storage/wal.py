@@ -24,7 +24,7 @@ from typing import Final
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.consensus.raft.wal_records import Entry, HardState, encode_conf_state, encode_hard_state
 from pyetcd.errors import DiskFailure
-from pyetcd.histogram import Histogram
+from pyetcd.latency_histogram import Histogram
 from pyetcd.pb.varint import varint
 from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.file_ops import Files

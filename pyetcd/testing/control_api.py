@@ -12,7 +12,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 from pyetcd import errors
 from pyetcd.api.rpc.errors import status
-from pyetcd.testing.faults.faults import ActiveFault
+from pyetcd.testing.faults.injection_api import ActiveFault
 from pyetcd.testing.in_process_server import Etcd
 from pyetcd.webui.origin_check import LocalPort
 

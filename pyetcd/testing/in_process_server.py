@@ -17,12 +17,12 @@ from pyetcd.server.bootstrap import open_member
 from pyetcd.testing.background_loop import BackgroundLoop
 from pyetcd.testing.base_server import AnyEtcd
 from pyetcd.testing.embedded_member import EmbeddedMember, launch
-from pyetcd.testing.faults.faults import Faults
+from pyetcd.testing.faults.injection_api import Faults
 from pyetcd.testing.faults.leases import advance, tell_ended
 from pyetcd.testing.fork_safety import running
 from pyetcd.testing.in_process_requests import demand_password, put_all
+from pyetcd.testing.logging_adapter import PythonLog
 from pyetcd.testing.memory_storage import MemoryDisk
-from pyetcd.testing.python_log import PythonLog
 from pyetcd.testing.seed_data import read_contents
 from pyetcd.testing.settings import client_flags, config_from_flags, peer_flags
 from pyetcd.testing.tls_files import CLIENT_AUTH, client_files, server_flags

@@ -11,9 +11,9 @@ from typing import Any
 from urllib.request import urlopen
 
 from pyetcd.backup.archive import Archive
+from pyetcd.backup.archive_summary import as_dict
 from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.storage.location import ArchiveLocation
-from pyetcd.backup.summary import as_dict
 
 from pyetcd.launch.etcd_process import PYETCD
 from pyetcd.launch.ports import free_port

@@ -22,8 +22,8 @@ from pyetcd.backup.restore_point import open_with_fallback
 from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.storage.encrypted import with_decryption
 from pyetcd.backup.time_to_revision import ResolvedRevision, revision_at
+from pyetcd.backup.ui.archive_queries import ArchiveView, Step
 from pyetcd.backup.ui.key_history import ChangeFinder
-from pyetcd.backup.ui.view import ArchiveView, Step
 
 from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.cli.main import main

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 from pyetcd.backup.manifest import SourcePosition
 from pyetcd.backup.recording.buffer import ChangeBuffer
-from pyetcd.backup.recording.restored_source_check import SourceGuard
+from pyetcd.backup.recording.detect_cluster_restore import SourceGuard
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.pb import rpc_pb2 as rpc

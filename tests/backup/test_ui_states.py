@@ -10,9 +10,9 @@ from hypothesis import given, settings
 from pyetcd.backup.recording.merge import merge_small_files
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.backup.ui.api import ArchiveAPI
+from pyetcd.backup.ui.archive_queries import ArchiveView, Step
 from pyetcd.backup.ui.key_history import ChangeFinder
-from pyetcd.backup.ui.listing import PAGE, keys_at, keys_changed
-from pyetcd.backup.ui.view import ArchiveView, Step
+from pyetcd.backup.ui.key_listing import PAGE, keys_at, keys_changed
 
 from pyetcd.server.datadir.state_at_revision import key_at, key_rows
 from tests.backup.random_histories import STEPS, replay

@@ -22,7 +22,7 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.key_value_codec import encode_tombstone
 from pyetcd.state.mvcc.revision import main_key, pack, to_key
 from pyetcd.storage.bbolt.writer import Image
-from pyetcd.storage.directory import DataDirectory
+from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal

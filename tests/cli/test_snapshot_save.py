@@ -20,7 +20,7 @@ from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.server.datadir.state_at_revision import key_rows
 from pyetcd.state.apply import entry_codec
 from pyetcd.state.cluster.membership import MemberInfo
-from pyetcd.storage.directory import DataDirectory, lock_directory
+from pyetcd.storage.data_directory import DataDirectory, lock_directory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal

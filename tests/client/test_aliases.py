@@ -90,6 +90,8 @@ def test_async_client_supports_the_convenience_methods_for_keys_and_leases(serve
     ("module", "name"),
     [
         ("client.aio.bodies", "Body"),
+        ("client.core.items", "Item"),
+        ("client.core.pages", "Order"),
         ("client.sync.running", "run"),
         ("testing.contents", "read_contents"),
         ("testing.etcd", "Etcd"),

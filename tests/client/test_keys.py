@@ -34,7 +34,7 @@ from pyetcd.client import (
     value,
     version,
 )
-from pyetcd.client.core.pages import Order
+from pyetcd.client.core.pagination import Order
 from pyetcd.launch.etcd_process import EtcdProcess
 
 

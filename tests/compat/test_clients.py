@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 
 import pytest
-from pyetcd.compat.client_discovery import select
+from pyetcd.compat.client_catalog import select
 from pyetcd.compat.result_types import Client, Verdict
 from pyetcd.compat.runner import Commands, run_client
 

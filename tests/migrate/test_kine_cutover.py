@@ -4,10 +4,10 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
+from pyetcd.migrate.background_task_names import MIRROR
 from pyetcd.migrate.cutover.kine_cutover import cut_over_from_kine
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.states import State
-from pyetcd.migrate.task_names import MIRROR
 
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 

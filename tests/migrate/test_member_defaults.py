@@ -16,7 +16,7 @@ from pyetcd.cli.migrate import member_defaults
 from pyetcd.cli.migrate.config import quiet_member_config
 from pyetcd.cli.migrate.find_migration import command_for, find_migration
 from pyetcd.launch.ports import free_port
-from pyetcd.storage.directory import lock_directory
+from pyetcd.storage.data_directory import lock_directory
 
 SOURCE = "http://192.0.2.1:2379"  # These tests never connect to the source.
 

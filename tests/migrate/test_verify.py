@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyetcd.migrate.compare.diff import Diff, compare_pages
 from pyetcd.migrate.compare.verify import Verification
+from pyetcd.migrate.follow.auth_sync import Users
 from pyetcd.migrate.follow.leases import Leases
-from pyetcd.migrate.follow.users import Users
 from pyetcd.migrate.journal import Journal
 
 from pyetcd.durable_files import write_atomically

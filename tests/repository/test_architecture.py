@@ -18,8 +18,8 @@ from tests.repository.source_files import ROOT, TOOLS, modules
 
 LAYERS = {
     "errors": 0, "version": 0, "emulated_versions": 0, "go_compat": 0, "launch": 0, "log_interface": 0,
-    "lease_expiry_hooks": 0, "histogram": 0, "command_line": 0, "encryption_keys": 0,
-    "pb": 1, "event_loop": 1, "cluster_version": 1, "durable_files": 1,
+    "lease_expiry_hooks": 0, "latency_histogram": 0, "command_line": 0, "encryption_keys": 0,
+    "pb": 1, "event_loop_interface": 1, "cluster_version": 1, "durable_files": 1,
     "transport.tls": 2, "transport.http2": 3, "transport.net": 4,
     "webui": 2, "traffic_recording": 2, "grpc_client": 5, "client": 6, "remote_cluster": 6,
     "consensus.raft": 7, "consensus.rafthttp": 8,
@@ -36,8 +36,8 @@ LAYERS = {
 GROUPS = {"transport", "consensus", "state", "api", "operations"}
 """Packages that contain only other packages."""
 CORE = {
-    "errors", "go_compat", "pb", "cluster_version", "histogram", "transport.http2", "consensus.raft", "state.mvcc",
-    "state.watch", "state.lease", "state.auth", "state.cluster", "state.apply",
+    "errors", "go_compat", "pb", "cluster_version", "latency_histogram", "transport.http2", "consensus.raft",
+    "state.mvcc", "state.watch", "state.lease", "state.auth", "state.cluster", "state.apply",
 }  # fmt: skip
 FORBIDDEN_IN_CORE = {
     "twisted", "asyncio", "uvloop", "selectors", "socket", "ssl", "time", "datetime", "random", "secrets",

@@ -12,7 +12,7 @@ from pyetcd.operations.config.command_line import parse_command_line
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.joining import existing_cluster
-from pyetcd.storage.directory import DataDirectory
+from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.wal import create_wal
 from tests.servers import UPSTREAM_ETCD, NotReady, Server, command_under_test
 from tests.upstream_tools import require_tool

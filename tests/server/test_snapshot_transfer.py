@@ -15,11 +15,11 @@ from pyetcd.errors import DamagedState
 from pyetcd.log_interface import NO_LOG
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.pb import raft_pb2
+from pyetcd.server.disk_storage import DiskStorage
 from pyetcd.server.peers.snapshot_files import ReceivedFiles
 from pyetcd.server.peers.snapshot_installer import read_state, read_tables
 from pyetcd.server.peers.snapshot_sender import PIECE_BYTES, database
 from pyetcd.server.peers.sst_sender import copy_state
-from pyetcd.server.storage import DiskStorage
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.store import Store

@@ -9,7 +9,7 @@ from typing import Any
 
 from pyetcd.consensus.rafthttp.append_reorder import EarlyAppends
 from pyetcd.log_interface import NO_LOG
-from pyetcd.member.single_node import SingleNodePeers
+from pyetcd.member.single_node_peer_stub import SingleNodePeers
 from pyetcd.pb import raft_pb2 as raftpb
 from pyetcd.server.peers.raft_engine_selection import multi_node_engine
 from pyetcd.server.peers.snapshot_installer import SnapshotInstaller

@@ -22,7 +22,7 @@ from pyetcd.consensus.raft import Engine, Entry, HardState, Ready
 from pyetcd.errors import DiskFailure, EtcdError
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.dependencies import Events, Limits, State
+from pyetcd.member.injected_dependencies import Events, Limits, State
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
 from pyetcd.member.request_id import request_ids

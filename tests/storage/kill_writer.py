@@ -14,7 +14,7 @@ from random import Random
 from pyetcd.consensus.raft import ConfState, Ready, SoloEngine, bootstrap_entries
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.checkpoint import Checkpointer
-from pyetcd.storage.directory import DataDirectory
+from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocks import RocksBackend

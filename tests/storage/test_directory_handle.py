@@ -10,7 +10,7 @@ import pytest
 
 from pyetcd.errors import DiskFailure
 from pyetcd.storage import directory_handle
-from pyetcd.storage.directory import DataDirectory
+from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal import create_wal

@@ -7,7 +7,7 @@ import re
 from typing import Any, Final
 
 from google.protobuf import json_format
-from pyetcd.pb.gateway_paths import GATEWAY_PATHS
+from pyetcd.pb.gateway_url_paths import GATEWAY_PATHS
 from pyetcd.traffic_recording.records import NO_STATUS
 
 from .rpc_recorder import MAX_MESSAGE_BYTES, TOO_LARGE, Headers, Peer, RpcRecorder, Sink, Undecodable, text

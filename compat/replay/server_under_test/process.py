@@ -99,7 +99,7 @@ class CandidateProcess(ServerProcess):
         member = {"cluster_id": self.cluster_id, "name": NAME, "peer_url": self.peer_url, "password": self.password}
         settings = {"snapshot": str(snapshot), "data_dir": str(self.data_dir), "extra_ttl": EXTRA_TTL, **member}
         done = subprocess.run(
-            python_module("pyetcd.server.datadir.create_for_replay"),
+            python_module("pyetcd.server.datadir.create_for_traffic_replay"),
             input=json.dumps(settings),
             capture_output=True,
             text=True,

@@ -46,7 +46,7 @@ from pyetcd.errors import (
     MemberNotLearner,
     NotPrimaryLessor,
 )
-from pyetcd.event_loop import run_in_slices
+from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.go_compat.json import go_json
 from pyetcd.log_interface import NO_LOG, LineLog
 from pyetcd.member.member import Member

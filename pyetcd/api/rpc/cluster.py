@@ -22,7 +22,7 @@ from pyetcd.errors import (
     SingleVoterOnly,
     UnhealthyCluster,
 )
-from pyetcd.event_loop import for_call
+from pyetcd.event_loop_interface import for_call
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Done, Result
 from pyetcd.pb import rpc_pb2 as rpc

@@ -16,7 +16,7 @@ from pyetcd.api.rpc.quota import fits_quota
 from pyetcd.api.rpc.range_stream import range_stream
 from pyetcd.api.rpc.request_validation import check_delete, check_put, check_range, check_txn
 from pyetcd.errors import Compacted, EtcdError, NoLeader
-from pyetcd.event_loop import for_call, run_in_slices
+from pyetcd.event_loop_interface import for_call, run_in_slices
 from pyetcd.member.compactor import Compactor
 from pyetcd.member.latency_metrics import SAMPLE, TRACE_THRESHOLD
 from pyetcd.member.lifecycle import Phase

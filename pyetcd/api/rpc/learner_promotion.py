@@ -20,7 +20,7 @@ from pyetcd.errors import (
     PermissionDenied,
     UserEmpty,
 )
-from pyetcd.event_loop import WaitingCall, for_call
+from pyetcd.event_loop_interface import WaitingCall, for_call
 from pyetcd.member.member import Member
 from pyetcd.member.peer_interface import Reply
 from pyetcd.member.proposal import Done, Result

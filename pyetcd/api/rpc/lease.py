@@ -18,7 +18,7 @@ from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately
 from pyetcd.api.rpc.proposal_result import answer
 from pyetcd.api.rpc.quota import fits_quota
 from pyetcd.errors import EtcdError, NotPrimaryLessor
-from pyetcd.event_loop import for_call
+from pyetcd.event_loop_interface import for_call
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final
 
 from pyetcd.errors import EtcdError, NotPrimaryLessor
-from pyetcd.event_loop import WaitingCall, for_call
+from pyetcd.event_loop_interface import WaitingCall, for_call
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
 from pyetcd.pb import rpc_pb2 as rpc

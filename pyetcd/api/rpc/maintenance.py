@@ -13,8 +13,8 @@ from pyetcd.api.rpc.proposal_result import answer
 from pyetcd.api.rpc.snapshot import Rows, SnapshotStream
 from pyetcd.emulated_versions import CURRENT, Release
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop import for_call, run_in_slices
-from pyetcd.histogram import Histogram
+from pyetcd.event_loop_interface import for_call, run_in_slices
+from pyetcd.latency_histogram import Histogram
 from pyetcd.member.member import Member
 from pyetcd.member.version_monitor import STORAGE_VERSION
 from pyetcd.pb import rpc_pb2 as rpc

@@ -9,7 +9,7 @@ from pyetcd.api.rpc.authorization import Guard
 from pyetcd.api.rpc.decode import decode
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import BadLeaderTransferee, NotLeader
-from pyetcd.event_loop import for_call
+from pyetcd.event_loop_interface import for_call
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.transport.http2.call_interface import Call

@@ -11,11 +11,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from pyetcd.errors import EtcdError, Stopped, TooManyRequests
-from pyetcd.event_loop import for_call
+from pyetcd.event_loop_interface import for_call
 from pyetcd.state.auth.passwords import SALT_BYTES, allowed_cost, hash_password, is_password
 
 if TYPE_CHECKING:
-    from pyetcd.event_loop import WaitingCall
+    from pyetcd.event_loop_interface import WaitingCall
     from pyetcd.state.auth.tokens import RandomBytes
     from pyetcd.storage.worker_thread import Worker
 

@@ -11,7 +11,7 @@ from pyetcd.api.rpc.decode import STREAM, decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.request_validation import check_range
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop import for_call
+from pyetcd.event_loop_interface import for_call
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.kv import query

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop import for_call
+from pyetcd.event_loop_interface import for_call
 from pyetcd.pb.varint import varint
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.page import Row

@@ -9,7 +9,7 @@ from typing import Final
 
 from pyetcd.api.rpc.decode import STREAM, decode
 from pyetcd.api.rpc.errors import status
-from pyetcd.event_loop import INTERNAL_ERROR, for_call
+from pyetcd.event_loop_interface import INTERNAL_ERROR, for_call
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.watch.stream import WatchStream

@@ -84,7 +84,7 @@ def _run(args: argparse.Namespace) -> int:
 
 def _list(args: argparse.Namespace) -> int:
     from pyetcd.backup.archive import Archive
-    from pyetcd.backup.summary import as_dict, as_text
+    from pyetcd.backup.archive_summary import as_dict, as_text
     from pyetcd.cli.backup.open_archive import open_storage
     from pyetcd.go_compat.sizes import human_bytes
 

@@ -11,7 +11,7 @@ from types import FrameType
 
 import grpc
 
-from pyetcd.backup.metrics_port import serve_metrics
+from pyetcd.backup.metrics_server import serve_metrics
 from pyetcd.backup.recording.archive_maintenance import create_maintenance_thread
 from pyetcd.backup.recording.cluster_id_guard import PinnedClient
 from pyetcd.backup.recording.manifest_updater import ManifestUpdater

@@ -29,7 +29,7 @@ from pyetcd.server.datadir.state_at_revision import state_in
 from pyetcd.server.memory_storage import MemoryState
 from pyetcd.server.process.serve import Process, serve
 from pyetcd.server.process.signals import end_process
-from pyetcd.server.restored_member import PastServer, in_memory, load_from
+from pyetcd.server.serve_past_revision import PastServer, in_memory, load_from
 from pyetcd.server.server import build
 from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest
 

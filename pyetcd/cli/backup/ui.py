@@ -12,9 +12,9 @@ from pathlib import Path
 from pyetcd.backup.errors import BackupError, CorruptArchive
 from pyetcd.backup.storage.temp_snapshots import OpenFileCache
 from pyetcd.backup.ui.api import ArchiveAPI
+from pyetcd.backup.ui.archive_queries import ArchiveView
 from pyetcd.backup.ui.key_history import ChangeFinder
 from pyetcd.backup.ui.server import BackupUIServer
-from pyetcd.backup.ui.view import ArchiveView
 from pyetcd.cli.backup.logger import PlainLog
 from pyetcd.cli.backup.open_archive import open_storage
 from pyetcd.pb.kv_pb2 import KeyValue

@@ -18,7 +18,7 @@ from pyetcd.operations.config.load import load_config
 from pyetcd.operations.config.settings import FatalExit, Settings
 from pyetcd.operations.logs.logger import Level, Logger, LogOutput
 from pyetcd.server.datadir.classify import MIGRATED, DirKind, classify_directory
-from pyetcd.storage.directory import DirectoryInUse, lock_directory
+from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
 
 
 def member_config(

@@ -60,7 +60,7 @@ def _has_state(data_dir: Path) -> bool:
 
 
 def _is_running(data_dir: Path) -> bool:
-    from pyetcd.storage.directory import lock_holder
+    from pyetcd.storage.data_directory import lock_holder
 
     return os.path.exists(data_dir / STATE_DIR / NAME) and lock_holder(str(data_dir)) != 0
 
@@ -108,7 +108,7 @@ def _is_starting(data_dir: Path) -> bool:
 
     This is the case if the migration is unfinished and another process has locked the directory.
     """
-    from pyetcd.storage.directory import lock_holder
+    from pyetcd.storage.data_directory import lock_holder
 
     try:
         in_progress = Journal(data_dir).state not in (State.PLANNED, State.DONE)

@@ -24,7 +24,7 @@ from pyetcd.operations.config.urls import parse_url
 from pyetcd.remote_cluster.client import normalize_endpoint
 from pyetcd.remote_cluster.connection_flags import split_endpoints
 from pyetcd.server.datadir.classify import DirKind, classify_directory
-from pyetcd.storage.directory import lock_holder
+from pyetcd.storage.data_directory import lock_holder
 from pyetcd.transport.net.address import Address, CannotListen, bind
 
 DEFAULT_PORT = 2379

@@ -20,10 +20,10 @@ from pyetcd.launch.python_command import python_module
 from pyetcd.launch.shell_words import words_of
 
 if TYPE_CHECKING:
-    from pyetcd.migrate.replace.cluster_view import MemberPair
     from pyetcd.migrate.replace.member_command import Program
     from pyetcd.migrate.replace.membership import Membership
-    from pyetcd.migrate.replace.replacement import Replacement
+    from pyetcd.migrate.replace.membership_model import MemberPair
+    from pyetcd.migrate.replace.replacement_loop import Replacement
     from pyetcd.migrate.replace.state_file import ReplaceRecord
     from pyetcd.migrate.ui.server import WebServer
 
@@ -147,11 +147,11 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     The function ``prepare`` runs first, and returns whether to proceed. It defaults to ``_prepare_replacement``.
     """
     from pyetcd.cli.migrate.config import lock_data_dir
+    from pyetcd.migrate.background_task_names import IDENTIFIERS
     from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
     from pyetcd.migrate.replace.launch import Launcher
-    from pyetcd.migrate.replace.replacement import Replacement
+    from pyetcd.migrate.replace.replacement_loop import Replacement
     from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement
-    from pyetcd.migrate.task_names import IDENTIFIERS
     from pyetcd.migrate.ui.progress_bar import bar
     from pyetcd.remote_cluster.error_tracker import ErrorTracker
     from pyetcd.server.datadir.classify import REPLACED

@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 
 from pyetcd.errors import sentence
-from pyetcd.storage.directory import DirectoryInUse, lock_directory, lock_holder, pass_on_lock
+from pyetcd.storage.data_directory import DirectoryInUse, lock_directory, lock_holder, pass_on_lock
 
 FAILED = 1
 TIMEOUT_SECONDS = 60.0

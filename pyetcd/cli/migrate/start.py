@@ -42,7 +42,7 @@ from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS
 from pyetcd.server.datadir.classify import MIGRATED
 from pyetcd.server.datadir.import_snapshot import MirrorBuilder
 from pyetcd.server.process.signals import end_process
-from pyetcd.storage.directory import pass_on_lock
+from pyetcd.storage.data_directory import pass_on_lock
 
 if TYPE_CHECKING:
     from pyetcd.server.mirror.migration_interface import MirrorControl

@@ -8,10 +8,10 @@ from typing import Any, Self, TypeVar, overload
 from pyetcd.client.channels import Places, Tls
 from pyetcd.client.core.argument_validation import seconds, text
 from pyetcd.client.core.auth import build_credentials
-from pyetcd.client.core.items import Item
 from pyetcd.client.core.key_codec import KeyCodec, Text, to_bytes
+from pyetcd.client.core.key_value_types import Item
 from pyetcd.client.core.kv_operations import Store, commit
-from pyetcd.client.core.pages import Order, Pages, Selection
+from pyetcd.client.core.pagination import Order, Pages, Selection
 from pyetcd.client.core.prefix_cache import OnChange, ignore
 from pyetcd.client.core.service_registration import Instance, parse_instance
 from pyetcd.client.core.session import Namespace, Session

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pyetcd import errors
 
-from .items import Item
 from .key_codec import Text, to_bytes
-from .pages import Pages
+from .key_value_types import Item
+from .pagination import Pages
 from .session import Namespace
 from .watching import ResumingWatch
 

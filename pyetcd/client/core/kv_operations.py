@@ -9,8 +9,8 @@ from pyetcd import errors
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .argument_validation import validate_int, validate_revision
-from .items import Item, to_item
 from .key_codec import Range, Text, to_bytes
+from .key_value_types import Item, to_item
 from .leases import Grant
 from .rpc_methods import DELETE, PUT, RANGE, READING_TXN, TXN
 from .session import Namespace

@@ -11,9 +11,9 @@ from pyetcd import errors
 
 from .backoff import backoff_delays
 from .failures import NotHeld
-from .items import Item
 from .key_codec import Text, to_bytes
-from .pages import Pages
+from .key_value_types import Item
+from .pagination import Pages
 from .session import Namespace
 from .transport import Task
 from .watching import ResumingWatch

@@ -16,9 +16,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .argument_validation import validate_int
 from .failures import LeaseLost
-from .items import Item, to_item
 from .key_codec import KeyCodec, Text, one_key, to_bytes
-from .pages import Order, Selection
+from .key_value_types import Item, to_item
+from .pagination import Order, Selection
 
 
 class HasLease(Protocol):

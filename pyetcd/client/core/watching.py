@@ -10,8 +10,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 
 from .argument_validation import seconds, validate_int
 from .failures import KNOWN, TOKEN_EXPIRED, ClientClosed, to_client_error, watch_rejection
-from .items import Change, to_change
 from .key_codec import Range
+from .key_value_types import Change, to_change
 from .rpc_methods import WATCH
 from .session import PAUSE, Namespace
 from .transport import CallFailed, Stream

@@ -10,8 +10,8 @@ from typing import Self, TypeVar
 from pyetcd.client.core.callback_validation import require_sync_function, wrap_sync_callback
 from pyetcd.client.core.election_observer import LeaderWatch
 from pyetcd.client.core.failures import ClientClosed, NotAcquired
-from pyetcd.client.core.items import Change, Item
 from pyetcd.client.core.key_codec import Text
+from pyetcd.client.core.key_value_types import Change, Item
 from pyetcd.client.core.leases import Grant, require_granted
 from pyetcd.client.core.locks import ReusableLock, resolve_timeout
 from pyetcd.client.core.prefix_cache import OnChange, PrefixCache, Readable

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.histogram import Histogram, exponential_buckets
+from pyetcd.latency_histogram import Histogram, exponential_buckets
 from pyetcd.log_interface import LineLog
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from pyetcd.histogram import Histogram
+from pyetcd.latency_histogram import Histogram
 from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.operations.metrics.call_timings import CallTimings

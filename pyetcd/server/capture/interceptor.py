@@ -7,7 +7,7 @@ from typing import Final
 
 from pyetcd.api.rpc.authorization import FROM_GATEWAY, TOKEN_HEADERS, caller_with
 from pyetcd.errors import InvalidAuthToken
-from pyetcd.server.capture.observed_requests import CapturedCall, CapturedInbound, CapturedStream, CaptureSink
+from pyetcd.server.capture.request_capture import CapturedCall, CapturedInbound, CapturedStream, CaptureSink
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.traffic_recording.records import Origin

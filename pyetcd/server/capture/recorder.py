@@ -19,7 +19,7 @@ from pyetcd.errors import DiskFailure, sentence
 from pyetcd.server.bootstrap import StartError
 from pyetcd.server.capture.free_space_check import ALMOST_FULL, DataDisk
 from pyetcd.server.capture.interceptor import CaptureInterceptor
-from pyetcd.server.capture.state_changes import ChangeFeed
+from pyetcd.server.capture.store_change_recorder import ChangeFeed
 from pyetcd.server.interceptors import Layer
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.state.mvcc.backend import Bucket

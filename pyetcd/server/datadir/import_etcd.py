@@ -47,7 +47,7 @@ from pyetcd.state.apply.v2_requests import translate_entry
 from pyetcd.state.cluster.membership import MemberInfo, keep_members
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BboltReader
-from pyetcd.storage.directory import DataDirectory
+from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.directory_handle import HeldDirectory, readable, refers_to
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend

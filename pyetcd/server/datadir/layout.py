@@ -11,7 +11,7 @@ from pyetcd.operations.config.settings import FatalExit
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.operations.logs.messages import START_FAILED
 from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, MIGRATION, PARTIAL, SERVED, classify_directory
-from pyetcd.storage.directory import DirectoryInUse, lock_directory
+from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
 
 
 def with_data_dir(config: Config, log: Logger) -> Config:

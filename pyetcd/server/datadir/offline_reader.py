@@ -13,7 +13,7 @@ from pyetcd.server.datadir.etcd_directory import EtcdDirectory, InUse, UnusableD
 from pyetcd.server.datadir.import_etcd import check_unchanged, copy_rows, import_path
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BrokenFile
-from pyetcd.storage.directory import DirectoryInUse, lock, lock_directory
+from pyetcd.storage.data_directory import DirectoryInUse, lock, lock_directory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.replace_database import current_state

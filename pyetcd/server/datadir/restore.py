@@ -25,7 +25,7 @@ from pyetcd.state.mvcc.compaction import SCHEDULED
 from pyetcd.state.mvcc.revision import main_key
 from pyetcd.storage.bbolt.reader import BboltReader
 from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest, read_status
-from pyetcd.storage.directory import DataDirectory, DirectoryInUse, lock_directory
+from pyetcd.storage.data_directory import DataDirectory, DirectoryInUse, lock_directory
 from pyetcd.storage.directory_handle import refers_to
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend

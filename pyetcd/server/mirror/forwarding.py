@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Protocol
 from pyetcd.api.rpc.concurrency.internal_client import WAITS_FOR_OTHERS
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import Fenced
-from pyetcd.event_loop import for_call
+from pyetcd.event_loop_interface import for_call
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.server.mirror.source_reads import SourceCluster, SourceReads

@@ -20,7 +20,7 @@ from google.protobuf.message import DecodeError
 
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import Fenced
-from pyetcd.event_loop import WaitingCall
+from pyetcd.event_loop_interface import WaitingCall
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.nesting_limit import parse_txn
 from pyetcd.state.apply.txn import is_read_only, is_serializable

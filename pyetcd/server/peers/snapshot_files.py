@@ -10,10 +10,10 @@ from functools import partial
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.pb import raft_pb2
 from pyetcd.server.datadir.etcd_directory import number
+from pyetcd.server.disk_storage import DiskStorage
 from pyetcd.server.member_builder import MemberParts
 from pyetcd.server.peers.snapshot_installer import SnapshotInstaller, check_index, read_state, read_tables
 from pyetcd.server.peers.snapshot_logging import IncomingState
-from pyetcd.server.storage import DiskStorage
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.index import Index
 from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile

@@ -15,8 +15,8 @@ from collections.abc import Callable
 
 from pyetcd.operations.config.urls import Url
 from pyetcd.server.member_builder import MemberParts
+from pyetcd.server.ports.accept_connections import Ports
 from pyetcd.server.ports.listeners import ListenError, Listeners
-from pyetcd.server.ports.ports import Ports
 from pyetcd.transport.net.address import CannotListen
 from pyetcd.transport.net.port import Port
 

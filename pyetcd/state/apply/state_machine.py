@@ -18,8 +18,8 @@ from pyetcd.pb.varint import varint
 from pyetcd.state.apply import large_requests, large_txn, txn
 from pyetcd.state.apply.auth import AuthApplier, PermissionChecks
 from pyetcd.state.apply.kv import KVApplier, compact, query, range_tail
+from pyetcd.state.apply.migration_changes import MirrorApplier
 from pyetcd.state.apply.quota import NO_QUOTA, Quota, cost
-from pyetcd.state.apply.replicated_changes import MirrorApplier
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.apply.result import ApplyResult, MembershipResult, SlicedWork
 from pyetcd.state.auth.caller import ANONYMOUS, Caller

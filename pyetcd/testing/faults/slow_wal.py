@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any
 
 from pyetcd.consensus.raft.ready import Ready
-from pyetcd.event_loop import EventLoop
+from pyetcd.event_loop_interface import EventLoop
 from pyetcd.storage.worker_thread import Done
 
 

@@ -68,9 +68,9 @@ from pyetcd.transport.http2.limits import (
 )
 from pyetcd.transport.http2.message_sender import take
 from pyetcd.transport.http2.method_lookup import RequestResolver
-from pyetcd.transport.http2.output import Output
 from pyetcd.transport.http2.request_head import CallPhase
 from pyetcd.transport.http2.send_buffer import Piece, Traffic
+from pyetcd.transport.http2.send_state import Output
 from pyetcd.transport.http2.stream_states import StreamState
 from pyetcd.transport.http2.streams import handle_overload, handler_failed, open_stream, start
 

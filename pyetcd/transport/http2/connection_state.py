@@ -18,7 +18,7 @@ from pyetcd.transport.http2.limits import (
     TokenBucket,
 )
 from pyetcd.transport.http2.method_lookup import RequestResolver
-from pyetcd.transport.http2.output import Output, Stream
+from pyetcd.transport.http2.send_state import Output, Stream
 
 NEVER: Final = inf
 

@@ -12,9 +12,9 @@ from typing import Final
 from pyetcd.transport.http2.frames import FRAME, MIN_MAX_FRAME, PREFIX, ErrorCode, header_frames
 from pyetcd.transport.http2.grpc_framing import framed
 from pyetcd.transport.http2.grpc_method import Code
-from pyetcd.transport.http2.output import Output, Stream
 from pyetcd.transport.http2.request_head import CallPhase
 from pyetcd.transport.http2.send_buffer import COMPRESSION_SLICE, Piece, SendBuffer
+from pyetcd.transport.http2.send_state import Output, Stream
 
 SLICE: Final = 64 * 1024
 """The bytes that a waiting call may send before the next call may send."""

@@ -1,6 +1,6 @@
 """The stream state machine (RFC 9113 §5.1), as a table of transitions by state and received frame.
 
-The table covers only received frames. When the server sends a frame, output.py changes the stream's state directly.
+The table covers only received frames. When the server sends a frame, send_state.py changes the stream's state directly.
 
 This server never uses server push, and needs only the six states below. The RFC's state ``half-closed (local)`` is
 omitted on purpose. If the server ends a call while the client is still sending, the server also sends

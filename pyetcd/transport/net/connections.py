@@ -11,7 +11,7 @@ from typing import Final, Protocol
 
 from twisted.internet.defer import Deferred
 
-from pyetcd.event_loop import EventLoop
+from pyetcd.event_loop_interface import EventLoop
 from pyetcd.transport.net.timer_wheel import TimerTarget, TimerWheel
 
 LAST_TURNS: Final = 0.1

@@ -16,7 +16,7 @@ from pyetcd.compat.record.decoding.connections import Decoder
 from pyetcd.compat.record.traffic_tap import CONNECTED, DISCONNECTED, EVENT, FROM_CLIENT, FROM_MEMBER
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.pb.gateway_paths import GATEWAY_PATHS
+from pyetcd.pb.gateway_url_paths import GATEWAY_PATHS
 from pyetcd.traffic_recording.reader import Recording
 from pyetcd.traffic_recording.recorded_rpcs import METHODS
 from pyetcd.traffic_recording.records import (

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from pyetcd.compat.replay.comparison import EXTRA_TTL, HIDDEN, extended_ttl, message_differences, normalize
 from pyetcd.compat.replay.plan.steps import EndWatcher
-from pyetcd.compat.replay.recreate_revision import operations_for
 from pyetcd.compat.replay.replay_state import VALUES_LOST, ReplayState
 from pyetcd.compat.replay.watch_comparison import ENDED_EARLY, OVERTAKEN, PREV_KV_COMPACTED, WatchComparison
+from pyetcd.compat.replay.writes_from_watch_events import operations_for
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.compat.replay.recorded import delete, put

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
-from pyetcd.migrate.replace.cluster_view import ClusterView, MemberAddress, MemberPair, MemberView, is_quorum
+from pyetcd.migrate.replace.membership_model import ClusterView, MemberAddress, MemberPair, MemberView, is_quorum
 from pyetcd.migrate.replace.steps import Action, next_pair, next_step, successor
 
 

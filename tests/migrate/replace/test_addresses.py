@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from pyetcd.migrate.replace.cluster_view import MemberPair, MemberView
 from pyetcd.migrate.replace.listen_addresses import parse_url_flag, with_addresses
 from pyetcd.migrate.replace.member_pairing import NO_ADDRESS
+from pyetcd.migrate.replace.membership_model import MemberPair, MemberView
 
 from tests.migrate.replace.fake_cluster import cluster, make_address
 

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replace.cluster_view import MemberAddress, MemberPair
 from pyetcd.migrate.replace.member_pairing import (
     correct_pairs,
     pair_as_dict,
@@ -17,6 +16,7 @@ from pyetcd.migrate.replace.member_pairing import (
     parse_addresses,
     reverse_pairs,
 )
+from pyetcd.migrate.replace.membership_model import MemberAddress, MemberPair
 
 from tests.migrate.replace.fake_cluster import cluster, make_address, member
 

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
-from pyetcd.migrate.replace.cluster_view import ClusterView
+from pyetcd.migrate.replace.membership_model import ClusterView
 from pyetcd.migrate.replace.preflight import check_versions
 
 from pyetcd.storage.bbolt.reader import BboltReader

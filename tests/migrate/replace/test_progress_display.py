@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pyetcd.migrate.replace.cluster_view import MemberPair
+from pyetcd.migrate.replace.membership_model import MemberPair
 from pyetcd.migrate.replace.state_file import ReplaceRecord
 from pyetcd.migrate.replace.status import action_names, summary
 from pyetcd.migrate.replace.steps import STEPS

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replace.cluster_view import MemberPair
 from pyetcd.migrate.replace.member_pairing import reverse_pairs
+from pyetcd.migrate.replace.membership_model import MemberPair
 from pyetcd.migrate.replace.state_file import (
     NAME,
     TO_PYETCD,

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replace.cluster_view import MemberPair
 from pyetcd.migrate.replace.finalize import mark_for_completion
 from pyetcd.migrate.replace.member_pairing import pair_members, reverse_pairs
+from pyetcd.migrate.replace.membership_model import MemberPair
 from pyetcd.migrate.replace.steps import Action, next_pair, next_step
 
 from tests.migrate.replace.fake_cluster import FakeCluster, cluster, make_address, member

@@ -14,7 +14,7 @@ from pyetcd.api.http.member_interface import HealthCounters
 from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.errors import LeaseNotFound, Timeout
-from pyetcd.histogram import Histogram
+from pyetcd.latency_histogram import Histogram
 from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.proposal import Proposal

@@ -15,7 +15,7 @@ from pyetcd.launch.program import NotReady
 from pyetcd.pb import lock_pb2
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.capture import free_space_check, recorder
-from pyetcd.server.capture.observed_requests import CapturedCall
+from pyetcd.server.capture.request_capture import CapturedCall
 from pyetcd.server.datadir.state_at_revision import key_rows
 from pyetcd.testing import Etcd, EtcdCluster
 from pyetcd.traffic_recording import writer

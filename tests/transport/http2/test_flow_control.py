@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from pyetcd.transport.http2 import frames as f
 from pyetcd.transport.http2.limits import ConnectionSettings
 from pyetcd.transport.http2.message_sender import LOW_WATER
-from pyetcd.transport.http2.output import BURST
+from pyetcd.transport.http2.send_state import BURST
 from tests.transport.http2.peer import ECHO, ROPE, UNARY, WAIT, Raw, has_output, headers, message
 
 

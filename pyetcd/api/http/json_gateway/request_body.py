@@ -9,7 +9,7 @@ from pyetcd.api.http.json_gateway.scanner import Scanner
 from pyetcd.api.http.json_gateway.statuses import StatusError
 from pyetcd.api.http.json_gateway.value_reader import Outcome, ValueReader
 from pyetcd.api.http.response_writer import ResponseWriter
-from pyetcd.event_loop import EventLoop, for_call
+from pyetcd.event_loop_interface import EventLoop, for_call
 from pyetcd.transport.http2.grpc_method import Code
 
 UNREAD = 256 << 10

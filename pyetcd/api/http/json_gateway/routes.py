@@ -9,7 +9,7 @@ from google.protobuf.descriptor import FileDescriptor
 
 from pyetcd.api.http.json_gateway.message_schema import MessageSchema, schema
 from pyetcd.pb import election_pb2, lock_pb2, rpc_pb2
-from pyetcd.pb.gateway_paths import GATEWAY_PATHS
+from pyetcd.pb.gateway_url_paths import GATEWAY_PATHS
 from pyetcd.transport.http2.grpc_method import Method
 
 _FILES: tuple[FileDescriptor, ...] = (rpc_pb2.DESCRIPTOR, lock_pb2.DESCRIPTOR, election_pb2.DESCRIPTOR)

@@ -18,7 +18,7 @@ from pyetcd.api.rpc.concurrency.internal_watch import InternalWatch
 from pyetcd.api.rpc.errors import status
 from pyetcd.api.rpc.request_validation import check_delete, check_txn
 from pyetcd.errors import Compacted, DeadlineExceeded, EtcdError
-from pyetcd.event_loop import run_in_slices
+from pyetcd.event_loop_interface import run_in_slices
 from pyetcd.member.member import Member
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc

@@ -17,7 +17,7 @@ from pyetcd.backup.time_format import format_time
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.cli.backup.restore_point import check_snapshot_revision, describe_early_end, to_server_state
 from pyetcd.pb.backup_pb2 import SourceHash
-from pyetcd.server.restored_member import in_memory
+from pyetcd.server.serve_past_revision import in_memory
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.bbolt.snapshot_file import read_status

@@ -9,7 +9,7 @@ from pyetcd.backup.prefix_grouping import prefix_for_key
 from pyetcd.cli.backup.check.findings import Findings
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.server.datadir.state_at_revision import key_rows, state_in
-from pyetcd.server.restored_member import in_memory
+from pyetcd.server.serve_past_revision import in_memory
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile

@@ -25,7 +25,7 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.rebuild_index import BATCH
 from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BrokenFile
-from pyetcd.storage.directory import DirectoryInUse, lock_directory
+from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
 from pyetcd.storage.replace_database import current_state
 from pyetcd.storage.rocks import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents

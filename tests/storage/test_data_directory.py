@@ -15,8 +15,8 @@ import pytest
 from pyetcd.consensus.raft.wal_records import Entry, HardState
 from pyetcd.errors import DiskFailure
 from pyetcd.server.datadir.offline_wal import OfflineWal
-from pyetcd.storage import directory as directory_module
-from pyetcd.storage.directory import DataDirectory, DirectoryInUse, lock_directory, lock_holder
+from pyetcd.storage import data_directory as directory_module
+from pyetcd.storage.data_directory import DataDirectory, DirectoryInUse, lock_directory, lock_holder
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import read_wal
@@ -82,11 +82,11 @@ def test_directory_lock_stays_held_across_an_exec_call_and_is_released_when_the_
 ) -> None:
     """The new program inherits the lock, so no other process can acquire the lock during the exec."""
     second = (
-        "import sys; from pyetcd.storage.directory import lock_directory; "
+        "import sys; from pyetcd.storage.data_directory import lock_directory; "
         "lock_directory(sys.argv[1]); print('held'); sys.stdin.read()"
     )
     first = (
-        "import os, sys; from pyetcd.storage.directory import lock_directory, pass_on_lock; "
+        "import os, sys; from pyetcd.storage.data_directory import lock_directory, pass_on_lock; "
         "held = lock_directory(sys.argv[1]); "
         "print('held'); sys.stdin.readline(); pass_on_lock(held); "
         "os.execv(sys.executable, [sys.executable, '-uc', sys.argv[2], sys.argv[1]])"

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import NamedTuple
 
+from .archive_queries import ArchiveView, Step
 from .key_history import ChangeFinder
-from .view import ArchiveView, Step
 
 PAGE = 100
 SLASH = b"/"

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
+from ..background_task_names import REPEATED_COPY
 from ..errors import MigrateError
-from ..task_names import REPEATED_COPY
 
 RETRY_INTERVAL_SECONDS = 10.0  # retry delay, which is long because a copy puts load on the source
 

@@ -8,7 +8,7 @@ from typing import Protocol
 
 from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import EtcdError
-from pyetcd.event_loop import EventLoop, WaitingCall
+from pyetcd.event_loop_interface import EventLoop, WaitingCall
 from pyetcd.log_interface import NO_LOG, LineLog
 from pyetcd.state.apply.state_machine import StateMachine
 from pyetcd.state.mvcc.backend import Backend

@@ -7,15 +7,15 @@ from typing import Protocol
 
 from pyetcd.consensus.raft.wal_records import ConfState
 from pyetcd.errors import DamagedState, DiskFailure
-from pyetcd.histogram import Histogram
-from pyetcd.member.dependencies import Wal
+from pyetcd.latency_histogram import Histogram
+from pyetcd.member.injected_dependencies import Wal
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.logger import Logger, Seconds
 from pyetcd.server.server_loop import ServerLoop
 from pyetcd.state.mvcc.backend import Backend
 from pyetcd.storage.checkpoint import ENTRIES, Checkpointer
-from pyetcd.storage.directory import DataDirectory
+from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.rocks import RocksBackend

@@ -10,8 +10,8 @@ from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .argument_validation import validate_int, validate_revision
-from .items import Item, to_item
 from .key_codec import KeyCodec, Text
+from .key_value_types import Item, to_item
 from .rpc_methods import RANGE
 from .session import Namespace
 

@@ -1,6 +1,6 @@
 """Test etcdctl with the commands in scenarios.py, and then test the features that need concurrent etcdctl processes.
 
-usage: program.py ETCDCTL
+usage: test_program.py ETCDCTL
 """
 
 from __future__ import annotations

@@ -12,12 +12,12 @@ from typing import Any
 from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, describe_error
 
 from ..errors import MigrateError
-from .cluster_view import ClusterView, MemberPair
 from .finalize import restart_prefix
 from .launch import Launcher
 from .member_command import Program, command_line
 from .member_pairing import correct_pairs
 from .membership import Membership
+from .membership_model import ClusterView, MemberPair
 from .state_file import ReplaceRecord
 from .status import summary
 from .steps import Action, next_pair, next_step, successor
