@@ -157,9 +157,9 @@ def _damage(timeline: Timeline, breaks: list[Gap], history: int, first: int, las
     Return MISSING_CHANGES for a lost change file, MISSING_SNAPSHOT for a lost snapshot, and otherwise None.
 
     Args:
-        timeline: The catalog of all files in the archive.
+        timeline: The catalog of all files in the archive. Despite its name, it covers all of the archive's timelines.
         breaks: The gaps between change files.
-        history: The number that identifies the timeline to check (see file_names.py).
+        history: The number of the one timeline to check (see file_names.py).
         first: The first revision to check.
         last: The last revision to check.
     """

@@ -288,9 +288,9 @@ def _add_hunt(group: CommandParser) -> None:
         "--members",
         type=int,
         metavar="N",
-        help="Number of cluster members (default: one member for each --server option). N must be 1 or a number from 3 "
-        "to 7, so you must set this option if you pass --server twice. N must also be at least the number of --server "
-        "options. The server commands are assigned to the members in round-robin order.",
+        help="Number of cluster members: 1, or 3 to 7 (default: the number of --server options). A cluster of 2 is "
+        "not allowed, so two --server options require --members. The server commands are assigned to the members in "
+        "round-robin order, and N must be at least the number of commands.",
     )
     add(
         "--seconds",
@@ -330,9 +330,8 @@ def _add_hunt(group: CommandParser) -> None:
         type=int,
         default=5,
         metavar="N",
-        help="Number of attempts to reproduce each violation (default: 5). If N is 0, the command reports each "
-        "violation without trying to reproduce it, and without searching for the fewest faults and the smallest "
-        "workload that cause it.",
+        help="Number of attempts to reproduce each violation (default: 5). The command also searches for the fewest "
+        "faults and the smallest workload that cause the violation. Pass 0 to skip both the attempts and the search.",
     )
     add(
         "--artifacts-dir",
@@ -374,9 +373,9 @@ def _add_hunt_traffic(parser: argparse.ArgumentParser) -> None:
     add(
         "--strict-leases",
         action="store_true",
-        help="Also apply the lease guarantees to the renewals that a paused member acknowledges right after it "
-        "resumes. By default, these renewals are not checked, because even upstream etcd 3.7.1 sometimes renews a "
-        "revoked lease after a pause.",
+        help="Also check the lease renewals that a member acknowledges right after it resumes from a pause. By "
+        "default, these renewals are not checked, because even upstream etcd 3.7.1 sometimes renews a revoked lease "
+        "after a pause.",
     )
 
 

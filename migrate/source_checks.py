@@ -186,7 +186,7 @@ def check_auth(source: ClusterClient, fence: str) -> Iterator[Finding]:
         )
         yield Finding("auth", WARNING, text)
     if fence == "auth" and (problem := _auth_fence_problem(source, enabled, status[1] if status else 0)):
-        advice = "Pass another fence, such as --fence nospace, to 'plan' and 'cutover'"
+        advice = "Pass a different --fence value, such as --fence nospace, to 'plan' and 'cutover'"
         yield Finding(
             "fence", BLOCKER, f"cannot block writes to the source with '--fence auth', because {problem}. {advice}"
         )

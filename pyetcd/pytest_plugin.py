@@ -191,8 +191,8 @@ def _existing(url: str) -> Iterator[Any]:
     with ExistingEtcd(
         url,
         lambda name: pytest.skip(
-            f"--etcd-endpoint selects a shared server, but the fixture's etcd.{name} needs an etcd of the test's own. "
-            "To start a separate server for this test, omit --etcd-endpoint"
+            f"etcd.{name} needs an etcd of the test's own, but --etcd-endpoint selects a shared server. To start a "
+            "dedicated server for this test, omit --etcd-endpoint"
         ),
     ) as etcd:
         yield etcd

@@ -80,7 +80,7 @@ class KeyRecovery:
         if self._exists(original):
             return original, f"attached to its lease {original:x}, which still exists"
         if self.leased_keys == "permanent":
-            return 0, f"its lease {original:x} no longer exists, so the key never expires"
+            return 0, f"its lease {original:x} no longer exists, so the recovered key has no lease and never expires"
         if self.leased_keys == "skip":
             return None, f"its lease {original:x} no longer exists; pass --leased-keys to recover the key"
         ttl = self.lease_ttls[original]

@@ -142,10 +142,10 @@ class _Cleanup:
         self._make_base = make_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
-        """Delete the files that are older than ``start``, without building a snapshot to replace them.
+        """Delete the files before the cutoff ``start`` (a revision and a time), without building a new snapshot.
 
-        ``start`` is only a cutoff (a revision and a time). Files after the cutoff are kept, but restores are possible
-        only from the next existing snapshot onward. Nothing is deleted if that snapshot is corrupt, or if the deletion
+        The earliest restorable point moves up to the next existing snapshot. Files between the cutoff and that
+        snapshot are kept, but cannot be restored. Nothing is deleted if that snapshot is corrupt, or if the deletion
         would remove the archive's last snapshot.
         """
         bases = self._archive.timeline.bases
@@ -166,8 +166,8 @@ class _Cleanup:
                 raise CorruptArchive(
                     f"cannot delete expired data yet, because the snapshot {self._archive.path_of(lost.name)} is "
                     "missing. That snapshot recorded a change to users or roles, so deleting the data now would "
-                    "leave the archive with outdated users and roles. The deletion resumes when the snapshot that "
-                    "follows the missing snapshot is older than the retention period"
+                    "leave the archive with outdated users and roles. The deletion resumes once a later snapshot is "
+                    "older than the retention period"
                 )
         try:
             _build_base(self._archive.storage, start, self._make_base)

@@ -41,7 +41,7 @@ def events(run: Run) -> None:
     )
     run.say(
         "event-ttl",
-        f"all events expired, and the last event lived long enough (over half its TTL): {seconds > EVENT_SECONDS / 2}",
+        f"all events expired, and at least one event lasted more than half of its TTL: {seconds > EVENT_SECONDS / 2}",
     )
     run.measure("events gone after s", seconds)
 
@@ -112,7 +112,10 @@ def compaction(run: Run, old: str) -> None:
         1.0,
     )
     status, response = run.api.call("GET", config_maps("one"), **query)
-    run.say("compaction", f"status of a list at the compacted resourceVersion: {status} {response['reason']}")
+    run.say(
+        "compaction",
+        f"HTTP status of a LIST request at the compacted resourceVersion (410 expected): {status} {response['reason']}",
+    )
     # The API server's cache may still have all events since then, depending on how full it is.
     watched = run.api.watch(config_maps("one"), 10, resourceVersion=old)
     codes = {event["object"].get("code") if event["type"] == "ERROR" else None for event in watched}

@@ -88,11 +88,12 @@ def _check_pagination_snapshot(run: Run, path: str) -> None:
         run.say("lists", f"objects remaining after the first page: {first['metadata'].get('remainingItemCount')}")
     run.say(
         "lists",
-        f"a paginated list returns exactly the objects that existed at its first page: {found == before}",
+        "a paginated list returns exactly the objects that existed when the first page was requested: "
+        f"{found == before}",
     )
     run.say(
         "lists",
-        f"a new list includes the object that was created between two pages: "
+        "a new list includes the object that was created between two page requests: "
         f"{'five/between-pages' in names(run.api.get(path))}",
     )
 
@@ -106,7 +107,7 @@ def _old_revision(run: Run) -> None:
     run.say("lists", f"a list at an earlier revision matches: {names(run.api.get(path, **exact)) == names(before)}")
     future = {"resourceVersion": str(revision(before) + 1_000_000), "resourceVersionMatch": "NotOlderThan"}
     status, response = run.api.call("GET", path, **future)
-    run.say("lists", f"status of a list at a future revision: {status} {response.get('reason')}")
+    run.say("lists", f"HTTP status of a LIST request at a future revision: {status} {response.get('reason')}")
 
 
 def watch_list(run: Run) -> None:
@@ -174,7 +175,7 @@ def watches(run: Run) -> None:
     run.say("watches", f"revisions strictly increase: {rising == sorted(set(rising))}")
     run.say("watches", f"watches with a bookmark: {sum(bool(each.bookmarks) for each in watchers)}")
     late = all(each.bookmarks and each.bookmarks[-1] >= rising[-1] for each in watchers)
-    run.say("watches", f"the last bookmark is at or after the last event: {late}")
+    run.say("watches", f"the last bookmark of every watch has at least the revision of the last event: {late}")
     run.say("watches", f"errors: {sorted({error for each in watchers for error in each.errors})}")
 
 

@@ -85,10 +85,9 @@ def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
         "--trusted-ca-file",
         default="",
         metavar="FILE",
-        help="Require each client to present a certificate that is signed by a CA in FILE. The proxy uses that "
-        "certificate to choose which of its own certificates to present to etcd (see --client-identity). If this "
-        "option is not set, the proxy cannot identify its clients, so it presents no certificate to etcd when it "
-        "forwards their traffic.",
+        help="Require each client to present a certificate that is signed by a CA in FILE. The proxy then connects to "
+        "etcd with the matching certificate from --client-identity or --cert. Without this option, the proxy cannot "
+        "identify clients, and forwards their traffic to etcd without a certificate, even if you pass --cert.",
     )
     add(
         "--client-crl-file",
@@ -101,10 +100,10 @@ def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="CERT,KEY",
-        help="Client certificate and key with which the proxy connects to etcd on behalf of a client. The certificate "
-        "must have the same common name and issuer as that client's certificate. Repeat the option for each client "
-        "identity other than the one in --cert and --key. If none of these certificates matches a client's "
-        "certificate, the proxy rejects that client.",
+        help="Certificate and key that the proxy presents to etcd in place of a client's own certificate. The two "
+        "certificates must have the same common name and issuer. Repeat the option for each client identity. The pair "
+        "in --cert and --key also counts as an identity. The proxy rejects a client whose certificate matches no "
+        "identity.",
     )
 
 

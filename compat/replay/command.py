@@ -87,8 +87,8 @@ def _add_remarks(results: Results, failure: str, recorded_version: str, version:
     if version != recorded_version:
         results.notes.append(
             f"The server under test reports version {version} in Maintenance.Status, and the recorded server reported "
-            f"{recorded_version}. Clients that choose features by version may use requests that are not in the "
-            "recording when they connect to the server under test."
+            f"{recorded_version}. Some clients choose features by version. Such clients may send the server under "
+            "test requests that the recording does not contain."
         )
     if failure:
         results.problems.append(f"The recording is incomplete: {shown_text(failure)}.")

@@ -61,8 +61,8 @@ class Player:
         elif self._state.has_lost_values and not self._results.differences:
             self._results.stop(
                 "The replay rebuilt a write from watch events, because no recorded request could reproduce the write. "
-                "The server under test rejected the write, but accepted it with empty values. The recorded values "
-                "may be too large, so check that server's request size limit."
+                "The server under test rejected the write, and then accepted a retry with empty values. The recorded "
+                "values may be too large, so check that server's request size limit."
             )
 
     def _play(self, step: Step) -> None:

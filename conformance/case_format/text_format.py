@@ -104,7 +104,7 @@ def _names(text: str) -> str:
 
 def _set(part: Message, field: FieldDescriptor, item: Any) -> None:
     if field.message_type is not None and field.message_type.GetOptions().map_entry:
-        raise TypeError(f"cannot format the map field {field.name} one value at a time")
+        raise TypeError(f"cannot format the field {field.name}, because map fields are not supported")
     if is_repeated(field):
         getattr(part, field.name).append(item)
     elif field.message_type is not None:

@@ -44,8 +44,8 @@ def _plan(given: argparse.Namespace) -> Plan:
         raise CannotTest(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")
     if given.clients < 1 or given.keys < 1 or given.again < 0:
         raise CannotTest(
-            "--clients and --keys must be at least 1 and --repro-attempts at least 0, "
-            f"got {given.clients}, {given.keys} and {given.again}"
+            "--clients and --keys must be at least 1, and --repro-attempts must be at least 0. The values are "
+            f"--clients={given.clients}, --keys={given.keys} and --repro-attempts={given.again}"
         )
     _check_servers(given.server, members)
     workload = (given.load, given.clients, given.keys, given.seed, given.kubernetes)

@@ -25,7 +25,7 @@ MEANINGS = {
     "atomic": "a watch delivers all events of a revision in one response",
     RELIABLE: "a watch delivers exactly the events that occurred",
     "resumable": "a resumed watch misses no event",
-    "bookmarkable": "a watch reports progress, and reports a revision only after delivering all events up to it",
+    "bookmarkable": "a watch sends progress notifications, each only after all events up to its revision",
     "filtered": "a watch delivers only the requested events",
     "prev_kv": "the prev_kv of a watch event is the key-value pair from before the change",
     "is_create": "a put event distinguishes a new key from an updated key",

@@ -89,8 +89,9 @@ def make_fence(
     if kind == "none":
         if member is None:
             raise MigrateError(
-                "'--fence none' requires a migration that was started with --forward-writes. This fence blocks "
-                "nothing at the source, and pauses only the writes that the mirror forwards to the source"
+                "'--fence none' requires a migration that was started with --forward-writes, because '--fence none' "
+                "pauses only the writes that the mirror forwards to the source. Choose a different --fence value, or "
+                "stop the migration and run 'pyetcd migrate start' again with --forward-writes"
             )
         return HoldFence(member)
     raise MigrateError(f"unknown fence {kind!r}: expected one of {', '.join(KINDS)}")

@@ -132,8 +132,8 @@ class Claim:
             self.source.call(TXN, request, rpc.TxnResponse.FromString)
         elif time.monotonic() < self._in_doubt_until:
             raise Unanswered(
-                "cannot release the migration lock yet, because the lock may still be created. An earlier request to "
-                "acquire the lock got no response, and the source may apply that request within a few seconds"
+                "cannot release the migration lock yet. An earlier request to acquire the lock got no response, and "
+                "the source may still apply that request in the next few seconds"
             )
 
     def _value(self) -> bytes:

@@ -83,9 +83,9 @@ def rollback_preconditions(state: State, replication: Replication | None, max_la
         return [
             Condition(
                 False,
-                f"a rollback requires the state 'reversing', but the state is '{state.value}'. A migration is in the "
-                "state 'reversing' while it replicates to the old cluster, from the cutover until the migration is "
-                "completed",
+                f"a rollback requires the state 'reversing', but the state is '{state.value}'. 'reversing' is the "
+                "normal state from the cutover until the migration is completed. In that state, the new member "
+                "replicates its writes to the old cluster",
             )
         ]
     behind = replication.reverse.lag

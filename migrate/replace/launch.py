@@ -58,7 +58,7 @@ class Launcher:
     def has_started(self, place: MemberAddress, words: Sequence[str]) -> bool:
         """Return whether this process or an earlier run has already started the member.
 
-        The member is identified by the data directory in its command line, ``words``.
+        ``words`` is the member's command line. Its ``--data-dir`` flag identifies the member.
         """
         known = shlex.split(self._saved_command(place))
         return any(arg in known for arg in words if arg.startswith("--data-dir="))

@@ -20,7 +20,8 @@ BYTES_PER_SECOND = 20 << 20  # to send, write and open a snapshot on a small mac
 CLIENTS = (
     (
         "client endpoints: if a new member runs on the same machine as an old member, it takes over the old member's "
-        "address. For other new members, add their client URLs to your clients before you start"
+        "address. Before you start the replacement, add the client URLs of all other new members to your clients' "
+        "endpoint lists"
     ),
     "load balancers: add any new client URLs as backends. The health check is still GET /health",
     "certificates: each new member needs a certificate for its host name, from a CA that clients and members trust",

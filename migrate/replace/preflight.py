@@ -33,9 +33,9 @@ CLOCK_WARNING, CLOCK_BLOCKER = 2.0, 60.0
 LISTS_STALE_MEMBERS = "3.6"
 STALE_MEMBER_ADVICE = (
     "was already removed, but etcd 3.6 still lists it because of a stale record. Do not remove it a second time, "
-    "because every etcd 3.6 member would crash and fail to restart. etcd 3.5.26 and later 3.5 versions repair the "
-    "record, so downgrade the cluster: run 'etcdctl downgrade enable 3.5', and restart each member with one of those "
-    "versions. Then run the replacement on the downgraded cluster"
+    "because every etcd 3.6 member would crash and fail to restart. To repair the record, downgrade the cluster: run "
+    "'etcdctl downgrade enable 3.5', and restart each member with etcd 3.5.26 or a later 3.5 version. Then run the "
+    "replacement on the downgraded cluster"
 )
 
 

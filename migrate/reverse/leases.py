@@ -33,7 +33,8 @@ class ReverseLeases:
     ``ensure_granted``.
 
     Args:
-        source: The client for the destination. The name comes from the old cluster, which was the migration's source.
+        source: The client for the destination. It is called ``source`` because the old cluster was the migration's
+            source.
         original: The member or cluster from which the leases are copied.
         has: A function that takes a revision of ``original``, and returns whether the destination has caught up to it.
         troubles: The tracker that records errors.

@@ -237,7 +237,7 @@ class ReverseReplicator:
         self._reconcile(FOREIGN)
 
     def _reconcile(self, reason: str) -> None:
-        self.log.warn("mirror: reconciling all keys of the old cluster with the keys of this member", reason=reason)
+        self.log.warn("mirror: comparing all keys, and changing the old cluster to match this member", reason=reason)
         self._leave_lockstep(0)
         self.unmended = True
         self._save_position()

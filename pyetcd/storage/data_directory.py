@@ -105,10 +105,9 @@ class DataDirectory:
             )
         if not refers_to(self._name, self._held[0].descriptor):
             return (
-                f"{self._name} was moved or hidden by a mount while the server was running. "
-                "The server saves its pending data in the directory that it opened, "
-                f"which is now at {readable(self.member)}. "
-                "Before you restart the server, make sure that its configured path leads to that directory"
+                f"{self._name} was moved, or a mount hid it, while the server was running. The server saves its "
+                f"pending data in the original directory, which is now at {readable(self.member)}. Before you restart "
+                f"the server, make sure that {self._name} leads to the original directory again"
             )
         return ""
 

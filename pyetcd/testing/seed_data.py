@@ -27,8 +27,8 @@ def read_contents(path: Path) -> Iterator[tuple[bytes, bytes]]:
     for found in _documents(path):
         if not isinstance(found, dict):
             raise ValueError(
-                f"invalid seed file {path}: a mapping of keys to values is wanted at the top level, such as "
-                "'/app/color: red'"
+                f"invalid seed file {path}: a mapping of keys to values is wanted at the top level. Write the mapping "
+                "in YAML or JSON, such as '/app/color: red'"
             )
         for key, value in found.items():
             yield _bytes(key), _bytes(value if isinstance(value, (str, bytes)) else _json(value))

@@ -62,7 +62,7 @@ def test_benchmark_put_request(benchmark: Any, read: Any) -> None:
 
 
 @pytest.mark.parametrize("read", [compare_and_put.parse, decoded_txn], ids=["fast", "plain"])
-def test_benchmark_compare_and_put_transaction(benchmark: Any, read: Any) -> None:
+def test_benchmark_transaction_with_one_comparison_and_one_put(benchmark: Any, read: Any) -> None:
     benchmark.group = "compare_and_put"
     writes = applier()
     body = rpc.TxnRequest(

@@ -97,7 +97,7 @@ def test_recently_created_lock_causes_no_warning_when_another_thread_writes(
     assert not lock.locked()
 
 
-def test_unacquired_async_lock_causes_a_warning_on_a_write_or_on_garbage_collection(
+def test_unacquired_async_lock_warns_when_its_client_writes_a_key_or_the_lock_is_garbage_collected(
     server: Etcd, issued: Warnings
 ) -> None:
     async def scenario() -> None:

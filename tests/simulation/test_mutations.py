@@ -25,5 +25,5 @@ def test_each_injected_bug_targets_existing_methods_and_the_original_methods_are
 
 
 @pytest.mark.parametrize("name", COMMON)
-def test_simulation_detects_each_easily_triggered_injected_bug_within_20_seeds(name: str) -> None:
+def test_injected_bug_that_is_easy_to_trigger_is_detected_within_20_seeds(name: str) -> None:
     assert COMMON[name] in str(first_detection(name, range(1, 21)))

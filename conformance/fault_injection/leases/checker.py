@@ -123,9 +123,9 @@ class _Lease:
             replaced = renewal.term < deletion.term and seconds > self._step_down
             if seconds > 0 and (applied or replaced):
                 yield (
-                    f"member {renewal.member} (term {renewal.term}) renewed {self._name} for {renewal.ttl} s; the "
-                    f"renewal was sent {seconds:.1f} s after member {deletion.member} (term {deletion.term}) "
-                    "confirmed that the lease was deleted"
+                    f"{self._name} was renewed after it was deleted. Member {deletion.member} (term {deletion.term}) "
+                    f"confirmed the deletion. A renewal was sent {seconds:.1f} s later, and member {renewal.member} "
+                    f"(term {renewal.term}) acknowledged it with a TTL of {renewal.ttl} s"
                 )
 
     def reported_missing(self) -> Iterator[str]:
@@ -211,8 +211,8 @@ def _describe_early_absence(absence: LeaseCall, renewal: LeaseCall) -> str:
     """Return the end of a message about a missing lease. The caller's text says how the lease was found missing."""
     request = "grant" if renewal.action is Action.GRANT else "renewal"
     return (
-        f"{absence.end - renewal.start:.1f} s after a {request} was sent; member {renewal.member} "
-        f"(term {renewal.term}) had acknowledged that {request} with a TTL of {renewal.ttl} s"
+        f"only {absence.end - renewal.start:.1f} s after a {request} was sent, although member {renewal.member} (term "
+        f"{renewal.term}) had acknowledged the {request} with a TTL of {renewal.ttl} s"
     )
 
 

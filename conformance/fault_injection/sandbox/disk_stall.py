@@ -37,7 +37,9 @@ def check_stalls() -> None:
 @contextmanager
 def stalled_syncs(group: int) -> Iterator[None]:
     """Block the disk syncs of all processes in a process group that the test started. Raises UnsupportedHost."""
-    assert has_private_namespace("mounts"), "only processes in this test's own PID namespace may be traced"
+    assert has_private_namespace("mounts"), (
+        "cannot attach strace, because this test is not running in its own PID namespace"
+    )
     processes = [int(path.name) for path in Path("/proc").glob("[0-9]*") if _group_of(int(path.name)) == group]
     inject = f"inject={SYNC_CALLS}:delay_enter={LONGEST_MICROSECONDS}"
     command = ["strace", "-f", "-qq", "-o", os.devnull, "-e", f"trace={SYNC_CALLS}", "-e", inject]

@@ -42,7 +42,7 @@ class ServerBaseline:
 
 
 ADVICE = {
-    "members": "the tests did not change the membership; check the members with `etcdctl member list`",
+    "members": "the tests did not cause this change; check the members with `etcdctl member list`",
     "authentication": (
         "if authentication was off before, run `etcdctl --user root:PASSWORD auth disable`; "
         "otherwise, run `etcdctl auth enable`"
@@ -50,7 +50,7 @@ ADVICE = {
     "users": "delete a user with `etcdctl user delete NAME`, or restore it with `user add` and `user grant-role`",
     "roles": "delete a role with `etcdctl role delete NAME`, or restore it with `role add` and `role grant-permission`",
     "alarms": "clear the alarms with `etcdctl alarm disarm`",
-    "downgrade": "the tests did not change the downgrade status; to cancel a downgrade, run `etcdctl downgrade cancel`",
+    "downgrade": "the tests did not cause this change; to cancel a downgrade, run `etcdctl downgrade cancel`",
     "leases": "revoke a lease with `etcdctl lease revoke ID`",
     "keys": "list the keys with `etcdctl get --prefix --keys-only ''`, and delete those that you do not need",
 }

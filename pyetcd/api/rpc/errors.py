@@ -93,7 +93,8 @@ TABLE: Final[dict[type[e.EtcdError], tuple[Code, str]]] = {
     # Only in pyetcd. etcd accepts the second voter, and stops committing until that voter is started.
     e.SingleVoterOnly: (
         Code.UNAVAILABLE,
-        "a second voting member requires the Raft extension, which this server has not loaded. See the server log",
+        "cannot add a second voting member, because this server has not loaded pyetcd's native Raft extension. See "
+        "the server log",
     ),
 }
 

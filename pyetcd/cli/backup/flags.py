@@ -200,10 +200,10 @@ def _add_history(group: CommandParser) -> None:
         """Print every archived change to a key, even if the key was deleted. For JSON values and Kubernetes objects,
         the command shows only the fields that changed. The exit status is 1 if no change matches.
 
-        If you pass --deleted, the command lists only deletions. Next to each deletion, the command prints the preceding
-        revision as a command-line option, such as '--revision 41', and adds --timeline if the archive has several
-        timelines. To get the data as it was just before the deletion, pass the printed options to 'pyetcd backup serve'
-        or 'pyetcd backup restore'.""",
+        If you pass --deleted, the command lists only deletions. Next to each deletion, the command prints the
+        options that select the data from just before that deletion, such as '--revision 41'. Pass these options to
+        'pyetcd backup serve' or 'pyetcd backup restore'. The options include --timeline if the archive has several
+        timelines.""",
         """
         pyetcd backup history etcd-backup /shop/apples
         pyetcd backup history etcd-backup /shop/ --prefix --since "2 hours ago"

@@ -66,13 +66,16 @@ def _add_start(group: CommandParser) -> None:
     parser = group.add_command(
         "start",
         "Start or resume replication from the source cluster",
-        """Start the mirror: a pyetcd member that copies the source cluster and then replicates its changes. The mirror
-        logs "mirror follows" when the copy is complete. Until the cutover, the mirror serves reads, and it rejects
-        writes unless you pass --forward-writes.
+        """Start the mirror: a pyetcd member that copies the source cluster and then replicates its changes. The log
+        line "mirror follows" means that the copy is complete and replication has begun. Until the cutover, the
+        mirror serves reads and rejects writes. With --forward-writes, the mirror forwards writes to the source
+        instead.
 
-        Unless you pass --once, the command runs until you stop it. To resume a stopped migration, run the same command
-        again. The command also accepts server flags (see 'pyetcd --help'). If you specify no listen URLs and etcd's
-        default ports are in use, the mirror listens on free ports of localhost.
+        The command runs until you stop it. With --once, the command exits after the copy. To resume a stopped
+        migration, run the same command again.
+
+        The command also accepts server flags (see 'pyetcd --help'). If you specify no listen URLs and etcd's default
+        ports are in use, the mirror listens on free ports of localhost.
 
         On a terminal, the command shows its progress and a summary, and writes its log to migrate/log.jsonl in the data
         directory.""",
@@ -93,16 +96,16 @@ def _add_start(group: CommandParser) -> None:
         "--overwrite",
         action="store_true",
         help="Resume the migration even if a different cluster now runs at the --from URLs. Warning: This option "
-        "discards data on the side that receives the replicated changes. Before the cutover, the new pyetcd member "
-        "loses its data and gets a copy of the cluster at --from. After the cutover, the cluster at --from loses its "
-        "keys and gets the keys of the new pyetcd member.",
+        "discards data. If the cutover has not happened yet, the data of the new pyetcd member is replaced with a "
+        "copy of the cluster at --from. If the cutover has happened, the keys of the cluster at --from are replaced "
+        "with the keys of the new pyetcd member.",
     )
     add("--ui", default="", metavar="[HOST]:PORT", help=UI_HELP)
     add(
         "--json",
         action="store_true",
-        help="Write the log to standard error as JSON, instead of showing the progress display on a terminal. If you "
-        "also pass --once, print the final summary as JSON.",
+        help="Write the log to standard error as JSON, and do not show the progress display. If you also pass --once, "
+        "print the final summary to standard output as JSON.",
     )
 
 
@@ -171,12 +174,11 @@ def _add_cutover(group: CommandParser) -> None:
         "--fence",
         choices=FENCES,
         default="auth",
-        help="How to block writes to the source (default: %(default)s). 'auth' revokes write permissions, and "
-        "enables authentication if necessary. 'nospace' and 'corrupt' raise etcd's NOSPACE or CORRUPT "
-        "alarm. 'command' runs the shell command that you pass with --fence-command. 'none' does not block "
-        "writes at the source. Use 'none' only if all clients already send their writes to the new pyetcd "
-        "member, which forwards the writes to the source (see --forward-writes in 'pyetcd migrate start "
-        "--help').",
+        help="How to block writes to the source (default: %(default)s). 'auth' revokes write permissions, and enables "
+        "authentication if necessary. 'nospace' and 'corrupt' raise etcd's NOSPACE or CORRUPT alarm. 'command' runs "
+        "the shell command that you pass with --fence-command. 'none' pauses only the writes that the new pyetcd "
+        "member forwards to the source, so clients can still write to the source directly. Use 'none' only if all "
+        "clients already send their writes to the new member (see --forward-writes in 'pyetcd migrate start --help').",
     )
     add(
         "--fence-command",
@@ -193,7 +195,7 @@ def _add_cutover(group: CommandParser) -> None:
         help="Shell command that allows writes to the source cluster again. It must undo the command that you pass "
         "with --fence-command.",
     )
-    _switch_limits(parser, "cutover")
+    _switch_limits(parser, "cutover", "the source cluster")
     _limit(
         parser,
         "--max-lag-seconds",
@@ -222,17 +224,18 @@ def _add_rollback(group: CommandParser) -> None:
     )
     _control_flags(parser)
     _dry_run_flags(parser, "Check the preconditions")
-    _switch_limits(parser, "rollback")
+    _switch_limits(parser, "rollback", "the new pyetcd member")
 
 
 def _add_stop(group: CommandParser) -> None:
     parser = group.add_command(
         "stop",
         "Pause a migration, or end it with --complete after the cutover",
-        """Stop the migration process and the new pyetcd member. To resume, run 'pyetcd migrate start' again.
+        """Pause or end a migration. By default, the command stops the migration process and the new pyetcd member.
+        To resume, run 'pyetcd migrate start' again.
 
-        After the cutover, you can pass --complete to end the migration permanently. In that case, the pyetcd member
-        keeps running, and a rollback is no longer possible.""",
+        With --complete, the command ends the migration permanently and leaves the pyetcd member running. You can use
+        --complete only after the cutover, and you cannot roll back afterward.""",
         """
         pyetcd migrate stop --data-dir new.etcd
         pyetcd migrate stop --data-dir new.etcd --complete
@@ -357,13 +360,14 @@ def _dry_run_flags(parser: argparse.ArgumentParser, purpose: str) -> None:
     )
 
 
-def _switch_limits(parser: argparse.ArgumentParser, operation: str) -> None:
+def _switch_limits(parser: argparse.ArgumentParser, operation: str, primary: str) -> None:
     _limit(
         parser,
         "--max-pause",
         10.0,
         "SECONDS",
-        f"Undo the {operation} if writes are blocked for longer than this many seconds",
+        f"If writes are blocked for longer than this many seconds, cancel the {operation} and let {primary} accept "
+        "writes again",
     )
     _limit(
         parser,

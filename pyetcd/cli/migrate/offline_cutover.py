@@ -82,8 +82,8 @@ def _source_condition(endpoints: list[str]) -> Condition:
         return Condition(
             False,
             f"a server is still listening at {listening[0]}, so the source may still accept writes. Stop that server. "
-            "If the server has lost its quorum, you can instead run 'pyetcd migrate start' and then repeat this "
-            "command. Only a running mirror can check the quorum",
+            "If the source has lost its quorum, the server can stay up, but only a running mirror can confirm the "
+            "lost quorum. In that case, start the mirror with 'pyetcd migrate start', and then repeat this command",
         )
     return Condition(True, f"the source is unavailable: no server accepts connections at {', '.join(endpoints)}")
 

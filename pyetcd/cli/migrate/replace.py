@@ -248,8 +248,10 @@ def _prepare_completion(
         )
     if "{command}" not in (settings["run"] or "{command}") and not given.run:
         raise MigrateError(
-            "cannot restart the members, because the --run command that you passed earlier can start a member but "
-            "cannot restart it; pass a --run command that restarts a member without the --compat-release flag"
+            "cannot restart the members without --compat-release, because the earlier --run command has no {command} "
+            "placeholder through which to change their flags. Remove --compat-release from each member's "
+            "configuration, and pass a --run command that restarts a member, such as 'ssh {host} systemctl restart "
+            "{name}'"
         )
     view = membership.poll()
     exchanges = mark_for_completion(view, resolve_pairs(record, towards, view, given.new))

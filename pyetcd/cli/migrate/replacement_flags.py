@@ -174,17 +174,18 @@ def _member_flags(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="NAME=CLIENT_URL,PEER_URL",
-        help="Name and URLs of a new member. Specify this option once for each member to replace. The 'rollback' "
-        "command does not need this option, because by default it reuses the names and URLs of the original etcd "
-        "members.",
+        help="Name and URLs of a new member. Specify this option once for each member to replace. pyetcd pairs each "
+        "new member with an old member, preferably on the same host, and ignores the names when it chooses the pairs. "
+        "The 'rollback' command does not need this option, because by default it reuses the names and URLs of the "
+        "original etcd members.",
     )
     add(
         "--program",
         default="",
         metavar="COMMAND",
-        help="Server program that each new member runs, as an executable or a command (default: 'pyetcd', or 'etcd' "
-        "for a rollback). This program and the member's flags form the server command line, which --run can use as "
-        "{command}.",
+        help="Server program that each new member runs, with optional arguments (default: 'pyetcd', or 'etcd' for a "
+        "rollback). pyetcd appends the member's flags to build the full command line. In --run, {command} stands for "
+        "that command line.",
     )
     add(
         "--run",

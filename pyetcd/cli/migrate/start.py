@@ -121,8 +121,8 @@ class Start:
             self._restart()
         if closed := leftover_fence_message(self._journal):
             self._log.error(
-                f"mirror: {closed}. To unblock writes to the source, run 'pyetcd migrate status' on this data "
-                "directory. That command cleans up after the interruption before it prints the status"
+                f"mirror: {closed}. Run 'pyetcd migrate status' on this data directory. That command first unblocks "
+                "writes to the source, and then prints the status"
             )
         if self._options.once and status == 0:
             status = self._report_copy()

@@ -54,7 +54,7 @@ class Selection(NamedTuple):
         """
         if self.order not in get_args(Order):
             raise ValueError(
-                f"invalid argument: a valid value for order is one of {', '.join(get_args(Order))}, not {self.order!r}"
+                f"invalid 'order' argument: a valid order is one of {', '.join(get_args(Order))}, not {self.order!r}"
             )
         key, end = names.under(prefix)
         limit = 0 if self.limit is None else validate_int(self.limit, "limit", least=1)

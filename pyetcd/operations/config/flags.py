@@ -222,16 +222,16 @@ _group(
         DURATION,
         7200.0,
         S,
-        "Time between keepalive pings to an idle client. 0 resets this flag to 2h and --grpc-keepalive-timeout to 20s, "
-        "which are gRPC's defaults.",
+        "Time between keepalive pings to an idle client. If this flag or --grpc-keepalive-timeout is 0, both flags "
+        "use gRPC's defaults: an interval of 2h and a timeout of 20s.",
     ),
     (
         "grpc-keepalive-timeout",
         DURATION,
         20.0,
         S,
-        "Time that a client has to respond to a keepalive ping. 0 resets this flag to 20s and "
-        "--grpc-keepalive-interval to 2h, which are gRPC's defaults.",
+        "Time that a client has to respond to a keepalive ping. If this flag or --grpc-keepalive-interval is 0, both "
+        "flags use gRPC's defaults: an interval of 2h and a timeout of 20s.",
     ),
     ("socket-reuse-port", BOOL, False, S, "Allow several processes to listen on the same port (SO_REUSEPORT)."),
     (
@@ -659,16 +659,17 @@ _group(
         URLS,
         (),
         S,
-        "Additional client URLs to listen on after the replaced member (see --inherited-from) has left the cluster. "
-        "Specific to pyetcd.",
+        "Client URLs of an old member that this server replaces. This server also listens on these URLs after the old "
+        "member has left the cluster. Identify the old member with --inherited-from. Specific to pyetcd.",
     ),
     (
         "inherited-from",
         URLS,
         (),
         S,
-        "Peer URLs of the member that this member replaces. This member listens on --inherited-client-urls only while "
-        "no member of the cluster has any of these peer URLs. Specific to pyetcd.",
+        "Peer URLs of an old member that this server replaces. This server listens on --inherited-client-urls only "
+        "while these peer URLs are absent from the cluster's member list, that is, after the old member is removed. "
+        "Specific to pyetcd.",
     ),
     (
         "config-file",

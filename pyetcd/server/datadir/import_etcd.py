@@ -106,8 +106,8 @@ def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
         imported = record["transaction"]
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise UnusableDirectory(
-            f"cannot read {RECORD} in {import_dir} ({error}). To discard all writes since the import and import "
-            f"etcd's data again, remove {import_dir}"
+            f"cannot read {RECORD} in {import_dir} ({error}). To import etcd's data again, remove {import_dir}. This "
+            "discards all writes since the previous import"
         ) from None
     if record.get("has-others"):  # etcd cannot have applied more entries, but even a failed start changes the file
         return True

@@ -19,7 +19,7 @@ from pyetcd.server.mirror.write_gate import INTERCEPTED, WriteGate, WritePolicy
 from pyetcd.transport.http2.call_interface import Call
 
 MEMBER_ADD = b"/etcdserverpb.Cluster/MemberAdd"
-HANDED_OVER = "etcdserver: the migration has moved writes to another cluster; retry the request"
+HANDED_OVER = "etcdserver: the migration has moved writes to another cluster; retry the request on that cluster"
 TAKEN_OVER = "etcdserver: lease renewals are no longer forwarded after the cutover; open a new keep-alive stream"
 
 

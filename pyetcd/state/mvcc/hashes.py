@@ -135,10 +135,12 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
 def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
     """Return the sets of backend keys that the HashKV checksum at ``revision`` leaves out.
 
-    ``compacted`` is the revision of the store's last compaction. As in etcd, two kinds of rows are left out:
+    HashKV simulates a compaction at ``revision``, and the function ``kept`` decides which row of each key survives.
+    Unlike a real compaction, the simulation also removes a tombstone at exactly ``revision``.
 
-    - Rows up to ``compacted`` that a simulated compaction at ``revision`` would remove (see ``kept``). Unlike a real
-      compaction, the simulation also removes a tombstone at exactly ``revision``.
+    ``compacted`` is the revision of the store's last real compaction. As in etcd, two kinds of rows are left out:
+
+    - Rows up to ``compacted`` that do not survive the simulation.
     - Rows that a running compaction has removed from the index but not yet from the backend.
 
     Nothing is left out if the store has never been compacted, or if the simulation would remove every row up to

@@ -91,7 +91,7 @@ def on_priority(state: ConnectionState, stream: int, _flags: int, payload: bytes
 
 def on_reset(state: ConnectionState, stream: int, _flags: int, payload: bytes) -> None:
     if not stream:
-        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "RST_STREAM on stream 0")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "an RST_STREAM frame must not have stream ID 0")
     if len(payload) != 4:
         raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "RST_STREAM payload is not four bytes")
     call = state.streams.get(stream)
@@ -116,7 +116,7 @@ def on_settings(state: ConnectionState, stream: int, flags: int, payload: bytes)
         )
     if flags & ACK:
         if payload:
-            raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "SETTINGS acknowledgement with a payload")
+            raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "a SETTINGS acknowledgement must not have a payload")
         return
     output = state.output
     for name, value in _parameters(payload):
@@ -175,7 +175,7 @@ def on_goaway(state: ConnectionState, stream: int, _flags: int, payload: bytes) 
     """
     charge(state)
     if stream:
-        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "GOAWAY on a stream")
+        raise HTTP2ConnectionError(ErrorCode.PROTOCOL_ERROR, "a GOAWAY frame must have stream ID 0")
     if len(payload) < 8:
         raise HTTP2ConnectionError(ErrorCode.FRAME_SIZE_ERROR, "GOAWAY payload is too short")
 

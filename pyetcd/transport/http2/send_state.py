@@ -173,7 +173,9 @@ class Output:
         self._burst -= used
         self._window += increment - used
         if self._window > MAX_WINDOW:
-            raise HTTP2ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, "connection window above 2^31-1")
+            raise HTTP2ConnectionError(
+                ErrorCode.FLOW_CONTROL_ERROR, "WINDOW_UPDATE raised the connection's flow-control window above 2^31-1"
+            )
         self._grant()
 
     def stream_window_update(self, call: Stream, increment: int) -> bool:

@@ -19,8 +19,8 @@ from tests.member.stepped import MEMBER_ID
 
 SECOND_VOTER = (
     Code.UNAVAILABLE,
-    "etcdserver: a second voting member requires the Raft extension, which this server has not loaded. "
-    "See the server log",
+    "etcdserver: cannot add a second voting member, because this server has not loaded pyetcd's native Raft "
+    "extension. See the server log",
 )
 
 

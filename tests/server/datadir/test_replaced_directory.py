@@ -83,8 +83,8 @@ def link(directory: Path) -> None:
         (empty, "was removed or replaced"),
         (empty_member, "was removed or replaced"),
         (remove_files, "was removed or replaced"),
-        (move, "was moved or hidden by a mount"),
-        (link, "was moved or hidden by a mount"),
+        (move, "was moved, or a mount hid it"),
+        (link, "was moved, or a mount hid it"),
     ],
 )
 def test_server_that_is_shutting_down_does_not_modify_a_directory_that_replaced_its_data_directory(
