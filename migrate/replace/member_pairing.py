@@ -73,9 +73,16 @@ def pair_members(view: ClusterView, addresses: Sequence[MemberAddress]) -> list[
             f"{len(joining)} would join; pass one --new for each member that leaves{_unresponsive_advice(view)}"
         )
     pairs = [MemberPair(0, NO_ADDRESS, place, stays=not _is_learner(view, place)) for place in joined[:surplus]]
-    for place in [*joined[surplus:], *joining]:
-        old = next((each for each in leaving if peer_host(member_address(each)) == peer_host(place)), leaving[0])
-        leaving.remove(old)
+    unpaired = [*joined[surplus:], *joining]
+    # Pairs on the same host are formed first, so that a member on a new host cannot take the partner of such a pair.
+    same_host = []
+    for place in unpaired:
+        old = next((each for each in leaving if peer_host(member_address(each)) == peer_host(place)), None)
+        same_host.append(old)
+        if old is not None:
+            leaving.remove(old)
+    for place, partner in zip(unpaired, same_host, strict=True):
+        old = partner or leaving.pop(0)
         pairs.append(MemberPair(old.id, member_address(old), place))
     return pairs
 

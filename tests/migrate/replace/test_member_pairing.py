@@ -56,6 +56,17 @@ def test_new_member_replaces_old_member_on_same_host() -> None:
     ]
 
 
+def test_member_on_a_new_host_does_not_take_the_partner_of_a_later_member_on_an_old_host() -> None:
+    view = cluster("abc")
+    hosts = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}
+    view = replace(
+        view, members=tuple(member(each.id, make_address(each.name, hosts[each.name])) for each in view.members)
+    )
+    places = [make_address("p", "10.0.0.9"), make_address("q", "10.0.0.1"), make_address("r", "10.0.0.2")]
+    pairs = [(each.old.name, each.joins.name) for each in pair_members(view, places)]
+    assert pairs == [("c", "p"), ("a", "q"), ("b", "r")]
+
+
 def test_mapping_of_old_to_new_members_is_rebuilt_when_the_state_file_is_lost() -> None:
     """Member p has replaced a member, q has joined but its partner is still present, and r has not joined yet."""
     found = pair_members(cluster("bcpq"), [make_address("p"), make_address("q"), make_address("r")])
@@ -82,6 +93,17 @@ def test_duplicate_name_or_url_of_new_members_is_rejected() -> None:
 def test_new_member_is_rejected_if_an_existing_member_uses_its_peer_url() -> None:
     with pytest.raises(MigrateError, match=r"the member a already uses .*; choose another port for p"):
         pair_members(cluster("abc"), [replace(make_address("a"), name="p"), make_address("q"), make_address("r")])
+
+
+def test_member_on_a_new_host_does_not_take_the_partner_of_a_later_member_on_an_old_host() -> None:
+    view = cluster("abc")
+    hosts = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}
+    view = replace(
+        view, members=tuple(member(each.id, make_address(each.name, hosts[each.name])) for each in view.members)
+    )
+    places = [make_address("p", "10.0.0.9"), make_address("q", "10.0.0.1"), make_address("r", "10.0.0.2")]
+    pairs = [(each.old.name, each.joins.name) for each in pair_members(view, places)]
+    assert pairs == [("c", "p"), ("a", "q"), ("b", "r")]
 
 
 def test_mapping_of_old_to_new_members_is_corrected_after_manual_membership_changes() -> None:
