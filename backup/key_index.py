@@ -126,8 +126,8 @@ class KeyIndex:
             block = decode_block(data, archive.path_of(name), start)
             if block.last != last_revisions[number]:
                 raise CorruptArchive(
-                    f"{archive.path_of(name)} is corrupt at offset {start}: the block has unexpected revisions. "
-                    f"It ends at revision {block.last}, but the file's key index says {last_revisions[number]}"
+                    f"{archive.path_of(name)} is corrupt at offset {start}: the block ends at revision "
+                    f"{block.last}, but the file's key index says {last_revisions[number]}"
                 )
             yield block
 

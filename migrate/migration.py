@@ -109,8 +109,14 @@ class Migration:
 
     def _advice(self) -> str:
         if self.journal.state in PRIMARY_STATES:
-            return "Check --from, or pass --overwrite to replace the keys in the --from cluster with this member's keys"
-        return "Check --from, or pass --overwrite to replace the mirror's data with a copy of the --from cluster"
+            return (
+                "Check that --from has the URLs of the old cluster. To use this cluster as the old cluster instead, "
+                "pass --overwrite. That option replaces all of its keys with the keys of the new member"
+            )
+        return (
+            "Check that --from has the URLs of the original source. To migrate this cluster instead, pass "
+            "--overwrite. That option discards the data that was copied so far"
+        )
 
     # -- lifecycle ---------------------------------------------------------------------------------------------------
 
@@ -252,8 +258,8 @@ class Migration:
         self.wait_until_serving()
         if self.verification is None or self.journal.state is not State.FOLLOWING:
             raise MigrateError(
-                f"a verification requires the state 'following', but the state is '{self.journal.state.value}'. The "
-                "mirror can be verified only while it replicates from the source"
+                "a verification is possible only while the mirror replicates from the source (state 'following'), "
+                f"but the state is '{self.journal.state.value}'"
             )
         try:
             return self.verification.run(bool(request.get("restart")))

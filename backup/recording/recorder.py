@@ -176,7 +176,8 @@ class Recorder:
     def _report_corrupt_end(self, file: ChangeFile, damage: CorruptArchive) -> None:
         self.manifest_updater.forget_file(file.name)
         self.errors.record(
-            "removing corrupt data from the end of the archive, to read the affected changes from the cluster again",
+            "the end of the archive is corrupt; removing the corrupt data and reading those changes from the "
+            "cluster again",
             damage,
         )
 

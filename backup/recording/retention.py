@@ -165,9 +165,8 @@ class _Cleanup:
             if lost.auth != plan.base.auth and is_expired(lost, start) and is_expired(plan.base, lost):
                 raise CorruptArchive(
                     f"cannot delete expired data yet, because the snapshot {self._archive.path_of(lost.name)} is "
-                    "missing. That snapshot recorded a change to users or roles, so deleting the data now would "
-                    "leave the archive with outdated users and roles. The deletion resumes once a later snapshot is "
-                    "older than the retention period"
+                    "missing. That snapshot recorded a change to users or roles, which the archive would lose. "
+                    "The deletion resumes automatically when the next snapshot expires"
                 )
         try:
             _build_base(self._archive.storage, start, self._make_base)

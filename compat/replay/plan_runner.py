@@ -130,7 +130,8 @@ class Player:
         revision = expected if verdict == [] else self._candidate.revision()
         if revision > expected:
             raise ReplayStopped(
-                f"a {exchange.rpc} request made a write on the server under test that the recorded server did not make"
+                f"a {exchange.rpc} request changed data on the server under test, but changed no data on the "
+                "recorded server"
             )
         if revision > self._state.revision:
             self._reach(revision)

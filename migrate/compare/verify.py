@@ -199,8 +199,9 @@ class Verification:
                 if remote != local:
                     raise
                 reason = (
-                    f"the comparison needs a snapshot of the source, which could not be saved ({error}). The users "
-                    "and roles are assumed to match, because the source and the mirror have the same auth revision"
+                    "users and roles were not compared, because a snapshot of the source could not be saved "
+                    f"({error}). They are assumed to match, because the source and the mirror have the same auth "
+                    "revision"
                 )
                 return _users_result(True, local, local, len(mirrored.users)) | {"reason": reason}
             remote = (fresh.enabled, fresh.revision)

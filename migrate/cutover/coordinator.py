@@ -187,8 +187,8 @@ class CutoverCoordinator:
                 return self._completion_report()  # a promotion has already completed the migration
             if self._journal.state is not State.REVERSING:
                 raise MigrateError(
-                    f"cannot complete the migration in the state '{self._journal.state.value}'; a migration can be "
-                    "completed only if it has cut over and is not already complete"
+                    f"cannot complete the migration in the state '{self._journal.state.value}'. Completion is "
+                    "possible only once, after the cutover"
                 )
             self._journal.decide(State.DONE, next_ready=None)
             if self.replication is not None:

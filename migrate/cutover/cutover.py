@@ -142,8 +142,8 @@ class Cutover:
         self.replication.follower.stop()
         if (now := self.source.revision()) != last or self.member.revision != last:
             raise MigrateError(
-                f"the source advanced from revision {last} to {now} although it was fenced to block writes. Stop the "
-                "clients that write to the source, or use --fence to choose a stricter method of blocking writes"
+                f"the source advanced from revision {last} to {now} although it was fenced, so some writes are not "
+                "blocked. Stop the clients that write to the source, or choose a stricter --fence"
             )
         self.replication.fence.claim.check(self.member)
         self._check_deadline()

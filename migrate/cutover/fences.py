@@ -89,9 +89,9 @@ def make_fence(
     if kind == "none":
         if member is None:
             raise MigrateError(
-                "'--fence none' requires a migration that was started with --forward-writes, because '--fence none' "
-                "pauses only the writes that the mirror forwards to the source. Choose a different --fence value, or "
-                "stop the migration and run 'pyetcd migrate start' again with --forward-writes"
+                "'--fence none' requires --forward-writes, because it can pause only the writes that the mirror "
+                "forwards. Choose a different --fence value, or restart 'pyetcd migrate start' with "
+                "--forward-writes"
             )
         return HoldFence(member)
     raise MigrateError(f"unknown fence {kind!r}: expected one of {', '.join(KINDS)}")
@@ -229,9 +229,8 @@ class AuthFence:
     def _create_root(self) -> None:
         if ROOT in self._users():
             raise MigrateError(
-                "cannot block writes with '--fence auth', because the source has authentication disabled but already "
-                "has a root user. This fence must create the root user itself, with a secret password; choose "
-                "another --fence"
+                "cannot block writes with '--fence auth'. That method enables authentication with a new root "
+                "user, but the source already has a root user. Choose another --fence"
             )
         password = secrets.token_urlsafe(24)
         write_atomically(self.journal.folder / PASSWORD, password)

@@ -53,8 +53,8 @@ def cutover_preconditions(
         return [
             Condition(
                 False,
-                f"a cutover requires the state 'following', but the state is '{state.value}'. A migration is in the "
-                "state 'following' while the mirror replicates from the source",
+                "a cutover is possible only while the mirror replicates from the source (state 'following'), but "
+                f"the state is '{state.value}'",
             )
         ]
     lag = replication.follower.lag
@@ -83,9 +83,8 @@ def rollback_preconditions(state: State, replication: Replication | None, max_la
         return [
             Condition(
                 False,
-                f"a rollback requires the state 'reversing', but the state is '{state.value}'. 'reversing' is the "
-                "normal state from the cutover until the migration is completed. In that state, the new member "
-                "replicates its writes to the old cluster",
+                "a rollback is possible only after the cutover and before the migration is completed (state "
+                f"'reversing'), but the state is '{state.value}'",
             )
         ]
     behind = replication.reverse.lag

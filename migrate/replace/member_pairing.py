@@ -136,9 +136,8 @@ def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[Me
 def _reverse_pair(view: ClusterView, exchange: MemberPair) -> MemberPair:
     if not exchange.old.name:
         raise MigrateError(
-            "cannot reverse the replacement, because the state file does not record which old member was replaced by "
-            f"{exchange.joins.name}; pass one --new for each member that must join the cluster, with that member's "
-            "name and URLs"
+            "cannot reverse the replacement, because the state file does not record which old member "
+            f"{exchange.joins.name} replaced. Pass the name and URLs of each member to add with --new"
         )
     new = exchange.new_member(view)
     is_there = not exchange.has_left(view) and not exchange.stays

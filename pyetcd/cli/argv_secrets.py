@@ -51,8 +51,7 @@ def _write_to_pipe(argv: Sequence[str]) -> int:
     os.set_blocking(write_fd, False)
     if os.write(write_fd, content) < len(content):
         raise OSError(
-            "cannot hide secrets from the process list, because the arguments are too long for the pipe that passes "
-            "them to the restarted process; shorten the command line"
+            "cannot hide secrets from the process list, because the arguments are too long; shorten the command line"
         )
     os.close(write_fd)
     os.set_inheritable(read_fd, True)

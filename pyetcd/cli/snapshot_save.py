@@ -45,13 +45,13 @@ def _save(args: argparse.Namespace) -> int:
 
     saved = save_snapshot(args.data_dir, args.wal_dir, args.filename, committed_only=args.committed_only)
     if saved.unconfirmed:
-        entries = "WAL entry" if saved.unconfirmed == 1 else f"{saved.unconfirmed} WAL entries"
+        entries = "WAL entry was" if saved.unconfirmed == 1 else f"{saved.unconfirmed} WAL entries were"
         effect = (
             "The snapshot includes only entries that were recorded as committed, so acknowledged writes may be missing."
             if args.committed_only
             else "The snapshot includes the whole WAL, so no acknowledged write is lost, but it may include writes "
             "that were never committed. To save only what is known to be committed, use --committed-only."
         )
-        print(f"Warning: the member had not recorded the last {entries} as committed. {effect}", file=sys.stderr)
+        print(f"Warning: it is unknown whether the last {entries} committed. {effect}", file=sys.stderr)
     print(f"Snapshot saved at {args.filename} (revision {saved.revision})")
     return 0

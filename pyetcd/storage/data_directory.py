@@ -105,9 +105,9 @@ class DataDirectory:
             )
         if not refers_to(self._name, self._held[0].descriptor):
             return (
-                f"{self._name} was moved, or a mount hid it, while the server was running. The server saves its "
-                f"pending data in the original directory, which is now at {readable(self.member)}. Before you restart "
-                f"the server, make sure that {self._name} leads to the original directory again"
+                f"{self._name} was moved, or a mount hid it, while the server was running. The server's data is "
+                f"now at {readable(self.member)}. Move the data back or remove the mount before you restart the "
+                "server"
             )
         return ""
 

@@ -73,8 +73,8 @@ def keys_in(snapshot: Path) -> bytes:
     [
         (1, [], b"abc", ""),
         (1, ["--committed-only"], b"abc", ""),
-        (3, [], b"abc", "the last 2 WAL entries as committed. The snapshot includes the whole WAL"),
-        (3, ["--committed-only"], b"a", "the last 2 WAL entries as committed. The snapshot includes only"),
+        (3, [], b"abc", "the last 2 WAL entries were committed. The snapshot includes the whole WAL"),
+        (3, ["--committed-only"], b"a", "the last 2 WAL entries were committed. The snapshot includes only"),
     ],
 )
 def test_snapshot_includes_wal_entries_beyond_the_commit_index_unless_an_option_excludes_them(

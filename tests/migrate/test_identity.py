@@ -240,7 +240,7 @@ def test_overwrite_flag_allows_migration_to_continue_with_a_different_cluster(
         assert etcdctl(each.endpoint, "alarm", "disarm").returncode == 0
     run_subcommand("cutover", other.data_dir, "--fence", "corrupt")
     other.kill()
-    refused(right, source.endpoint, "replace the keys in the --from cluster with this member's keys")
+    refused(right, source.endpoint, "replaces all of its keys with the keys of the new member")
     back = Mirror([source.endpoint], tmp_path / "mirror", "--overwrite")
     back.start()
     try:

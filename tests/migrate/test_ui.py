@@ -124,8 +124,8 @@ def test_failed_action_is_reported_in_the_event_stream(owner: Visitor) -> None:
         while "error" not in (picture := next_picture(stream))["action"]:
             pass
     blocker = (
-        "a cutover requires the state 'following', but the state is 'copying'. A migration is in the state "
-        "'following' while the mirror replicates from the source"
+        "a cutover is possible only while the mirror replicates from the source (state 'following'), but the state is "
+        "'copying'"
     )
     assert picture["action"]["error"] == blocker
     assert picture["conditions"] == [{"met": False, "text": blocker}]

@@ -90,7 +90,10 @@ class _Connection:
         if request.startswith(PREFACE):
             self._protocol, request = Http2Connection(self._sink, self.peer), request[len(PREFACE) :]
         elif request.startswith(TLS_HANDSHAKE):
-            raise Undecodable("a client uses TLS on a route without TLS. Pass --cert-file and --key-file")
+            raise Undecodable(
+                "a client uses TLS, but the proxy has no certificate and cannot decode the traffic. Pass --cert-file "
+                "and --key-file"
+            )
         elif len(response) > MAX_EARLY_BYTES or not (request[:1].isupper() or not request):
             raise Undecodable(NOT_HTTP)
         elif PREFACE.startswith(request):

@@ -106,7 +106,9 @@ class LeaseWorkload:
                 ttl *= 2
             return lease if exists else None
 
-        return self._cluster.retry(attempt, f"attempts to create a lease with a key on member {node.name} failed")
+        return self._cluster.retry(
+            attempt, f"member {node.name} repeatedly failed to grant a lease and attach a key to it"
+        )
 
     def await_expiry(self, node: Node, leases: Iterable[int]) -> None:
         """Poll ``node`` until the given leases have expired. No client may be renewing these leases.

@@ -47,8 +47,14 @@ ADVICE = {
         "if authentication was off before, run `etcdctl --user root:PASSWORD auth disable`; "
         "otherwise, run `etcdctl auth enable`"
     ),
-    "users": "delete a user with `etcdctl user delete NAME`, or restore it with `user add` and `user grant-role`",
-    "roles": "delete a role with `etcdctl role delete NAME`, or restore it with `role add` and `role grant-permission`",
+    "users": (
+        "if a user was left behind, run `etcdctl user delete NAME`; if a user is missing, run `etcdctl user add` and "
+        "`etcdctl user grant-role`"
+    ),
+    "roles": (
+        "if a role was left behind, run `etcdctl role delete NAME`; if a role is missing, run `etcdctl role add` and "
+        "`etcdctl role grant-permission`"
+    ),
     "alarms": "clear the alarms with `etcdctl alarm disarm`",
     "downgrade": "the tests did not cause this change; to cancel a downgrade, run `etcdctl downgrade cancel`",
     "leases": "revoke a lease with `etcdctl lease revoke ID`",

@@ -81,9 +81,9 @@ def _source_condition(endpoints: list[str]) -> Condition:
     if listening:
         return Condition(
             False,
-            f"a server is still listening at {listening[0]}, so the source may still accept writes. Stop that server. "
-            "If the source has lost its quorum, the server can stay up, but only a running mirror can confirm the "
-            "lost quorum. In that case, start the mirror with 'pyetcd migrate start', and then repeat this command",
+            f"a server is still listening at {listening[0]}, so the source may still accept writes. Stop that "
+            "server, and repeat this command. If you cannot stop it, run 'pyetcd migrate start' first, so that "
+            "the migration can check whether the source has lost its quorum",
         )
     return Condition(True, f"the source is unavailable: no server accepts connections at {', '.join(endpoints)}")
 

@@ -248,10 +248,9 @@ def _prepare_completion(
         )
     if "{command}" not in (settings["run"] or "{command}") and not given.run:
         raise MigrateError(
-            "cannot restart the members without --compat-release, because the earlier --run command has no {command} "
-            "placeholder through which to change their flags. Remove --compat-release from each member's "
-            "configuration, and pass a --run command that restarts a member, such as 'ssh {host} systemctl restart "
-            "{name}'"
+            "cannot change the flags of the members, because your earlier --run command has no {command} "
+            "placeholder. Remove --compat-release from each member's configuration yourself. Then pass a --run "
+            "command that restarts a member, such as 'ssh {host} systemctl restart {name}'"
         )
     view = membership.poll()
     exchanges = mark_for_completion(view, resolve_pairs(record, towards, view, given.new))

@@ -89,7 +89,7 @@ class EtcdDirectory:
         if missing:
             raise UnusableDirectory(
                 f"the snapshot file {self._snapshot_name(missing[-1])} is missing. The WAL continues from that "
-                f"snapshot at entry {missing[-1]}, but {database} has applied the log only up to entry {applied}"
+                f"snapshot at entry {missing[-1]}, but the database {database} is only at entry {applied}"
             )
         found = ImportedMemberInfo(database, applied, contents, torn)
         if found.members.keys() - found.agreed:  # a restored database has the Raft configuration of another cluster

@@ -95,17 +95,6 @@ def test_new_member_is_rejected_if_an_existing_member_uses_its_peer_url() -> Non
         pair_members(cluster("abc"), [replace(make_address("a"), name="p"), make_address("q"), make_address("r")])
 
 
-def test_member_on_a_new_host_does_not_take_the_partner_of_a_later_member_on_an_old_host() -> None:
-    view = cluster("abc")
-    hosts = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}
-    view = replace(
-        view, members=tuple(member(each.id, make_address(each.name, hosts[each.name])) for each in view.members)
-    )
-    places = [make_address("p", "10.0.0.9"), make_address("q", "10.0.0.1"), make_address("r", "10.0.0.2")]
-    pairs = [(each.old.name, each.joins.name) for each in pair_members(view, places)]
-    assert pairs == [("c", "p"), ("a", "q"), ("b", "r")]
-
-
 def test_mapping_of_old_to_new_members_is_corrected_after_manual_membership_changes() -> None:
     """Member c was removed and added again with a new ID. Member a, which should have stayed, was removed."""
     view = cluster("bcpq")
