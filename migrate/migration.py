@@ -18,8 +18,8 @@ from typing import Any
 
 import grpc
 from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient, details
+from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, Log
-from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.supervised_thread import Supervised, until_done
 
 from .background_task_names import FENCE, HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY
@@ -28,10 +28,10 @@ from .copy.auth import AuthReader
 from .copy.full_resync import Recopy
 from .copy.prepare_data_dir import Preparation
 from .cutover.coordinator import MAX_LAG, CutoverCoordinator
+from .cutover.cutover_mutex import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.duplicate_member_check import RENEW_SECONDS
 from .cutover.fence_recovery import UNFENCE_TIMEOUT_SECONDS, leftover_fence_message
 from .cutover.fence_removal import ActiveFence
-from .cutover.operation_lock import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.options import CutoverOptions
 from .errors import MigrateError
 from .follow.auth_sync import Users
@@ -42,7 +42,7 @@ from .follow.write_forwarding import Forward
 from .journal import Journal
 from .mirror_interface import Builder, FencedMember
 from .options import Options
-from .replication_direction import Replication
+from .replication_controller import Replication
 from .states import PRIMARY_STATES, State
 
 LEASE_SECONDS = 5.0

@@ -10,9 +10,9 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.alarms import active_alarms
 from pyetcd.remote_cluster.auth import AUTH, has_root_role, is_auth_enabled, read_auth_status
 from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, details, is_retryable, is_unimplemented
+from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.endpoint_check import AnyCluster
 from pyetcd.remote_cluster.endpoint_selection import Probe, explain
-from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.kine import is_kine
 from pyetcd.remote_cluster.leases import describe_leases, lease_ids
 from pyetcd.remote_cluster.snapshot import SNAPSHOT

@@ -31,7 +31,7 @@ TESTS = (
     "tests/state/auth/test_jwt.py",  # PyJWT
     "tests/server/joining/test_srv_records.py",  # dnspython
     "tests/consensus/rafthttp/test_http_client.py",  # h11
-    "tests/storage/test_rocks.py",  # rocksdict
+    "tests/storage/test_rocksdb_backend.py",  # rocksdict
     "tests/storage/test_wal.py",  # google-crc32c
     "tests/operations/metrics",  # prometheus-client
     "tests/e2e/test_tracing.py",  # OpenTelemetry, and uvloop in a server process

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from pyetcd.cli.command_tree import command_tree, walk_commands
+from pyetcd.cli.parser_tree import command_tree, walk_commands
 from pyetcd.cli.server_help import flag_description, flag_groups, format_default
 from pyetcd.operations.config.flags import Flag
 

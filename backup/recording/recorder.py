@@ -22,12 +22,12 @@ from ..manifest import SourcePosition
 from ..storage.storage import Storage
 from ..time_to_revision import RevisionTimestamp
 from .buffer import FULL_BYTES, ChangeBuffer
+from .change_file_writer import Writer
 from .cluster_id_guard import PinnedClient
 from .manifest_updater import ManifestUpdater
 from .resume import repair_end, resume_point
 from .timestamp_clock import BACKWARD_HOLD_MILLISECONDS, FORWARD_HOLD_MILLISECONDS, RecordingClock
 from .watch_session import Session, SessionContext, SnapshotInfo
-from .writer import Writer
 
 WRITE_SECONDS = 1.0
 ARCHIVE = "writing to the archive"

@@ -19,7 +19,7 @@ from pyetcd.errors import sentence
 from pyetcd.transport.net.address import printed_address, tune
 from pyetcd.transport.net.tls_client import ClientHandshake
 from pyetcd.transport.net.tls_transport import TLSTransport
-from pyetcd.transport.tls.files import TLSError
+from pyetcd.transport.tls.certificate_files import TLSError
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.endpoints import TCP4ClientEndpoint, UNIXClientEndpoint, connectProtocol
 from twisted.internet.error import ConnectError
@@ -28,7 +28,7 @@ from twisted.internet.protocol import Factory, Protocol
 from zope.interface import classImplements
 
 from .console_output import Warnings
-from .route_options import Route
+from .proxy_addresses import Route
 from .tls import Certificates, Handshake, Identity
 from .traffic_tap import CONNECTED, DISCONNECTED, FROM_CLIENT, FROM_MEMBER, Tap
 

@@ -20,7 +20,7 @@ from typing import Any
 
 from pyetcd.encryption_keys import read_key
 from pyetcd.go_compat.sizes import human_bytes
-from pyetcd.launch.python_command import python_module
+from pyetcd.launch.module_command_line import python_module
 from pyetcd.remote_cluster.connection_flags import access_from_args
 from pyetcd.traffic_recording.records import RecordingError
 from pyetcd.transport.net.address import BACKLOG, bind, host_port
@@ -29,7 +29,7 @@ from pyetcd.transport.tls.settings import TLSInfo
 
 from .console_output import Warnings, say
 from .proxy import Proxy
-from .route_options import Route, parse_routes
+from .proxy_addresses import Route, parse_routes
 from .settings import Settings
 from .tls import Certificates
 from .traffic_tap import Tap

@@ -17,10 +17,10 @@ from pyetcd.grpc_client.credentials import BadCertificate, check_files
 from pyetcd.remote_cluster.connection_settings import Access
 from pyetcd.traffic_recording.records import RecordingError
 from pyetcd.transport.net.tls_transport import TLSTransport
+from pyetcd.transport.tls.certificate_files import TLSError, certificates, read_file
 from pyetcd.transport.tls.client_certificate import read_certificate
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import ServerContexts
-from pyetcd.transport.tls.files import TLSError, certificates, read_file
 from pyetcd.transport.tls.settings import TLSInfo
 from pyetcd.transport.tls.verify_client import check_revoked
 from twisted.internet.defer import Deferred

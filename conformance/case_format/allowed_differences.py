@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from google.protobuf.message import Message
-from pyetcd.pb.fields import is_repeated
+from pyetcd.pb.field_descriptors import is_repeated
 
 SOURCE = Path(__file__).parent.with_name("declared.toml")
 

@@ -7,7 +7,7 @@ import json
 from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError, Message
-from pyetcd.pb.fields import is_repeated
+from pyetcd.pb.field_descriptors import is_repeated
 
 from .allowed_differences import ComparisonContext, apply_allowed_differences
 from .case import Outcome, ResponseMessage, Status

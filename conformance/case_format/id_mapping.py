@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import DecodeError, Message
-from pyetcd.pb.fields import is_repeated
+from pyetcd.pb.field_descriptors import is_repeated
 
 from .text_format import CLUSTER_ID, MEMBER_ID
 

@@ -14,7 +14,7 @@ from typing import Any
 from google.protobuf import text_format
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
-from pyetcd.pb.fields import is_repeated
+from pyetcd.pb.field_descriptors import is_repeated
 
 CLUSTER_ID = 14841639068965178418
 MEMBER_ID = 10276657743932975437

@@ -11,7 +11,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from ..case_format.case import Case, Step
 from ..wire.endpoint_info import UNIMPLEMENTED, call_rpc, list_members, probe
 from .cleanup import ROOT_PASSWORD, delete_users, disable_auth, disarm, empty_store, list_roles, list_users
-from .members import ClusterSession
+from .multi_node_cluster import ClusterSession
 from .target import ManagedTarget, Session
 
 DEPENDS_ON_EARLIER_CASES = ("Maintenance.HashKV", "POST /v3/maintenance/hashkv")

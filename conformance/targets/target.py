@@ -25,7 +25,7 @@ from ..wire.endpoint_info import CannotTest, Probe, probe
 from .external.preflight import survey
 from .external.safe_requests import skip_reason
 from .external.server import ExternalServer
-from .members import ClusterSession
+from .multi_node_cluster import ClusterSession
 from .server_process import ServerProcess
 
 NEEDS_CLUSTER = "this step requires a multi-node cluster. Add the header 'members: 3' to the case"

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from functools import partial
 
+from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.endpoint_selection import connect
 from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
 from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
-from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.progress_meter import Progress
 
 from ..background_task_names import JOURNAL

@@ -44,7 +44,9 @@ def unfence_source(journal: Journal, log: Log) -> str:
 
 
 def _unfence(journal: Journal, source: ClusterClient, log: Log) -> None:
-    from pyetcd.remote_cluster.identity import ClusterIdentity  # imported lazily, because most commands find no fence
+    from pyetcd.remote_cluster.cluster_identity import (
+        ClusterIdentity,  # imported lazily, because most commands find no fence
+    )
 
     from .fence_removal import ActiveFence
 

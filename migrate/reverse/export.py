@@ -17,11 +17,11 @@ from pyetcd.pb import kv_pb2 as kvpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient, details
+from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.compaction import compact
 from pyetcd.remote_cluster.endpoint_check import AnyCluster
 from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, Log
 from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, Unanswered, WrongCluster
-from pyetcd.remote_cluster.identity import ClusterIdentity
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..background_task_names import IDENTIFIERS, JOURNAL

@@ -150,7 +150,7 @@ class ReverseReplicator:
 
         The histories can be compared only while both sides use the same revision numbers (``lockstep`` is true). After
         the numbers diverge, the old cluster can be identified only by the keys and mod revisions that
-        remote_cluster/identity.py has recorded.
+        remote_cluster/cluster_identity.py has recorded.
         """
         if not self.lockstep:
             return None

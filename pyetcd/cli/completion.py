@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pyetcd.cli.command_table import SUB_COMMANDS
-from pyetcd.cli.command_tree import command_tree, walk_commands
+from pyetcd.cli.parser_tree import command_tree, walk_commands
 from pyetcd.cli.server_help import flag_groups
 from pyetcd.command_line.parser import CommandParser
 

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Sequence
 
 from pyetcd.cli.command_table import SUB_COMMANDS
-from pyetcd.cli.command_tree import command_tree
+from pyetcd.cli.parser_tree import command_tree
 from pyetcd.cli.server_help import USAGE, help_text, overview_text
 from pyetcd.cli.startup_error import describe_unknown_command
 from pyetcd.command_line.parser import CommandParser

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import grpc
 
-from pyetcd.transport.tls.files import TLSError, blocks, certificates, check_pair
+from pyetcd.transport.tls.certificate_files import TLSError, blocks, certificates, check_pair
 
 File = str | Path | None
 

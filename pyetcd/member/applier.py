@@ -27,7 +27,7 @@ from pyetcd.pb import raft_pb2
 from pyetcd.state.apply import entry_codec
 from pyetcd.state.apply.result import ApplyResult, SlicedWork
 from pyetcd.state.apply.v2_requests import FIRST_BYTE, translate_entry
-from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.cluster.alarms import NOSPACE
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import Compaction

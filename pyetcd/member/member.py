@@ -35,7 +35,7 @@ from pyetcd.member.rejection_counters import RejectionCounters
 from pyetcd.member.timeout_errors import TimeoutErrors
 from pyetcd.pb import raft_pb2
 from pyetcd.state.apply import entry_codec
-from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.store import ROOT
 from pyetcd.state.cluster.alarms import NOSPACE, activation
 from pyetcd.transport.http2.call_interface import Call

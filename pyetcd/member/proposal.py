@@ -7,7 +7,7 @@ from typing import Any
 
 from pyetcd.errors import EtcdError
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.transport.http2.call_interface import Call
 
 Result = ApplyResult | EtcdError

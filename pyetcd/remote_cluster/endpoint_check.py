@@ -21,7 +21,7 @@ EXPIRING_RPCS = frozenset(("/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Leas
 
 
 class IdentityCheck(Protocol):
-    """The interface for verifying that an endpoint belongs to the intended cluster. identity.py implements it."""
+    """The interface for verifying that an endpoint belongs to the intended cluster. See cluster_identity.py."""
 
     def is_verified(self, endpoint: str) -> bool:
         """Return whether this endpoint is already verified. If it is, ``admit`` returns quickly."""

@@ -18,7 +18,7 @@ from pyetcd.storage.checkpoint import ENTRIES, Checkpointer
 from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import SLOW_SYNC_SECONDS, WriteAheadLog
 from pyetcd.storage.wal_reader import WalContents
 from pyetcd.storage.worker_thread import ThreadWorker, Worker

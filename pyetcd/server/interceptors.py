@@ -20,4 +20,4 @@ class Layer(IntEnum):
     RECORDING = auto()  # the request and its response are recorded (capture/recorder.py)
     MIRROR = auto()  # another cluster may be the primary (mirror/member.py)
     OBSERVERS = auto()  # the request is timed, logged and traced from this point (grpc_services.py)
-    RENEWALS = auto()  # a test records which leases a stream renews (testing/faults/renewals.py)
+    RENEWALS = auto()  # a test records which leases a stream renews (testing/faults/keepalive_streams.py)

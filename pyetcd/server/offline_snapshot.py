@@ -36,7 +36,7 @@ from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.store import Store
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import WalContents
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from operator import attrgetter
 
 from pyetcd.server.server_loop import ServerLoop
-from pyetcd.transport.net.reactor_loop import Reactor
+from pyetcd.transport.net.twisted_event_loop import Reactor
 
 
 class FakeClockLoop(ServerLoop):

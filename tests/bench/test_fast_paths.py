@@ -31,7 +31,7 @@ from pyetcd.state.watch.hub import WatchHub
 from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.stream import WatchStream
 from pyetcd.storage.bbolt_size import SHARES, share
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.segment_reader import Bytes, read_segment
 from pyetcd.storage.segment_writer import SEGMENT_SIZE
 from pyetcd.storage.wal_codec import LogRecord, RecordDecoder, RecordEncoder, RecordType

@@ -24,7 +24,7 @@ from pyetcd.state.mvcc.revision import main_key, pack, to_key
 from pyetcd.storage.bbolt.writer import Image
 from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
 from tests.cli.snapshot_files import restore, rows

@@ -13,8 +13,8 @@ from io import StringIO
 import pytest
 
 from pyetcd.cli.command_table import SUB_COMMANDS, SUMMARIES
-from pyetcd.cli.command_tree import command_tree, walk_commands
 from pyetcd.cli.main import main
+from pyetcd.cli.parser_tree import command_tree, walk_commands
 from pyetcd.cli.server_help import EXAMPLES
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.operations.config.command_line import parse_command_line

@@ -19,7 +19,7 @@ from pyetcd.state.mvcc.revision import main_key, pack, to_key
 from pyetcd.storage.bbolt.page import PAGE_SIZE, Row
 from pyetcd.storage.bbolt.writer import Image
 from pyetcd.storage.data_directory import lock_directory
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import read_wal
 from tests.cli.snapshot_files import ME, image, restore, rows
 from tests.servers import NotReady, Server, command_under_test

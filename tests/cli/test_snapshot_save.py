@@ -22,7 +22,7 @@ from pyetcd.state.apply import entry_codec
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.storage.data_directory import DataDirectory, lock_directory
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import list_segments, read_wal
 from tests.clusters.cluster import Cluster

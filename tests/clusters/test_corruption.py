@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from tests.clusters.cluster import Cluster, eventually
 from tests.servers import Server, etcdctl
 

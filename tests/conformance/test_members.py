@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.differential.compare_servers import parse_lines
-from pyetcd.conformance.targets.members import is_served_locally
+from pyetcd.conformance.targets.multi_node_cluster import is_served_locally
 
 from tests.conformance.server_commands import pyetcd_command
 from tests.upstream_tools import require_raft_extension, require_tool

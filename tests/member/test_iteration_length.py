@@ -15,7 +15,7 @@ import pytest
 
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.process.serve import freeze_garbage_collector
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from tests.api.rpc.watch_member import WatchMember
 
 KEYS = 40_000

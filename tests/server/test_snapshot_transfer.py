@@ -26,7 +26,7 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.page import PAGE_SIZE
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.sst_transfer import FORMAT, SentTables, TableDirectory
 from pyetcd.storage.worker_thread import SteppedWorker
 

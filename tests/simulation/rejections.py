@@ -15,7 +15,7 @@ from pyetcd.errors import AuthOldRevision, Corrupt, EtcdError, NoSpace
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.bootstrap import initialize
 from pyetcd.state.apply.auth import AuthApplier, PermissionChecks
-from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.store import AuthStore
 from pyetcd.state.auth.tokens import NoTokens
 from pyetcd.state.cluster.alarms import CORRUPT, NOSPACE

@@ -18,13 +18,13 @@ from pyetcd.state.mvcc import (
     hashes,
     history,
     key_tree,
-    migration_txns,
     pending_revision,
     range,
     range_sorting,
     rebuild_index,
     response_chunks,
     sorted_keys,
+    source_cluster_txns,
     watch_history,
 )
 from pyetcd.state.watch import incremental_delivery
@@ -55,7 +55,7 @@ ONE_KEY_A_TURN: Sizes = {
     large_requests: {"AT_ONCE": 1, "DETACHED": 2},
     txn: {"AT_ONCE": 1},
     key_tree: {"FULL": 2, "LOADED": 1, "SPARSE": 1},
-    migration_txns: {"SLICE": 2},
+    source_cluster_txns: {"SLICE": 2},
     incremental_delivery: {"SLICE_WORK": 2},
     applier: {"SLICES": 1},
 }

@@ -17,7 +17,7 @@ from pyetcd.storage.checkpoint import Checkpointer
 from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import WriteAheadLog, create_wal
 from pyetcd.storage.worker_thread import ThreadWorker
 

@@ -14,7 +14,7 @@ from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.checkpoint import Checkpointer
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import list_segments
 from pyetcd.storage.worker_thread import SteppedWorker
 from tests.plugins.cleanup import after_test

@@ -16,7 +16,7 @@ from pyetcd.state.mvcc.hashes import hash_buckets
 from pyetcd.state.mvcc.range_types import Query
 from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.store import Store
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 
 KEYS, ROUNDS, VALUE = 30, 40, 300  # about twenty blocks
 REVISIONS = KEYS * ROUNDS

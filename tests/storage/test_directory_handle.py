@@ -12,7 +12,7 @@ from pyetcd.errors import DiskFailure
 from pyetcd.storage import directory_handle
 from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import CorruptWal, read_wal
 

@@ -14,7 +14,7 @@ import pytest
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 
 WRITER = Path(__file__).with_name("kill_writer.py")
 

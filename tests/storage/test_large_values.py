@@ -8,7 +8,7 @@ from pyetcd.state.mvcc.hashes import HashCache, hash_steps
 from pyetcd.state.mvcc.range_types import Query
 from pyetcd.state.mvcc.store import Store
 from pyetcd.state.mvcc.watch_history import PART_BYTES
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 
 VALUE = bytes(500_000)
 KEYS = 30

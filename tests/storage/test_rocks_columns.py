@@ -9,7 +9,7 @@ import pytest
 
 from pyetcd.errors import DiskFailure
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 
 ROWS = 3000
 

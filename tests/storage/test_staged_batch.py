@@ -8,7 +8,7 @@ import pytest
 
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.revision import main_key, tombstone_keys
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 
 KEY, META = Bucket.KEY, Bucket.META
 BEFORE = [(main_key(main), b"%d" % main) for main in (2, 3)]

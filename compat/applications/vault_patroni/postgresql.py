@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from pyetcd.compat.kubernetes.processes import Process
+from pyetcd.launch.module_command_line import python_module
 from pyetcd.launch.ports import free_port
-from pyetcd.launch.python_command import python_module
 
 from .json_http import request
 from .polling import wait_for

@@ -15,7 +15,7 @@ from pyetcd.conformance.targets.server_process import PLACEHOLDER, ServerProcess
 from pyetcd.conformance.wire.client import call_unary, connect
 from pyetcd.conformance.wire.endpoint_info import CannotTest
 from pyetcd.launch.etcd_process import ANSWER_SECONDS, NAME, PYETCD
-from pyetcd.launch.python_command import python_module
+from pyetcd.launch.module_command_line import python_module
 from pyetcd.launch.shell_words import words_of
 
 from ...result_types import NotRun

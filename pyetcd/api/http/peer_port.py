@@ -57,7 +57,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import MembershipResult
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.state.mvcc.hashes import HashResult
-from pyetcd.transport.net.reactor_loop import Reactor
+from pyetcd.transport.net.twisted_event_loop import Reactor
 
 M = TypeVar("M", bound=Message)
 _JSON = "application/json"

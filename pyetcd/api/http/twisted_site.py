@@ -12,7 +12,7 @@ from twisted.web import http
 from pyetcd.api.http.http1_connection import GatewayChannel
 from pyetcd.api.http.request import GatewayRequest
 from pyetcd.api.http.router import HTTPRouter
-from pyetcd.transport.net.reactor_loop import Reactor
+from pyetcd.transport.net.twisted_event_loop import Reactor
 
 _HEADER_TIMEOUT = 300
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyetcd.api.rpc.errors import check_or_fail, status
 from pyetcd.errors import AuthOldRevision, EtcdError, InvalidAuthToken, UserEmpty
 from pyetcd.event_loop_interface import for_call
-from pyetcd.state.auth.caller import ANONYMOUS, Caller
+from pyetcd.state.auth.caller_identity import ANONYMOUS, Caller
 from pyetcd.state.auth.store import ROOT, AuthStore
 
 if TYPE_CHECKING:

@@ -28,7 +28,7 @@ from pyetcd.pb.varint_overflow import overflows
 from pyetcd.state.apply import compare_and_put, simple_put, txn
 from pyetcd.state.apply.kv import query, range_tail
 from pyetcd.state.apply.result import ApplyResult, LongApplyResult
-from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.mvcc.range_types import RangeResult
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.call_observer import CallObserver

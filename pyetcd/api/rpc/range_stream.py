@@ -21,7 +21,7 @@ from pyetcd.transport.http2.grpc_method import Code
 
 if TYPE_CHECKING:
     from pyetcd.api.rpc.authorization import Guard
-    from pyetcd.state.auth.caller import Caller
+    from pyetcd.state.auth.caller_identity import Caller
     from pyetcd.state.mvcc.store import Store
     from pyetcd.transport.http2.call_interface import Call
 

@@ -36,7 +36,7 @@ def show_status(given: argparse.Namespace, _: list[str]) -> int:
     """Print the status once, or continuously with ``--watch``."""
     status = partial(_read_status, given)
     if given.watch:
-        from pyetcd.migrate.replace.terminal import ReplacementRows
+        from pyetcd.migrate.replace.terminal_status import ReplacementRows
         from pyetcd.migrate.ui.terminal import watch
 
         watch(status, ReplacementRows(), given.json)

@@ -17,8 +17,8 @@ from twisted.internet.protocol import Factory, Protocol
 
 from pyetcd.consensus.rafthttp.task_group import with_timeout
 from pyetcd.transport.net.address import Address, parse_url, tune
-from pyetcd.transport.net.reactor_loop import Reactor
 from pyetcd.transport.net.tls_client import ClientHandshake
+from pyetcd.transport.net.twisted_event_loop import Reactor
 
 P = TypeVar("P", bound=Protocol)
 _USER_TIMEOUT = 5.0

@@ -24,7 +24,7 @@ from pyetcd.consensus.rafthttp.stream_codecs import decode_appends, decode_messa
 from pyetcd.consensus.rafthttp.transport_context import TransportContext
 from pyetcd.consensus.rafthttp.urls import Urls
 from pyetcd.transport.net.disconnect_reason import describe_cause
-from pyetcd.transport.net.reactor_loop import Reactor, cancel
+from pyetcd.transport.net.twisted_event_loop import Reactor, cancel
 
 REDIAL = 0.1
 """The minimum seconds between attempts. As in etcd, the first attempt after a long-lived stream is immediate."""

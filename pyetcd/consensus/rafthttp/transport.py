@@ -27,7 +27,7 @@ from pyetcd.consensus.rafthttp.peer import Peer
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus, Transfers
 from pyetcd.consensus.rafthttp.stream_writer import BEAT, Channel, StreamWriter
 from pyetcd.consensus.rafthttp.transport_context import TransportContext
-from pyetcd.transport.net.reactor_loop import cancel
+from pyetcd.transport.net.twisted_event_loop import cancel
 
 MAX_REMOTES = 64
 """The maximum number of peers that are tracked although they are not in the membership.

@@ -12,7 +12,7 @@ from typing import Any
 
 from google.protobuf.descriptor import FieldDescriptor
 
-from pyetcd.pb.fields import is_repeated
+from pyetcd.pb.field_descriptors import is_repeated
 
 _HIDDEN = {
     "lease_grant": lambda r: f"ttl:{r.TTL}-second id:{_hex(r.ID)}",

@@ -20,7 +20,7 @@ from typing import NamedTuple
 from pyetcd.errors import DiskFailure
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import list_segments
 
 IMPORT_DIRECTORY, PARTIAL = "pyetcd", "pyetcd.partial"

@@ -17,7 +17,7 @@ from pyetcd.storage.data_directory import DirectoryInUse, lock, lock_directory
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.replace_database import current_state
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents, list_segments
 
 

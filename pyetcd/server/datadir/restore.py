@@ -28,7 +28,7 @@ from pyetcd.storage.bbolt.snapshot_file import check_digest, has_digest, read_st
 from pyetcd.storage.data_directory import DataDirectory, DirectoryInUse, lock_directory
 from pyetcd.storage.directory_handle import refers_to
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import SnapshotRecord, read_wal
 

@@ -25,9 +25,9 @@ from pyetcd.operations.config.urls import split_host_port
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.joining.tls_tunnel import TLSTunnel
+from pyetcd.transport.tls.certificate_files import TLSError, authorities, read_pair
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import check_settings
-from pyetcd.transport.tls.files import TLSError, authorities, read_pair
 from pyetcd.transport.tls.settings import TLSInfo
 
 _POLL_SECONDS = 0.5  # the polling interval while waiting for the other members

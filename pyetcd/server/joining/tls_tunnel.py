@@ -22,7 +22,7 @@ from twisted.python.failure import Failure
 
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.transport.net.reactor.reactor import LoopReactor
-from pyetcd.transport.net.reactor_loop import Reactor
+from pyetcd.transport.net.twisted_event_loop import Reactor
 
 _CONNECT_TIMEOUT = 60.0
 """Connection timeout in seconds."""

@@ -19,7 +19,7 @@ from pyetcd.state.mvcc.index import Index
 from pyetcd.storage.bbolt.reader import BboltReader, BrokenFile
 from pyetcd.storage.received_snapshot import database_name
 from pyetcd.storage.replace_database import accept, current_state, remove_replaced
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.snap_files import write_snap
 from pyetcd.storage.sst_transfer import incoming_tables, move_tables
 from pyetcd.storage.wal_reader import SnapshotRecord

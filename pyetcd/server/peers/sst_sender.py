@@ -17,9 +17,9 @@ from twisted.internet.threads import deferToThreadPool
 from pyetcd.member.applier import CONF_STATE, CONSISTENT_INDEX, TERM
 from pyetcd.pb import raft_pb2
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.sst_transfer import FORMAT, SentTables
-from pyetcd.transport.net.reactor_loop import Reactor
+from pyetcd.transport.net.twisted_event_loop import Reactor
 
 PIECE_BYTES = 512 << 10
 

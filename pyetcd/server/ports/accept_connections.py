@@ -27,7 +27,7 @@ from pyetcd.transport.net.handshake_limiter import HandshakeQueue
 from pyetcd.transport.net.http2_session import ConnectionFactory
 from pyetcd.transport.net.listener import listen_on
 from pyetcd.transport.net.port import Port, ProtocolDetection, TLSOptions
-from pyetcd.transport.net.reactor_loop import ReactorLoop
+from pyetcd.transport.net.twisted_event_loop import ReactorLoop
 
 if TYPE_CHECKING:
     from pyetcd.transport.tls.listener_policy import Rejection, Security

@@ -249,8 +249,8 @@ class Listeners:
     # -- certificates ----------------------------------------------------------------------------------------------
 
     def _contexts(self, info: TLSInfo) -> ServerContexts:
+        from pyetcd.transport.tls.certificate_files import TLSError
         from pyetcd.transport.tls.contexts import ServerContexts  # not needed without TLS
-        from pyetcd.transport.tls.files import TLSError
 
         try:
             return ServerContexts(info, self._log)
@@ -269,7 +269,7 @@ class Listeners:
             return info
         from pathlib import Path
 
-        from pyetcd.transport.tls.files import TLSError
+        from pyetcd.transport.tls.certificate_files import TLSError
         from pyetcd.transport.tls.self_signed import self_signed
 
         directory = Path(self._config.data_dir) / "fixtures" / side

@@ -28,7 +28,7 @@ from pyetcd.server.startup_log import closing_fields
 from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.worker_thread import SWITCH_INTERVAL
 from pyetcd.transport.net.reactor.reactor import LoopReactor
-from pyetcd.transport.net.reactor_loop import Reactor
+from pyetcd.transport.net.twisted_event_loop import Reactor
 
 SHUTDOWN_TIMEOUT = 20.0  # seconds allowed for shutdown, in case the disk or a thread hangs; Kubernetes waits 30
 

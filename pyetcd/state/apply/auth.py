@@ -16,7 +16,7 @@ from pyetcd.pb.auth_pb2 import Permission
 from pyetcd.pb.varint import varint
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.apply.result import ApplyResult
-from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.store import AuthStore
 
 ROOT_ONLY: Final = frozenset(

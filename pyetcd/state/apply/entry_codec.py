@@ -19,7 +19,7 @@ from pyetcd.pb import raft_internal_pb2 as internal
 from pyetcd.pb.nesting_limit import parse_deep, submessages
 from pyetcd.pb.varint import LOW14, WIRE_BYTES, varint
 from pyetcd.state.apply import compare_and_put, simple_put
-from pyetcd.state.auth.caller import ANONYMOUS, Caller
+from pyetcd.state.auth.caller_identity import ANONYMOUS, Caller
 
 _FIELDS: Final = {f.name: f for f in internal.InternalRaftRequest.DESCRIPTOR.fields}
 

@@ -128,7 +128,7 @@ def _load_public(kind: str, pem: bytes) -> Any:
 
 def _normalize_pem(pem: bytes) -> bytes:
     """Normalize the PEM blocks, because the cryptography library rejects blank lines inside a block."""
-    from pyetcd.transport.tls.files import blocks
+    from pyetcd.transport.tls.certificate_files import blocks
 
     return b"".join(text for _, text in blocks(pem)) or pem
 

@@ -14,7 +14,7 @@ from math import floor, inf, isfinite
 from typing import Any, Final
 
 from pyetcd.errors import VerifyOnly
-from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.jwt_keys import Signer
 
 KNOWN_TOKENS: Final = 4096

@@ -27,7 +27,7 @@ from pyetcd.errors import (
 from pyetcd.pb import auth_pb2 as authpb
 from pyetcd.pb import mirror_pb2 as mirror
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.passwords import stored_password
 from pyetcd.state.auth.permissions import EVERYTHING, Permissions, check_grant, grant, revoke
 from pyetcd.state.auth.records import ENABLED_KEY, AuthRecords

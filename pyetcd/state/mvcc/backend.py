@@ -1,7 +1,7 @@
 """The backend interface: ten buckets of ordered keys and values, written in atomic batches.
 
-Every implementation uses the same bucket names as etcd (docs/protocol/files.md#buckets). ``storage/rocks.py`` stores
-the data on disk, and ``memory_backend.py`` stores it in memory.
+Every implementation uses the same bucket names as etcd (docs/protocol/files.md#buckets). ``storage/rocksdb_backend.py``
+stores the data on disk, and ``memory_backend.py`` stores it in memory.
 """
 
 from __future__ import annotations

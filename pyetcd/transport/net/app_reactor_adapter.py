@@ -20,7 +20,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 
 from pyetcd.transport.net.reactor.reactor import LoopReactor
-from pyetcd.transport.net.reactor_loop import Reactor
+from pyetcd.transport.net.twisted_event_loop import Reactor
 
 IDLE_SECONDS = 1.0
 """The timer thread exits after this long without timers, so that a stopped server leaves no thread behind."""

@@ -13,7 +13,7 @@ from pyetcd.transport.net.fd_limit import first_reserved
 from pyetcd.transport.net.http2_session import ConnectionFactory
 from pyetcd.transport.net.port import Port, ProtocolDetection, TLSOptions
 from pyetcd.transport.net.protocol_detection import ProtocolDetector
-from pyetcd.transport.net.reactor_loop import Reactor, ReactorLoop
+from pyetcd.transport.net.twisted_event_loop import Reactor, ReactorLoop
 
 
 def listen_on(

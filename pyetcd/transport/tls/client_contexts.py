@@ -28,7 +28,7 @@ class ClientContexts:
 
         The context is rebuilt if the certificate file, the key file or the trusted CA file has changed.
         """
-        from pyetcd.transport.tls.files import TLSError, read_file
+        from pyetcd.transport.tls.certificate_files import TLSError, read_file
 
         try:
             files = tuple(map(read_file, filter(None, (*self._pair, self._info.trusted_ca_file))))
@@ -48,8 +48,8 @@ class ClientContexts:
         if der and (info.allowed_cns or info.allowed_hostnames):
             from cryptography import x509
 
+            from pyetcd.transport.tls.certificate_files import TLSError
             from pyetcd.transport.tls.client_certificate import read_certificate
-            from pyetcd.transport.tls.files import TLSError
             from pyetcd.transport.tls.verify_client import check_allowed
 
             certificate = read_certificate(x509.load_der_x509_certificate(der))
@@ -68,8 +68,8 @@ class ClientContexts:
 
         If HTTP/2 (h2) were offered, etcd's peer listeners would select it although they cannot serve it.
         """
+        from pyetcd.transport.tls.certificate_files import authorities
         from pyetcd.transport.tls.contexts import choose_suites, load_pair, trust
-        from pyetcd.transport.tls.files import authorities
 
         info = self._info
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

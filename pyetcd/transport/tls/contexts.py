@@ -13,8 +13,16 @@ from contextlib import contextmanager
 from tempfile import NamedTemporaryFile
 
 from pyetcd.log_interface import LineLog
+from pyetcd.transport.tls.certificate_files import (
+    FileMissing,
+    TLSError,
+    authorities,
+    blocks,
+    check_pair,
+    read_file,
+    read_pair,
+)
 from pyetcd.transport.tls.cipher_suites import DEFAULT_SUITES, openssl_names
-from pyetcd.transport.tls.files import FileMissing, TLSError, authorities, blocks, check_pair, read_file, read_pair
 from pyetcd.transport.tls.settings import TLSInfo
 
 _VERSIONS = {

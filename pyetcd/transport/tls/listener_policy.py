@@ -8,10 +8,10 @@ from typing import Any, NamedTuple
 
 from cryptography import x509
 
+from pyetcd.transport.tls.certificate_files import TLSError
 from pyetcd.transport.tls.client_certificate import Certificate, read_certificate
 from pyetcd.transport.tls.client_hello import ClientHello
 from pyetcd.transport.tls.contexts import ServerContexts
-from pyetcd.transport.tls.files import TLSError
 from pyetcd.transport.tls.go_errors import unsupported_protocols, unsupported_versions
 from pyetcd.transport.tls.verify_client import check_address, check_allowed, check_names, check_revoked
 

@@ -14,7 +14,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from pyetcd.errors import naming
 from pyetcd.log_interface import LineLog
-from pyetcd.transport.tls.files import TLSError
+from pyetcd.transport.tls.certificate_files import TLSError
 
 _DIRECTORY_MODE, _KEY_MODE = 0o700, 0o600
 _PEM = serialization.Encoding.PEM

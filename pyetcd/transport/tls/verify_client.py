@@ -11,8 +11,8 @@ from collections.abc import Iterable
 
 from cryptography import x509
 
+from pyetcd.transport.tls.certificate_files import TLSError, read_file
 from pyetcd.transport.tls.client_certificate import Certificate
-from pyetcd.transport.tls.files import TLSError, read_file
 
 _cached_lists: dict[str, tuple[bytes, frozenset[int]]] = {}
 

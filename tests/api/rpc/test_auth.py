@@ -11,7 +11,7 @@ from pyetcd.api.rpc import password_worker
 from pyetcd.errors import PermissionDenied
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply import entry_codec
-from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.passwords import is_password
 from pyetcd.state.auth.store import AuthStore
 from pyetcd.state.auth.tokens import NoTokens

@@ -15,7 +15,7 @@ from pyetcd.api.rpc.snapshot import BLOB_BYTES, PENDING_BYTES, SLICE_BYTES, Rows
 from pyetcd.errors import DiskFailure
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.transport.http2.grpc_method import Code
 from tests.api.rpc.recorded_call import RecordedCall
 

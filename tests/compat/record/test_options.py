@@ -15,7 +15,7 @@ from pyetcd.compat.record.traffic_tap import FROM_CLIENT, Tap
 
 from pyetcd.launch.certificates import Authority, SignedPair
 from pyetcd.remote_cluster.connection_settings import Access
-from pyetcd.transport.tls.files import TLSError
+from pyetcd.transport.tls.certificate_files import TLSError
 from pyetcd.transport.tls.settings import TLSInfo
 
 ROUTE = "--route 127.0.0.1:1=127.0.0.1:2"

@@ -11,7 +11,7 @@ from pyetcd.migrate.replace.membership_model import MemberPair
 from pyetcd.migrate.replace.state_file import ReplaceRecord
 from pyetcd.migrate.replace.status import action_names, summary
 from pyetcd.migrate.replace.steps import STEPS
-from pyetcd.migrate.replace.terminal import ReplacementRows
+from pyetcd.migrate.replace.terminal_status import ReplacementRows
 from rich.console import Console
 
 from tests.browser import Browser

@@ -16,7 +16,7 @@ from pyetcd.server.datadir.classify import EXPORTED, MIGRATED, REPLACED, SERVED,
 from pyetcd.server.datadir.etcd_directory import UnusableDirectory
 from pyetcd.server.datadir.import_etcd import open_directory
 from pyetcd.storage.data_directory import DataDirectory
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import segment_name
 from tests.cli.snapshot_files import image, restore

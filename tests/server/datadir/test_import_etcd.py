@@ -21,7 +21,7 @@ from pyetcd.server.datadir.import_etcd import open_directory
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents, read_wal
 from tests.server.history import FLAGS, Client, copy, fill, fingerprint, read_everything, trim_preallocated_space
 from tests.servers import ADVERTISED_PEER, UPSTREAM_ETCD, NotReady, Server, command_under_test

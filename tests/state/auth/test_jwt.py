@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives import serialization as ser
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 
 from pyetcd.errors import InvalidKey, VerifyOnly
-from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.jwt_keys import METHODS, BadTokenOptions, signer
 from pyetcd.state.auth.jwt_tokens import SignedTokens
 

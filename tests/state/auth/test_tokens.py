@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.errors import AuthFailed
-from pyetcd.state.auth.caller import Caller
+from pyetcd.state.auth.caller_identity import Caller
 from pyetcd.state.auth.tokens import LETTERS, NoTokens, SimpleTokens
 
 

@@ -11,7 +11,7 @@ from pyetcd.transport.http2 import frames as f
 from pyetcd.transport.http2.connection import Connection
 from pyetcd.transport.net.connections import Connections
 from pyetcd.transport.net.http2_session import Session
-from pyetcd.transport.net.reactor_loop import ReactorLoop
+from pyetcd.transport.net.twisted_event_loop import ReactorLoop
 from tests.transport.http2.peer import EchoRouter
 
 

@@ -16,8 +16,8 @@ from pyetcd.server.datadir.check.report import Part, Progress, Report
 from pyetcd.server.datadir.check.revisions import check_rows
 from pyetcd.server.datadir.check.wal import check_position, check_snapshots, check_wal
 from pyetcd.server.datadir.classify import DirKind, classify_directory
+from pyetcd.server.datadir.disable_etcd_restart import find_segment_directory
 from pyetcd.server.datadir.etcd_directory import EtcdDirectory, InUse, UnusableDirectory, etcd_database_path
-from pyetcd.server.datadir.hide_etcd_wal import find_segment_directory
 from pyetcd.server.datadir.import_etcd import copy_rows
 from pyetcd.server.datadir.offline_reader import lock_member, wal_path
 from pyetcd.state.cluster.membership import MemberInfo
@@ -27,7 +27,7 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.reader import BrokenFile
 from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
 from pyetcd.storage.replace_database import current_state
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_reader import CorruptWal, WalContents
 
 

@@ -20,10 +20,10 @@ from rocksdict import Options
 
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
-from pyetcd.storage import rocks
+from pyetcd.storage import rocksdb_backend
 from pyetcd.storage.bbolt_size import PAGE, PageAccount
-from pyetcd.storage.rocks import RocksBackend
-from pyetcd.storage.rocks_options import options
+from pyetcd.storage.rocksdb_backend import RocksBackend
+from pyetcd.storage.rocksdb_options import options
 from tests.examples import examples
 
 buckets = st.sampled_from([Bucket.KEY, Bucket.META, Bucket.LEASE, Bucket.MEMBERS_REMOVED])
@@ -101,7 +101,7 @@ WRITER = """
 import sys
 from random import Random
 from threading import Thread
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.state.mvcc.backend import Bucket
 backend, random = RocksBackend(sys.argv[1]), Random(int(sys.argv[2]))
 first = int.from_bytes(backend.get(Bucket.META, b"n") or b"", "big") + 1
@@ -173,7 +173,7 @@ def test_crash_loses_only_unflushed_commits(tmp_path: Path) -> None:
 
 FULL_DISK = """
 import resource, signal, sys
-from pyetcd.storage.rocks import RocksBackend
+from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.errors import DiskFailure
 from pyetcd.state.mvcc.backend import Bucket
 signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
@@ -274,7 +274,7 @@ def test_database_opens_with_the_configured_options_instead_of_the_options_that_
             ours.set_write_buffer_size(size)
             return ours
 
-        monkeypatch.setattr(rocks, "options", chosen)
+        monkeypatch.setattr(rocksdb_backend, "options", chosen)
         backend = RocksBackend(str(tmp_path))
         assert backend._db.property_value("rocksdb.block-cache-capacity") == str(16 << 20)
         backend.close()

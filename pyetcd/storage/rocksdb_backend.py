@@ -32,9 +32,9 @@ from pyetcd.latency_histogram import Histogram
 from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, scan_columns, take_batch
 from pyetcd.storage.bbolt_size import COUNTED, SHARES, SMALL, PageAccount, share, shares
 from pyetcd.storage.directory_handle import readable
-from pyetcd.storage.rocks_options import options
-from pyetcd.storage.rocks_reader import RocksReader, Row
 from pyetcd.storage.rocksdb_file_links import LinkedDirectory, link_tables
+from pyetcd.storage.rocksdb_options import options
+from pyetcd.storage.rocksdb_reader import RocksReader, Row
 from pyetcd.storage.staged_batch import RocksEarlyBatch
 
 _PREFIX: Final = {bucket: bytes((n,)) for n, bucket in enumerate(Bucket, start=1)}
@@ -52,8 +52,8 @@ class RocksBackend:
 
     commit() writes a batch atomically, but not durably. flush() makes all earlier commits durable, and may run on
     another thread. If RocksDB cannot write, these methods raise DiskFailure, and no later commit reaches the disk. All
-    reads raise DamagedState if the tables are corrupt (rocks_reader.py), and pass the error to the callback ``damaged``
-    for logging.
+    reads raise DamagedState if the tables are corrupt (rocksdb_reader.py), and pass the error to the callback
+    ``damaged`` for logging.
 
     While the database is open, RocksDB's background threads open further files under ``path``. A server therefore
     passes a /proc path that is based on an open file descriptor, where available (directory_handle.py). Such a path
@@ -375,7 +375,7 @@ class RocksBackend:
 def _open(path: str, read_only: bool) -> Rdict:
     """Open the database.
 
-    The options from rocks_options.py are passed explicitly for the column family "default". Otherwise, RocksDB would
+    The options from rocksdb_options.py are passed explicitly for the column family "default". Otherwise, RocksDB would
     keep using the options with which the column family was created.
     """
     os.makedirs(path, 0o700, exist_ok=True)
