@@ -165,8 +165,9 @@ class _Cleanup:
             if lost.auth != plan.base.auth and is_expired(lost, start) and is_expired(plan.base, lost):
                 raise CorruptArchive(
                     f"cannot delete expired data yet, because the snapshot {self._archive.path_of(lost.name)} is "
-                    "missing. That snapshot recorded a change to users or roles, which the archive would lose. "
-                    "The deletion resumes automatically when the next snapshot expires"
+                    "missing. Without that snapshot, the archive cannot rebuild the users and roles at the start "
+                    "of the retention period. The deletion resumes automatically when that start has moved past "
+                    "the next snapshot"
                 )
         try:
             _build_base(self._archive.storage, start, self._make_base)

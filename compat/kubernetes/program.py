@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 
 from ..result_types import NotRun
-from . import build, expiry_checks, read_checks, restart_checks, write_checks
+from . import build, cleanup_checks, read_checks, restart_checks, write_checks
 from .control_plane import ControlPlane
 from .error_log import ErrorLogReader
 from .etcd_backend import Store
@@ -82,11 +82,11 @@ def _steps_without_faults(run: Run) -> None:
     read_checks.lists(run)
     read_checks.watch_list(run)
     read_checks.watches(run)
-    expiry_checks.events(run)
-    expiry_checks.garbage(run)
-    expiry_checks.namespace(run)
-    expiry_checks.compaction(run, old)
-    expiry_checks.calls(run)
+    cleanup_checks.events(run)
+    cleanup_checks.garbage(run)
+    cleanup_checks.namespace(run)
+    cleanup_checks.compaction(run, old)
+    cleanup_checks.calls(run)
 
 
 def _print_errors(run: Run, log: ErrorLogReader, feature: str) -> None:

@@ -36,8 +36,8 @@ class ServerPair:
     Before each run, each server is either newly started or emptied.
 
     If a server was already running before the test, it may have other clients, so the test skips steps that could harm
-    that server. ``left_out`` counts how often steps were skipped for each reason. Steps that were generated together
-    count once.
+    that server. ``left_out`` counts how often steps were skipped for each reason. A group of related steps, which is
+    skipped as a whole, counts once.
     """
 
     reference: Target

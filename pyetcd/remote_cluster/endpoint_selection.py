@@ -117,7 +117,7 @@ def explain(source: ClusterClient, probes: dict[str, Probe]) -> dict[str, str]:
 def _is_silent(probe: Probe) -> bool:
     """Return True if no gRPC server responded to the probe.
 
-    The result is also True if an ordinary web server responded. grpcio reports such an HTTP status as a gRPC error.
+    The result is also True if an ordinary web server responded. grpcio reports that response as a gRPC error.
     """
     if isinstance(probe, rpc.StatusResponse) or details(probe).startswith("etcdserver: "):
         return False
