@@ -108,7 +108,7 @@ def wait_for(is_true: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_watch_discards_past_events_if_a_compaction_may_have_made_them_incomplete(
+def test_backup_discards_replayed_watch_events_if_a_compaction_may_have_removed_some(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))
@@ -117,7 +117,7 @@ def test_watch_discards_past_events_if_a_compaction_may_have_made_them_incomplet
     assert isinstance(watching.ending, WatchCompacted) and watching.buffer.last == 2
 
 
-def test_backup_accepts_past_events_if_the_source_has_not_compacted_their_revisions(
+def test_backup_keeps_replayed_watch_events_if_their_revisions_are_not_compacted(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     watching = watch(Source(2, Call(answer(event(2)), answer(event(3), event(4)))))

@@ -77,7 +77,7 @@ def test_check_fails_when_archive_file_is_missing(
     assert "is missing" in checked(recording.storage, 1, capsys)
 
 
-def test_check_fails_when_the_hash_of_the_archived_data_differs_from_the_hash_that_the_source_cluster_reported(
+def test_check_fails_when_the_archived_data_does_not_match_the_hash_from_the_source(
     recording: Recording, capsys: Output
 ) -> None:
     recording.buffer.hash(SourceHash(revision=3, hash=5))

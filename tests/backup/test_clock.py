@@ -36,9 +36,8 @@ def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
 
 
 @pytest.mark.parametrize("jump", [DAY, -DAY])
-def test_temporary_jump_of_the_system_clock_is_reported_and_does_not_change_the_recorded_times(
-    machine: Machine, jump: int
-) -> None:
+def test_temporary_system_clock_jump_does_not_change_the_recorded_times(machine: Machine, jump: int) -> None:
+    """The jump is reported once."""
     jumps, readings = list[int](), []
     clock = RecordingClock(jumps.append)
     for machine.elapsed, machine.error in ((1000, jump), (4000, jump), (5000, 0), (DAY, 0)):

@@ -146,9 +146,8 @@ def test_intact_archive_passes_the_check_and_restores_every_revision(samples: li
 
 @settings(max_examples=examples(30), deadline=None)
 @given(data=st.data())
-def test_backup_check_detects_a_corrupt_or_truncated_file_and_readers_return_no_wrong_data(
-    samples: list[Sample], data: st.DataObject
-) -> None:
+def test_backup_check_detects_a_corrupt_or_truncated_file(samples: list[Sample], data: st.DataObject) -> None:
+    """Readers of the damaged archive either fail or return correct data."""
     sample = data.draw(st.sampled_from(samples))
     name = data.draw(st.sampled_from(file_names(sample)))
     contents = (sample.path / name).read_bytes()
@@ -158,14 +157,16 @@ def test_backup_check_detects_a_corrupt_or_truncated_file_and_readers_return_no_
 
 
 @pytest.mark.all
-def test_backup_check_detects_any_missing_file_and_readers_return_no_wrong_data(samples: list[Sample]) -> None:
+def test_backup_check_detects_any_missing_file(samples: list[Sample]) -> None:
+    """Readers of the damaged archive either fail or return correct data."""
     for name in file_names(samples[0]):
         assert_damage_is_harmless(samples[0], name, None)
 
 
-def test_backup_check_detects_a_file_truncated_at_a_block_boundary_and_readers_return_no_wrong_data(
+def test_backup_check_detects_a_file_truncated_at_a_block_boundary(
     sample: Sample,
 ) -> None:
+    """Readers of the damaged archive either fail or return correct data."""
     merged = sorted(sample.path.glob("changes_*"))[1]
     contents = merged.read_bytes()
     *ends, _ = (end for end, _ in iter_frames(contents, FILE_HEADER, ""))
@@ -218,9 +219,10 @@ def test_archive_copy_is_restorable_if_its_metadata_is_newer_than_its_data_files
     assert values_in(tmp_path / "copy.db") == {b"a": b"1"}
 
 
-def test_merging_change_files_fails_and_keeps_the_originals_if_an_original_or_the_merged_file_is_corrupt(
+def test_merge_keeps_the_original_change_files_if_an_input_or_its_output_is_corrupt(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The merge fails with an error that names the corrupt file."""
     monkeypatch.setattr(merge, "COUNT", 3)
     recording = Recording(Source(), tmp_path / "archive")
     for number in range(7):

@@ -45,7 +45,8 @@ def test_directory_with_unrelated_files_is_rejected_and_unchanged(tmp_path: Path
     assert [path.name for path in tmp_path.iterdir()] == ["letter.txt"]
 
 
-def test_archive_can_be_created_in_a_directory_whose_only_entry_is_the_lost_and_found_directory(tmp_path: Path) -> None:
+def test_archive_can_be_created_at_the_root_of_an_empty_file_system(tmp_path: Path) -> None:
+    """The root of such a file system contains only the lost+found directory."""
     (tmp_path / "lost+found").mkdir()
     with lock_archive(DirectoryStorage(tmp_path), CLUSTER):
         assert read_cluster_id(DirectoryStorage(tmp_path)) == CLUSTER

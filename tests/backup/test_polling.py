@@ -16,7 +16,7 @@ from pyetcd.pb import rpc_pb2 as rpc
     ("answered", "revision", "safe"),
     [(1100, 9, RevisionTimestamp(1000, 9)), (9000, 9, RevisionTimestamp(0, 5)), (9000, 5, RevisionTimestamp(1000, 5))],
 )
-def test_slow_poll_is_used_only_if_the_revision_is_unchanged(
+def test_slow_poll_response_advances_the_restorable_time_only_if_the_revision_is_unchanged(
     answered: int, revision: int, safe: RevisionTimestamp
 ) -> None:
     source, draft = Mock(), ChangeBuffer(1, 5, RevisionTimestamp(0, 5))

@@ -20,9 +20,10 @@ from tests.examples import examples
 
 @settings(max_examples=examples(40))
 @given(steps=STEPS)
-def test_every_archived_revision_is_restored_exactly_and_lost_revisions_are_reported_as_gaps(
+def test_restore_reproduces_the_source_state_at_every_archived_revision(
     steps: list[tuple[str, object]],
 ) -> None:
+    """Revisions that were never archived are reported as gaps."""
     with tempfile.TemporaryDirectory() as folder:
         source, recording, lost = replay(steps, Path(folder, "archive"))
         archive = Archive(recording.storage)

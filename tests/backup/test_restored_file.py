@@ -69,9 +69,8 @@ def test_etcd_starts_at_the_bumped_revision_after_a_restore(archive: Path, tmp_p
         assert client.put(b"k", b"new") == 1006
 
 
-def test_restore_from_a_snapshot_with_a_bumped_revision_keeps_that_revision_and_adds_no_keys(
-    archive: Path, tmp_path: Path
-) -> None:
+def test_restore_keeps_the_bumped_revision_of_an_archived_snapshot(archive: Path, tmp_path: Path) -> None:
+    """The bump adds no keys to the restored file."""
     bumped = Recording(Source(), tmp_path / "bumped")
     bumped.storage.remove(BaseSnapshot(1, 1, 0, 2, NOON).name)
     name = BaseSnapshot(1, 1005, 1005, 2, NOON).name

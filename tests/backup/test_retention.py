@@ -94,7 +94,7 @@ def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monke
     assert begin_of_the_archive(YEAR + 80, 50) == 20
 
 
-def test_retention_cutoff_ignores_a_forward_clock_jump_until_the_jump_has_lasted_for_one_retention_period() -> None:
+def test_retention_ignores_a_forward_clock_jump_for_one_retention_period() -> None:
     horizon = RetentionCutoff(60)
     assert horizon.at(1000, 0) == 940
     assert [horizon.at(9000 + steady, steady) for steady in (10, 60, 61)] == [950, 1000, 9001]
@@ -120,9 +120,10 @@ def test_interrupted_retention_cleanup_resumes(recording: Recording, monkeypatch
     assert stretch.since == NOON + 21 * SECOND
 
 
-def test_new_snapshot_is_added_to_the_archive_after_many_changes_and_is_used_to_restore_later_revisions(
+def test_backup_adds_a_snapshot_to_the_archive_after_many_changes(
     recording: Recording, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """A restore of a later revision starts from the new snapshot."""
     monkeypatch.setattr(retention, "BASE_REVISIONS", 15)
     # Only the third call adds a snapshot. The first and last follow too few changes, and the second has other users.
     for seconds, auth in ((10, 2), (18, 4), (20, 2), (25, 2)):

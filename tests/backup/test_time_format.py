@@ -104,7 +104,7 @@ def test_formatted_time_round_trips() -> None:
     assert parse_file_time(format_file_time(PRESENT + 7)) == PRESENT + 7
 
 
-def test_time_in_the_repeated_hour_at_the_end_of_daylight_saving_time_is_formatted_and_parsed_back_unchanged() -> None:
+def test_formatted_time_round_trips_in_the_hour_that_daylight_saving_repeats() -> None:
     first = 1_792_888_200_000
     both = [first, first + 3_600_000]
     assert [format_time(each) for each in both] == ["2026-10-25 02:30:00 CEST", "2026-10-25 02:30:00 CET"]

@@ -86,7 +86,7 @@ def listed(browser: Browser) -> list[str]:
 
 
 @pytest.mark.all
-def test_deleted_key_is_found_by_dragging_the_timeline(browser: Browser, tmp_path: Path) -> None:
+def test_user_can_find_a_deleted_key_by_dragging_the_timeline(browser: Browser, tmp_path: Path) -> None:
     drag(browser, 5)
     press(browser, "configmaps/")
     browser.wait(f"{KEYS}.children.length === 3")
@@ -128,7 +128,8 @@ def test_web_ui_reports_when_the_selected_time_is_in_a_gap_of_the_archive(browse
     browser.save_screenshots("gap", tmp_path)
 
 
-def test_ui_escapes_keys_and_values_and_hides_a_secret_until_the_user_reveals_it(browser: Browser) -> None:
+def test_ui_displays_untrusted_and_secret_data_safely(browser: Browser) -> None:
+    """The UI escapes keys and values. A secret stays hidden until the user reveals it."""
     browser.click("#path button")
     press(browser, 'odd <b>&amp;"\\n\\x1b[31m')
     browser.wait("document.getElementById('value').innerText.includes('<script>')")
@@ -171,9 +172,8 @@ def test_web_ui_is_usable_with_keyboard_only(browser: Browser) -> None:
 
 
 @pytest.mark.all
-def test_selecting_a_deletion_shows_the_preceding_revision_and_lets_the_user_download_the_value(
-    browser: Browser, tmp_path: Path
-) -> None:
+def test_selecting_a_deletion_shows_the_value_before_the_deletion(browser: Browser, tmp_path: Path) -> None:
+    """The user can download that value."""
     browser.command("Page.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
     browser.click("#find-deleted")
     browser.wait("document.getElementById('deletions').children.length === 3")
@@ -187,7 +187,8 @@ def test_selecting_a_deletion_shows_the_preceding_revision_and_lets_the_user_dow
 
 
 @pytest.mark.all
-def test_web_ui_shows_the_browser_time_zone_and_interprets_typed_times_in_that_zone(browser: Browser, url: str) -> None:
+def test_web_ui_interprets_typed_times_in_the_time_zone_of_the_browser(browser: Browser, url: str) -> None:
+    """The page shows the name of that time zone."""
     browser.command("Emulation.setTimezoneOverride", timezoneId="America/New_York")
     browser.open(url.partition("#")[0])
     browser.wait("document.getElementById('zone').innerText === 'Time zone: America/New_York' && place")

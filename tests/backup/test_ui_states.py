@@ -67,9 +67,10 @@ def test_ui_shows_new_revisions_while_the_archive_grows_and_its_files_are_merged
     assert sum(ui.api.timeline({})["counts"]) == 230
 
 
-def test_ui_shows_correct_values_and_restore_commands_for_times_before_and_after_the_source_cluster_was_restored(
+def test_ui_shows_correct_values_from_before_and_after_a_restore_of_the_source_cluster(
     tmp_path: Path,
 ) -> None:
+    """The restore command that the UI suggests for each time produces the same values."""
     source = Source()
     source.write([(b"kept", b"1"), (b"changed", b"old")])
     recording = Recording(source, tmp_path / "archive")
@@ -90,9 +91,10 @@ def test_ui_shows_correct_values_and_restore_commands_for_times_before_and_after
         assert values_in(restore(tmp_path / "archive", *options.split())) == ui.values_at(step)
 
 
-def test_key_listing_shows_the_number_of_keys_under_each_prefix_and_splits_long_lists_into_pages(
+def test_key_listing_groups_keys_by_prefix(
     tmp_path: Path,
 ) -> None:
+    """Each group shows its number of keys. A long list is split into pages."""
     source, keys = Source(), [b"/registry/pods/shop/%04d" % number for number in range(2 * PAGE + 50)]
     source.write([(key, b"x") for key in (*keys, b"/registry/pods/other")])
     ui = UI(Recording(source, tmp_path / "archive").storage)

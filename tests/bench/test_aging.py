@@ -55,7 +55,8 @@ def test_aging_benchmark_passes_if_resource_usage_and_latency_drift_less_than_te
     assert failures(run_with(10, FULL_RUN, **dict.fromkeys(NAMES, factor))) == []
 
 
-def test_baseline_is_measured_from_10_to_20_percent_of_the_run_to_skip_warm_up() -> None:
+def test_baseline_excludes_the_warm_up_at_the_start_of_the_run() -> None:
+    """The baseline covers the period from 10% to 20% of the run."""
     assert failures(run_with(1, memory=0.5)) == []
     assert failures(run_with(2, memory=0.5)) == ["Memory (MiB) changed by +100.0%, from 100.0 to 200.0"]
 

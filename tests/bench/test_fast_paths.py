@@ -318,7 +318,7 @@ def rocks(tmp_path: Path) -> Iterator[RocksBackend]:
 
 
 @pytest.mark.parametrize("held", [VALUE, None], ids=["fast", "plain"])
-def test_benchmark_deleting_2000_database_rows_whose_values_are_known(
+def test_benchmark_deleting_2000_database_rows_with_and_without_passing_the_old_value(
     benchmark: Any, rocks: RocksBackend, held: bytes | None
 ) -> None:
     benchmark.group = "delete_2000_rows_with_known_values"

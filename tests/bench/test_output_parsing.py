@@ -35,7 +35,8 @@ Latency distribution:
 """
 
 
-def test_parser_reads_the_last_summary_and_uses_the_maximum_latency_if_p99_is_missing() -> None:
+def test_parser_reads_the_last_summary_in_the_benchmark_output() -> None:
+    """If p99 is missing, the parser uses the maximum latency instead."""
     load = read_benchmark(BENCHMARK_OUTPUT, 20000)
     assert (load.ops, load.rate) == (20000, 167486.0)
     assert (load.p50, load.p99, load.worst) == pytest.approx((0.001, 0.025, 0.025))

@@ -128,7 +128,7 @@ def test_check_does_not_modify_the_data_directory(data_dir: Path, locked_before:
     assert everything_of(data_dir) == before
 
 
-def test_a_directory_on_a_read_only_mount_is_checked(data_dir: Path) -> None:
+def test_check_succeeds_on_a_read_only_mount(data_dir: Path) -> None:
     script = (
         'mount --bind "$1" "$1" && mount -o remount,ro,bind "$1" || exit 77; '
         '! touch "$1/x" && "$2" -m pyetcd.cli.main check "$1"'

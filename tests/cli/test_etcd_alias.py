@@ -21,9 +21,10 @@ from tests.upstream_tools import ROOT, require_tool
 @pytest.mark.all
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 @pytest.mark.parametrize("flags", [[], ["--discovery-password=secret"]])
-def test_server_started_under_the_name_etcd_appears_as_etcd_in_the_process_list_with_secrets_hidden(
+def test_server_started_through_an_etcd_symlink_is_named_etcd_in_the_process_list(
     tmp_path: Path, flags: list[str]
 ) -> None:
+    """The process list does not show the secrets in the arguments."""
     (tmp_path / "etcd").symlink_to(Path(sys.executable).with_name("pyetcd"))
     with Server([str(tmp_path / "etcd")], tmp_path, flags, environment={"MARKER": "kept"}) as server:
         name, command, variables = (

@@ -45,7 +45,8 @@ def test_credentials_are_read_from_flags_and_environment_as_in_etcdctl(
     assert given(*words, environ=environ) == login
 
 
-def test_target_cluster_credentials_come_from_the_to_user_option_and_not_from_etcdctl_environment_variables() -> None:
+def test_target_cluster_credentials_are_not_read_from_etcdctl_environment_variables() -> None:
+    """The credentials come from the --to-user option."""
     assert given("--to-user=root:there", environ=FROM_THE_ENVIRONMENT, prefix="to-") == ("root", "there")
     assert given(environ=FROM_THE_ENVIRONMENT, prefix="to-") == ("", "")
 
@@ -73,7 +74,7 @@ def test_password_and_password_file_together_are_rejected(tmp_path: Path) -> Non
         given("--user=root", "--password=word", f"--password-file={tmp_path}")
 
 
-def test_missing_password_error_suggests_a_password_file_or_environment_variable_when_stdin_is_not_a_terminal(
+def test_missing_password_error_says_how_to_supply_a_password_without_a_terminal(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     with open(os.devnull) as nothing:

@@ -123,9 +123,8 @@ def test_restoring_a_snapshot_without_a_checksum_requires_the_skip_hash_check_op
     assert restore(path, tmp_path / "data", "--skip-hash-check") == 0
 
 
-def test_restore_with_the_bump_revision_option_increases_the_revision_and_marks_the_new_revision_as_compacted(
-    snapshot: Path, tmp_path: Path
-) -> None:
+def test_restore_with_the_bump_revision_option_increases_the_revision(snapshot: Path, tmp_path: Path) -> None:
+    """The --mark-compacted option marks the new revision as compacted."""
     assert restore(snapshot, tmp_path / "data", "--bump-revision=100", "--mark-compacted") == 0
     found = state(tmp_path / "data")
     assert found[Bucket.KEY][-1] == (main_key(105), b"")
@@ -168,9 +167,10 @@ def test_restore_into_a_nonempty_data_or_wal_directory_fails_and_leaves_the_dire
 
 
 @pytest.mark.parametrize("place", [0, 70, PAGE_SIZE * 3, -1])
-def test_status_and_restore_commands_report_a_checksum_mismatch_when_one_byte_of_the_snapshot_is_changed(
+def test_status_and_restore_commands_fail_when_one_byte_of_the_snapshot_is_corrupt(
     snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str], place: int
 ) -> None:
+    """The error reports a checksum mismatch."""
     data = bytearray(snapshot.read_bytes())
     data[place] ^= 1
     snapshot.write_bytes(data)

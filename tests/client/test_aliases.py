@@ -30,7 +30,8 @@ def server() -> Iterator[Etcd]:
         ("NotSupportedForLearner", "LearnerRefuses"),
     ],
 )
-def test_exported_alias_refers_to_the_original_class_and_does_not_rename_it(alias: str, original: str) -> None:
+def test_exported_alias_refers_to_the_original_class(alias: str, original: str) -> None:
+    """The class keeps its original name."""
     kind = getattr(pyetcd.client, alias)
     assert kind is getattr(pyetcd.client, original)
     assert kind.__name__ == original
@@ -40,9 +41,10 @@ def test_both_names_of_the_learner_error_refer_to_the_same_class() -> None:
     assert errors.NotSupportedForLearner is errors.LearnerRefuses
 
 
-def test_put_if_absent_creates_a_missing_key_with_the_given_lease_and_does_not_overwrite_an_existing_key(
+def test_put_if_absent_writes_a_key_only_if_the_key_is_missing(
     server: Etcd,
 ) -> None:
+    """The new key is attached to the given lease, or to a new lease if the caller passes a TTL."""
     client = server.client()
     lease = client.lease(60)
     assert client.put_if_absent("a", "1", lease=lease)

@@ -38,7 +38,7 @@ def test_lease_expires_without_renewal(client: Client) -> None:
     assert not lease.lost.is_set()  # ``lost`` is set only for a lease that is kept alive
 
 
-def test_put_with_an_unopened_lease_object_first_requests_the_lease_from_the_server(client: Client) -> None:
+def test_put_requests_its_lease_from_the_server_if_the_lease_is_not_granted_yet(client: Client) -> None:
     for give in (partial(client.put, "a", "1"), lambda lease: client.txn().then(put("a", "1", lease=lease)).commit()):
         lease = client.lease(60)
         give(lease=lease)
@@ -100,7 +100,8 @@ def test_lease_is_lost_when_no_server_responds_within_ttl(own_etcd: EtcdProcess)
             os.kill(own_etcd.pid, signal.SIGCONT)
 
 
-def test_lock_is_mutually_exclusive_and_fencing_tokens_increase(client: Client) -> None:
+def test_only_one_thread_holds_the_lock_at_a_time(client: Client) -> None:
+    """Each holder gets a higher fencing token than the previous holder."""
     inside: list[int] = []
     tokens: list[int] = []
 
@@ -276,9 +277,11 @@ def test_async_client_supports_leases_locks_elections_and_services(etcd: EtcdPro
     asyncio.run(story())
 
 
-def test_async_lease_can_be_reused_and_is_valid_for_a_put_only_inside_its_with_block(
+def test_put_accepts_an_async_lease_only_inside_the_with_block_of_the_lease(
     etcd: EtcdProcess,
 ) -> None:
+    """The lease object can be entered again after the block ends."""
+
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="awaited leases/") as client:
             new: Any = client.lease(60)

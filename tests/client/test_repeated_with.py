@@ -19,7 +19,7 @@ def server() -> Iterator[Etcd]:
         yield running
 
 
-def test_nested_context_does_not_close_a_mapping_or_a_service_registration(server: Etcd) -> None:
+def test_leaving_an_inner_with_block_does_not_close_a_mapping_or_a_service_registration(server: Etcd) -> None:
     client = server.client()
     with client.mapping("app/") as config, client.register("web", "10.0.0.1:80") as registration:
         with config as inner, registration:
@@ -39,9 +39,11 @@ def test_with_statement_on_a_closed_watch_succeeds_but_yields_no_changes(server:
         assert list(again) == []
 
 
-def test_entering_again_neither_closes_an_async_mapping_nor_reopens_a_closed_watch(
+def test_second_async_with_block_does_not_change_whether_a_mapping_or_watch_is_open(
     server: Etcd,
 ) -> None:
+    """The open mapping stays open, and the closed watch stays closed."""
+
     async def scenario() -> None:
         async with server.async_client() as client, client.mapping("app/") as config:
             async with config, client.watch("app/") as changes:

@@ -42,9 +42,10 @@ def issued() -> Iterator[Warnings]:
 
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
-def test_creating_a_lock_without_acquiring_it_warns_once_at_the_next_write_and_points_to_the_user_code(
+def test_unacquired_lock_causes_one_warning_at_the_next_write(
     server: Etcd, issued: Warnings, write: Callable[[Client], object]
 ) -> None:
+    """The warning points to the code of the user."""
     client = server.client()
     lock = client.lock("jobs")
     client.get("a")
@@ -97,7 +98,7 @@ def test_recently_created_lock_causes_no_warning_when_another_thread_writes(
     assert not lock.locked()
 
 
-def test_unacquired_async_lock_warns_when_its_client_writes_a_key_or_the_lock_is_garbage_collected(
+def test_unacquired_async_lock_causes_a_warning_on_a_write_or_on_garbage_collection(
     server: Etcd, issued: Warnings
 ) -> None:
     async def scenario() -> None:

@@ -158,7 +158,9 @@ def test_watch_without_permission_raises_permission_denied(tmp_path: Path) -> No
             client.watch("a")
 
 
-def test_async_watch_survives_timeout_and_stops_when_closed(etcd: EtcdProcess) -> None:
+def test_async_watch_keeps_delivering_events_after_a_wait_times_out(etcd: EtcdProcess) -> None:
+    """The iteration ends when the watch is closed."""
+
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="watched/") as client, client.watch("") as changes:
             with pytest.raises(TimeoutError):  # the timeout cancels grpcio's stream, but the watch resumes

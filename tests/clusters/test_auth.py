@@ -81,7 +81,7 @@ def test_jwt_is_valid_on_every_member_until_adding_a_user_changes_the_auth_revis
 
 
 @pytest.mark.parametrize("kinds", ["oo", "pp"])
-def test_follower_forwards_authenticated_promotion_and_renewal(kinds: str, tmp_path: Path) -> None:
+def test_follower_forwards_learner_promotion_and_lease_renewal_when_auth_is_enabled(kinds: str, tmp_path: Path) -> None:
     with Cluster(kinds, tmp_path) as cluster:
         leader = cluster.leader()
         follower = next(name for name in cluster.members if name != leader)

@@ -15,7 +15,7 @@ from tests.upstream_tools import require_tool
 
 
 @pytest.mark.all
-def test_etcd_members_are_replaced_in_place_one_at_a_time(tmp_path: Path) -> None:
+def test_pyetcd_replaces_etcd_members_in_place_one_at_a_time(tmp_path: Path) -> None:
     """Each member stops and restarts as pyetcd on the same directory, while the other members keep serving."""
     with Cluster("ooo", tmp_path) as cluster:
         cluster.put_all("a", ((f"key/{number}", "value") for number in range(20)))

@@ -65,8 +65,11 @@ def test_learner_that_joins_and_leaves_is_reported_in_logs_and_metrics(kinds: st
 
 
 @pytest.mark.parametrize("kinds", ["ooo", "ppp"])
-def test_leader_reports_its_metrics_and_watches_survive_a_leadership_transfer(kinds: str, tmp_path: Path) -> None:
-    """The long election timeout keeps the leader in place while it is paused."""
+def test_leader_reports_lease_renewals_and_late_heartbeats_in_its_metrics(kinds: str, tmp_path: Path) -> None:
+    """The test also checks that a watch on a follower survives a leadership transfer.
+
+    The long election timeout keeps the leader in place while it is paused.
+    """
     with Cluster(kinds, tmp_path, ["--election-timeout=5000"]) as cluster:
         leader = cluster.leader()
         follower = next(name for name in cluster.members if name != leader)

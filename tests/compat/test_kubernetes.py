@@ -36,7 +36,8 @@ def test_error_lines_that_differ_only_in_variable_parts_are_grouped(first: str, 
     assert len(kinds([first, second])) == 1
 
 
-def test_log_summary_ignores_warnings_and_groups_errors_by_source_file_and_message() -> None:
+def test_log_summary_groups_errors_by_source_file_and_message() -> None:
+    """The summary ignores warnings."""
     lines = [
         f"{HEADER} a.go:1] x",
         f"{HEADER} b.go:1] x",

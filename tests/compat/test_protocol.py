@@ -40,9 +40,10 @@ def run_script(folder: Path, text: str, seconds: float = 20, restart: Callable[[
     return Program(text, seconds).run(Target("ours", "127.0.0.1:4711", restart, folder))
 
 
-def test_runner_parses_results_and_measurements_from_client_output_and_masks_the_endpoint_and_directory(
+def test_runner_parses_results_and_measurements_from_client_output(
     tmp_path: Path,
 ) -> None:
+    """The runner replaces the endpoint and the directory with placeholders."""
     text = (
         "import os\nprint('kv: at', os.environ['COMPAT_ENDPOINT'])\nprint('noise')\n"
         "print('kv: in', os.getcwd())\nprint('!measure puts/s 12.5')"
@@ -103,7 +104,9 @@ def test_verdict_of_each_feature_depends_on_its_output_from_both_servers() -> No
     assert verdicts(lines("kv: 1"), Transcript((), "the server did not start"))["kv"] is different
 
 
-def test_exit_code_reflects_the_results_and_the_html_report_escapes_client_output() -> None:
+def test_exit_code_reflects_the_comparison_results() -> None:
+    """The test also checks that the HTML report escapes client output."""
+
     def report(official: Transcript, ours: Transcript) -> Report:
         return Report(
             "3.7.1", "3.7.1", (Row("program", "A <program>", compare_transcripts(Program(""), official, ours)),)

@@ -56,9 +56,8 @@ def test_fault_injection_detects_lost_writes_when_fsync_is_disabled(power_cuts: 
 
 
 @pytest.mark.all
-def test_hunt_with_power_loss_finds_no_violation_in_a_durable_server_and_deletes_its_work_directory(
-    power_cuts: None, tmp_path: Path
-) -> None:
+def test_simulated_power_loss_causes_no_violation_in_a_durable_server(power_cuts: None, tmp_path: Path) -> None:
+    """The run deletes its work directory afterward."""
     done = hunt("--only=power_cut", folder=tmp_path)
     assert (done.returncode, done.stderr.splitlines()[-1]) == (0, "no violations in 1 round"), done.stderr
     assert list(tmp_path.glob("hunt-*")) == []
@@ -116,7 +115,7 @@ def test_error_message_says_which_fault_injection_option_is_invalid(
     assert said in capsys.readouterr().err
 
 
-def test_namespace_environment_variable_is_ignored_unless_the_pid_is_1(
+def test_only_pid_1_trusts_the_environment_variable_that_lists_private_linux_namespaces(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv(MARK, "mounts network")

@@ -43,9 +43,7 @@ def recorded(name: str) -> LeaseHistory:
         ("etcd_pause_leader", []),
     ],
 )
-def test_checker_finds_violations_in_histories_from_faulty_servers_and_none_in_those_from_etcd(
-    name: str, guarantees: list[str]
-) -> None:
+def test_checker_finds_violations_only_in_the_histories_of_faulty_servers(name: str, guarantees: list[str]) -> None:
     assert [broken.guarantee for broken in violations(recorded(name))] == guarantees
 
 
@@ -156,7 +154,7 @@ def test_lease_that_expires_early_is_reported_as_a_ttl_violation_and_not_also_as
         pytest.param(Action.READ, 250, 0.1, 250, [], id="during faults"),
     ],
 )
-def test_unexpired_lease_is_a_violation_only_if_long_overdue_under_a_stable_leader(
+def test_checker_reports_a_long_overdue_lease_expiry_only_if_the_cluster_was_stable(
     action: Action, count: int, interval: float, polls_per_term: int, expected: list[str]
 ) -> None:
     polls = (call(action, 1 + number * interval, True, term=2 + number // polls_per_term) for number in range(count))

@@ -35,9 +35,10 @@ def test_disk_stall_fault_is_rejected_without_private_linux_namespaces() -> None
 
 
 @pytest.mark.parametrize("ending", [None, signal.SIGINT, signal.SIGKILL], ids=["normal", "ctrl-c", "kill"])
-def test_disk_stall_blocks_fsync_and_does_not_outlive_the_process_that_started_the_stall(
+def test_disk_stall_ends_when_the_process_that_started_the_stall_exits(
     ending: signal.Signals | None, tmp_path: Path
 ) -> None:
+    """The stall blocks fsync until then."""
     if not (shutil.which("strace") and possible(network=False)):
         pytest.skip("stalling a disk requires strace and namespaces")
     command = [sys.executable, "-m", __name__, str(tmp_path / "file")]

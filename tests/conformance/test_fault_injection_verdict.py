@@ -58,7 +58,8 @@ def run_hunt(plan: Plan, breaks: Callable[[Plan], bool], known: str = "") -> Hun
     return verdict
 
 
-def test_fault_schedule_tries_each_fault_with_and_without_load_and_also_all_faults_together() -> None:
+def test_fault_schedule_tries_each_fault_with_and_without_load() -> None:
+    """One round also combines all faults."""
     plan = replace(PLAN, load="sometimes")
     rounds = list(islice(plan.rounds(), 8))
     assert len({(each.faults, each.load) for each in rounds if len(each.faults) == 1}) == 6

@@ -53,7 +53,9 @@ def limited() -> Iterator[Limited]:
         server.stop(None).wait()
 
 
-def test_fields_that_kubernetes_does_not_read_are_ignored(limited: Limited, capsys: pytest.CaptureFixture[str]) -> None:
+def test_comparison_ignores_response_fields_that_kubernetes_does_not_read(
+    limited: Limited, capsys: pytest.CaptureFixture[str]
+) -> None:
     status = main(["run", "--endpoint", limited.url, "--only=txn", "--only=kubernetes/list_pages"])
     output = capsys.readouterr().err
     assert status == 0 and "the store is empty" in output, output
@@ -70,8 +72,9 @@ def test_report_shows_how_a_difference_affects_kubernetes_and_how_to_reproduce_i
 
 
 @pytest.mark.all
-def test_runner_can_restart_a_server_without_etcd_flags_but_skips_cases_that_need_flags(
+def test_runner_skips_cases_that_need_etcd_flags_if_the_server_does_not_accept_them(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
+    """The runner can still restart such a server."""
     assert main(["run", "--server", placeholder_command(), "--only=kubernetes/restart", "--only=kv/quota"]) == 0
     assert "the case requires a server that accepts etcd's flags: 1 case" in capsys.readouterr().err

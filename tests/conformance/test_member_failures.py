@@ -9,8 +9,11 @@ from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.differential.member_failures import distribute_steps
 
 
-def test_kill_schedule_restarts_each_killed_member_and_never_kills_a_member_with_open_streams() -> None:
-    """This covers all single-node cases. Most of them allow at least one kill."""
+def test_kill_schedule_never_kills_a_member_with_open_streams() -> None:
+    """The schedule also restarts each killed member.
+
+    This covers all single-node cases. Most of them allow at least one kill.
+    """
     cases = [case for case in load_all() if case.members == 1]
     deaths = sum(_deaths(case, Random(seed)) for case in cases for seed in range(5))
     assert deaths > 3 * len(cases)

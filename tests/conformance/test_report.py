@@ -31,7 +31,7 @@ def test_totals_do_not_count_skipped_cases_as_run(report: Report) -> None:
     assert "Cases that ran (1)" in write_html(report)
 
 
-def test_only_the_text_report_rewords_the_reasons_for_skipping(
+def test_text_report_explains_skip_reasons_in_different_words_than_the_json_report(
     report: Report,
 ) -> None:
     first, second = json.loads(write_json(report))["cases"]

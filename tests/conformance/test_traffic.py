@@ -97,7 +97,7 @@ def test_watch_checker_ignores_an_event_that_is_newer_than_the_last_revision_bei
     assert list(check_watch(watched, {}, MARK + 1)) == ["reliable"]
 
 
-def test_early_progress_notifications_do_not_cut_the_event_history_short() -> None:
+def test_event_log_reader_keeps_reading_after_a_premature_progress_notification() -> None:
     keys = [LOAD.prefix + b"%d" % number for number in (5, 6, 7)]
     first = [watch_response(MARK), watch_response(5, keys[0]), watch_response(MARK)]
     second = [

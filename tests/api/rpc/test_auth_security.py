@@ -249,7 +249,8 @@ def test_client_certificate_authenticates_direct_requests_but_not_gateway_reques
         assert world.call("KV/Range", get_a) == answer
 
 
-def test_root_role_grants_full_access_and_a_user_without_roles_has_none(world: AuthWorld) -> None:
+def test_user_with_the_root_role_can_read_every_key(world: AuthWorld) -> None:
+    """A user without roles is denied."""
     world.must("Auth/UserAdd", rpc.AuthUserAddRequest(name="admin", password="p"))
     world.must("Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest(user="admin", role="root"))
     world.must("Auth/UserAdd", rpc.AuthUserAddRequest(name="bare", password="p"))

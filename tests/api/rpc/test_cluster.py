@@ -107,14 +107,15 @@ def test_member_list_is_rebuilt_from_the_wal_at_restart_if_the_database_is_lost(
     assert cluster.add("abc") == (Code.NOT_FOUND, "etcdserver: member not found")
 
 
-def test_without_the_raft_extension_a_second_voter_is_rejected_and_no_log_entry_is_written() -> None:
+def test_adding_a_second_voter_fails_without_the_raft_extension() -> None:
+    """The rejected request writes no log entry."""
     cluster = Cluster()
     before = cluster.entries()
     assert cluster.add("abc", learner=False) == SECOND_VOTER
     assert cluster.entries() == before
 
 
-def test_second_voter_is_also_rejected_at_apply_time_without_the_raft_extension() -> None:
+def test_second_voter_is_rejected_at_apply_time_without_the_raft_extension() -> None:
     """The request passes the checks when it is proposed."""
     cluster = Cluster()
     cluster.update(MEMBER_ID, "abc")

@@ -48,7 +48,7 @@ class Versioned(WatchMember):
         return self.member.membership.version, (stored or b"").decode()
 
 
-def test_enabling_a_downgrade_lowers_the_cluster_version_and_canceling_the_downgrade_restores_the_version() -> None:
+def test_downgrade_lowers_the_cluster_version_until_the_downgrade_is_canceled() -> None:
     served = Versioned()
     assert served.known() == ("3.7.0", "3.7.0")
     assert served.downgrade(VALIDATE, "3.6") == "3.7"

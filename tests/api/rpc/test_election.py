@@ -139,7 +139,8 @@ def test_observe_stream_closes_when_its_revision_is_compacted() -> None:
     assert observer.status == OK
 
 
-def test_failed_linearizable_read_closes_the_observe_rpc_and_fails_the_leader_rpc() -> None:
+def test_observe_and_leader_rpcs_end_when_their_linearizable_read_fails() -> None:
+    """Observe ends with status OK, whereas Leader returns the error."""
     standing = ConcurrencyMember()
     standing.member.linearizable = lambda action, call: action(NoLeader())  # type: ignore[method-assign,assignment]
     assert standing.observe().status == OK

@@ -26,6 +26,7 @@ def test_error_messages_have_the_etcdserver_prefix_and_are_distinct() -> None:
     assert len(set(texts)) == len(texts)
 
 
-def test_error_that_is_not_in_the_error_table_keeps_its_message_and_gets_the_grpc_code_unknown() -> None:
+def test_unmapped_error_gets_the_grpc_code_unknown() -> None:
+    """The status keeps the message of the error."""
     assert status(errors.NotPrimaryLessor()) == (Code.UNKNOWN, "not a primary lessor")
     assert status(ValueError("plain")) == (Code.UNKNOWN, "plain")

@@ -102,7 +102,7 @@ def test_streamed_read_is_unaffected_by_concurrent_writes(world: AuthWorld, name
     assert call.raw == expected.raw
 
 
-def test_compaction_that_waits_for_running_reads_finishes_once_they_complete_or_are_canceled(world: AuthWorld) -> None:
+def test_compaction_finishes_after_the_running_reads_complete_or_are_canceled(world: AuthWorld) -> None:
     store = world.member.store
     calls = [world.start("KV/Range", everything(revision=PAST, limit=500)) for _ in range(3)]
     world.world.compactor.add(store.compact(store.revision))

@@ -34,7 +34,8 @@ def ttl_of(served: WatchMember, id: int, keys: bool = False) -> Any:
     return served.unary(served.leases.time_to_live, request, rpc.LeaseTimeToLiveResponse)
 
 
-def test_lease_grant_raises_a_short_ttl_to_the_minimum_and_rejects_a_duplicate_id_or_a_too_large_ttl() -> None:
+def test_lease_grant_validates_the_requested_id_and_ttl() -> None:
+    """A short TTL is increased to the minimum. A duplicate ID or an excessive TTL is rejected."""
     served = WatchMember()
     answer = served.grant(5, 1)
     assert (answer.ID, answer.TTL, answer.header.revision, answer.error) == (5, 2, 1, "")
@@ -72,7 +73,8 @@ def test_revoking_a_lease_without_keys_creates_no_revision() -> None:
     assert served.revoke(5).header.revision == 1
 
 
-def test_time_to_live_returns_ttls_and_keys_or_minus_one_for_a_missing_lease() -> None:
+def test_time_to_live_returns_the_ttl_and_keys_of_a_lease() -> None:
+    """The TTL of a missing lease is -1."""
     served = WatchMember()
     served.grant(5, 60)
     leased(served, b"k", 5)
@@ -93,7 +95,8 @@ def test_leases_are_listed_in_order_of_remaining_ttl() -> None:
     assert listed.header.revision == 1
 
 
-def test_keep_alive_responses_are_in_order_and_report_ttl_0_for_missing_leases() -> None:
+def test_keep_alive_responses_arrive_in_request_order() -> None:
+    """The response for a missing lease has a TTL of 0."""
     served = WatchMember()
     served.grant(5, 60)
     session, call = served.keep_alive()
@@ -198,7 +201,7 @@ def test_malformed_keep_alive_request_fails_the_stream() -> None:
 
 
 @pytest.mark.parametrize("only", [False, True])
-def test_closing_keepalive_streams_can_be_limited_to_clients_that_require_a_leader(
+def test_server_can_close_all_keep_alive_streams_or_only_streams_that_require_a_leader(
     only: bool,
 ) -> None:
     served = WatchMember()

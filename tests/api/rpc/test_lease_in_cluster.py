@@ -138,7 +138,8 @@ def test_former_leader_does_not_report_a_lease_granted_by_the_new_leader_as_miss
     assert ttls(renewal) == [60] and ttls(query) == [59]
 
 
-def test_follower_uses_its_own_member_id_in_lease_responses_and_lists_leases_locally() -> None:
+def test_follower_puts_its_own_member_id_in_lease_responses() -> None:
+    """The follower also lists leases without contacting the leader."""
     cluster = SteppedCluster()
     cluster.grant(LEASE, 60)
     follower = cluster.third

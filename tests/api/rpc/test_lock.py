@@ -104,7 +104,8 @@ def test_waiter_leaves_the_lock_queue_after_a_no_leader_error() -> None:
     assert standing.keys() == []
 
 
-def test_waiting_lock_requests_fail_and_their_keys_remain_when_the_server_stops() -> None:
+def test_waiting_lock_request_fails_when_the_server_stops() -> None:
+    """The lock keys remain in the store."""
     standing = ConcurrencyMember()
     standing.lock(1)
     second = standing.lock(2)

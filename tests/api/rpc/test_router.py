@@ -63,7 +63,8 @@ def test_interceptor_added_later_also_applies_to_requests_with_a_cached_route(pa
     assert world.call(*more, path=path) == ["outer", "inner"]
 
 
-def test_new_interceptor_replaces_an_interceptor_of_equal_priority_and_runs_only_for_its_registered_methods() -> None:
+def test_new_interceptor_replaces_an_interceptor_of_equal_priority() -> None:
+    """The new interceptor runs only for the methods that it was registered for."""
     world = World()
     for name in ("before", "after"):
         world.router.intercept(1, [UNARY, b"/not.served/Here"], world.noting(name))

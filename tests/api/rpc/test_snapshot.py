@@ -58,7 +58,8 @@ def image_of(call: Any) -> bytes:
     return b"".join(message.blob for message in call.sent[:-1])
 
 
-def test_snapshot_stream_counts_down_the_remaining_bytes_and_ends_with_the_checksum(backend: RocksBackend) -> None:
+def test_snapshot_stream_reports_the_remaining_bytes_in_each_message(backend: RocksBackend) -> None:
+    """The last message contains the checksum."""
     stream, call, turns = begin(backend.snapshot().rows)
     stream.step()
     turns.run()

@@ -63,7 +63,8 @@ def test_recovery_does_not_overwrite_a_value_that_another_client_writes_concurre
 
 
 @pytest.mark.parametrize(("leased_keys", "ttls"), [("skip", []), ("permanent", [0, 0]), ("new-lease", [900, 900])])
-def test_recovery_keeps_live_leases_and_applies_the_chosen_policy_to_expired_leases(server, target, leased_keys, ttls):
+def test_leased_keys_option_decides_how_a_key_with_an_expired_lease_is_recovered(server, target, leased_keys, ttls):
+    """A key whose lease still exists keeps that lease."""
     client = Client(server.endpoint)
     existing = client.grant(600)
     keys = [KeyValue(key=b"a", lease=existing), KeyValue(key=b"b", lease=5), KeyValue(key=b"c", lease=5)]
@@ -74,7 +75,7 @@ def test_recovery_keeps_live_leases_and_applies_the_chosen_policy_to_expired_lea
     assert len({kv.lease for kv in others}) <= 1
 
 
-def test_value_that_is_too_large_fails_without_stopping_the_recovery(target):
+def test_recovery_continues_after_it_fails_to_write_an_oversized_value(target):
     keys = [KeyValue(key=b"a", value=bytes(1_700_000)), KeyValue(key=b"b")]
     assert [each.action for each in KeyRecovery(target, {}).run(keys)] == ["fail", "create"]
 

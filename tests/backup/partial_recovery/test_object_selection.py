@@ -52,7 +52,8 @@ def select(query, **options):
     return {each.id.name: each for each in in_creation_order(selector_for(query, **options).select(query))}
 
 
-def test_namespace_objects_are_ordered_with_prerequisites_first_and_dependents_before_owners():
+def test_namespace_objects_are_selected_in_the_order_needed_to_recreate_them():
+    """Prerequisites come first, and dependents come before their owners."""
     assert list(select(ObjectQuery("shop"))) == [
         *("widgets.example.com", "shop", "disk", "data"),
         *("web-1-a", "web-1", "web", "w", "limit"),
@@ -99,7 +100,8 @@ def test_recovery_converts_a_custom_resource_definition_from_v1beta1_to_v1():
     ]
 
 
-def test_manifest_omits_server_assigned_fields_and_keeps_the_status_only_for_custom_resources():
+def test_manifest_omits_server_assigned_fields():
+    """Only a custom resource keeps its status."""
     objects = select(ObjectQuery("shop"))
     assert to_manifest(objects["web-1"])["metadata"] == {"name": "web-1", "namespace": "shop"}
     assert "status" not in to_manifest(objects["web"])

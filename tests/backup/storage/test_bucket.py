@@ -52,9 +52,10 @@ def acquired(objects: Objects, writer: str) -> BucketLock:
     return lock
 
 
-def test_no_revision_is_lost_when_the_backup_is_killed_during_a_bucket_outage_and_the_source_then_compacts(
+def test_backup_loses_no_revision_when_it_is_killed_during_a_bucket_outage(
     objects: Objects, gateway: BadGateway, tmp_path: Path
 ) -> None:
+    """The source compacts the revisions before the backup restarts, so only the spool still has them."""
     with EtcdProcess(str(require_tool("etcd"))) as source:
         client, archiver = (
             Client(source.endpoint),
@@ -108,7 +109,7 @@ def test_inactive_writer_loses_the_lock_and_cannot_release_it_afterward(
     second.hold()
 
 
-def test_writer_acquires_the_bucket_lock_without_waiting_if_the_lock_is_free_or_already_belongs_to_that_writer(
+def test_writer_does_not_wait_for_a_bucket_lock_that_is_free_or_that_it_already_holds(
     objects: Objects,
 ) -> None:
     waits = list[str]()

@@ -31,7 +31,8 @@ def decrypted(data: bytes, name: str = "file", cipher: Cipher = CIPHER) -> bytes
 
 
 @pytest.mark.parametrize("size", [0, 1, CHUNK_BYTES - 1, CHUNK_BYTES, 2 * CHUNK_BYTES + 1])
-def test_data_of_any_size_decrypts_correctly_and_each_encryption_produces_a_different_ciphertext(size: int) -> None:
+def test_data_of_any_size_round_trips_through_encryption(size: int) -> None:
+    """Encrypting the same data twice produces different ciphertexts."""
     one, other = (b"".join(CIPHER.encrypt("file", BytesIO(bytes(size)))) for _ in range(2))
     assert one[-16:] != other[-16:] and decrypted(one) == bytes(size)
 
@@ -98,9 +99,10 @@ def test_archive_stays_encrypted_after_retention_cleanup(tmp_path: Path) -> None
     assert restored_keys(archive, 7) == recording.source.states[7] and b"hush-hush" not in b"".join(files.values())
 
 
-def test_snapshot_is_decrypted_only_once_into_a_temporary_directory_that_only_its_owner_can_read(
+def test_snapshot_that_is_opened_twice_is_decrypted_only_once(
     tmp_path: Path,
 ) -> None:
+    """The decrypted copy is in a temporary directory that only its owner can read."""
     storage = OpenFileCache(Recording(Source(), tmp_path / "archive", KEY).storage)
     (base,) = Archive(storage).timeline.bases
     with storage.opened(base.name) as first, storage.opened(base.name) as second:

@@ -93,9 +93,7 @@ def test_invalid_archive_url_is_rejected_without_showing_credentials(url: str, s
     assert "hush" not in str(refusal.value)
 
 
-def test_archive_path_expands_the_home_directory_and_may_contain_colons(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_archive_path_may_start_with_a_tilde_or_contain_colons(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.chdir(tmp_path)
     for text, name in {"~/etcd": "etcd", "./s3:x": "s3:x", "etcd-2026-12-23T10:31": "etcd-2026-12-23T10:31"}.items():

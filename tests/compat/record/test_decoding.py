@@ -125,9 +125,10 @@ def test_interleaved_grpc_streams_are_decoded_from_input_chunks_of_any_size(tmp_
     ]
 
 
-def test_recording_identifies_the_user_by_token_rather_than_by_certificate_and_contains_no_secrets(
+def test_recording_identifies_the_user_by_token_in_preference_to_the_certificate(
     tmp_path: Path,
 ) -> None:
+    """The recording contains no passwords or tokens."""
     login, http = Http2(), Http2()
     request = rpc.AuthenticateRequest(name="alice", password="SECRET").SerializeToString()
     login.call(1, LOGIN, request, rpc.AuthenticateResponse(token="SECRET.1").SerializeToString())
@@ -146,9 +147,10 @@ def test_recording_identifies_the_user_by_token_rather_than_by_certificate_and_c
     assert isinstance(malformed, Undecoded) and b"SECRET" not in (tmp_path / "calls.bin").read_bytes()
 
 
-def test_partly_sent_request_that_the_server_rejects_is_recorded_as_undecoded_and_not_as_an_empty_request(
+def test_request_rejected_before_it_is_fully_sent_is_recorded_as_undecoded(
     tmp_path: Path,
 ) -> None:
+    """The request must not be recorded as an empty request."""
     http = Http2()
     http.open(1, PUT)
     http.traffic.append((FROM_CLIENT, frames.frame(frames.DATA, 0, 1, frames.PREFIX.pack(0, 5 << 20))))
@@ -214,9 +216,8 @@ def test_gateway_request_over_http2_is_decoded(tmp_path: Path) -> None:
         ([(FROM_CLIENT, b"GET /v3/watch HTTP/1.1\r\n\r\n"), (FROM_MEMBER, b"HTTP/1.1 101 OK\r\n\r\n")], "WebSocket"),
     ],
 )
-def test_undecodable_connection_is_recorded_with_a_reason_and_other_connections_are_still_decoded(
-    tmp_path: Path, traffic: Traffic, reason: str
-) -> None:
+def test_undecodable_connection_is_recorded_with_a_reason(tmp_path: Path, traffic: Traffic, reason: str) -> None:
+    """The decoder still decodes the other connections."""
     first, *_, last = decode(tmp_path, traffic, [post("/v3/kv/put", PUT_JSON), respond(PUT_RESULT)])
     assert reason in first.reason and last.request == REQUEST
 

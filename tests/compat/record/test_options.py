@@ -60,9 +60,10 @@ def test_invalid_limit_is_a_usage_error(option: str, capsys: pytest.CaptureFixtu
     assert ": expected " in capsys.readouterr().err
 
 
-def test_proxy_rejects_a_tls_client_unless_the_proxy_has_a_certificate_with_the_same_common_name_and_issuer(
+def test_proxy_rejects_a_tls_client_for_which_it_has_no_matching_certificate(
     tmp_path: Path,
 ) -> None:
+    """A certificate matches if it has the same common name and issuer."""
     authority, other = Authority(tmp_path), Authority(tmp_path / "other", "other authority")
     server, root, alice = authority.server(), authority.issue("root", "root"), authority.issue("alice", "alice")
     revoked = authority.issue("revoked", "alice")

@@ -108,7 +108,8 @@ def test_encrypted_recording_of_an_auth_enabled_cluster_contains_user_names_but_
     assert not any(b"PRIVATE" in path.read_bytes() for path in proxy.directory.iterdir())
 
 
-def test_proxy_preserves_the_identity_of_configured_tls_clients_and_rejects_other_clients(tmp_path: Path) -> None:
+def test_proxy_preserves_the_identity_of_configured_tls_clients(tmp_path: Path) -> None:
+    """The proxy rejects all other clients."""
     authority, member = Authority(tmp_path / "certificates"), f"https://127.0.0.1:{free_port()}"
     server, (root, alice, bob) = authority.server(), (authority.issue(each, each) for each in ("root", "alice", "bob"))
     listener = [f"--cert-file={server.cert}", f"--key-file={server.key}", f"--trusted-ca-file={authority.file}"]
@@ -188,9 +189,8 @@ def test_killing_the_proxy_ends_its_decoder_process_and_leaves_a_readable_record
     assert list(Recording(proxy.directory).calls())[-1][1:] == (False, "the proxy was killed")
 
 
-def test_proxy_closes_client_connections_when_the_member_exits_and_continues_recording_after_the_member_restarts(
-    etcd: EtcdProcess, tmp_path: Path
-) -> None:
+def test_proxy_continues_recording_after_the_member_restarts(etcd: EtcdProcess, tmp_path: Path) -> None:
+    """The proxy closes client connections while the member is down."""
     with RecordingProxy(tmp_path, [etcd.url]) as proxy:
         process, address = psutil.Process(proxy.pid), ("127.0.0.1", int(proxy.endpoint.rpartition(":")[2]))
         with socket.create_connection(address, 60) as half_closed:

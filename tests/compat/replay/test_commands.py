@@ -64,9 +64,8 @@ def report(capsys: pytest.CaptureFixture[str], *arguments: object) -> dict:
     return json.loads(capsys.readouterr().out)
 
 
-def test_report_counts_the_rpcs_request_options_prefixes_and_keys_that_each_client_uses(
-    recording: Path, capsys
-) -> None:
+def test_report_summarizes_requests_by_client_and_by_rpc(recording: Path, capsys) -> None:
+    """The report also lists the most used keys, the largest requests, and the slowest requests."""
     found = report(capsys, recording, "--json", "--top=1")
     assert [(each["client"]["user"], each["requests"], each["errors"]) for each in found["clients"]] == [
         ("", 6, 0),
@@ -82,13 +81,13 @@ def test_report_counts_the_rpcs_request_options_prefixes_and_keys_that_each_clie
     assert [(each["rpc"], each["seconds"]) for each in found["slowest_requests"]] == [("KV.Put", 3.0)]
 
 
-def test_report_prints_json_to_standard_output_when_the_json_option_precedes_the_recording_directory(
-    recording: Path, capsys
-) -> None:
+def test_json_option_does_not_take_the_recording_directory_as_its_value(recording: Path, capsys) -> None:
+    """The report is printed as JSON to standard output."""
     assert report(capsys, "--json", recording)["requests"] == 7
 
 
-def test_report_escapes_keys_and_user_agents_and_does_not_show_values(recording: Path, tmp_path: Path, capsys) -> None:
+def test_report_escapes_keys_and_user_agents(recording: Path, tmp_path: Path, capsys) -> None:
+    """The report does not show values."""
     assert main(["report", str(recording)]) == 0
     terminal = capsys.readouterr().out
     assert main(["report", str(recording), f"--html={tmp_path / 'usage.html'}"]) == 0

@@ -38,7 +38,9 @@ def test_status_comparison_ignores_the_member_identity_but_compares_the_other_fi
     assert differences("Maintenance.Status", recorded, actual) == [("dbSizeQuota", "5", "0")]
 
 
-def test_lease_comparison_reports_a_wrong_ttl_but_ignores_key_order_and_the_extra_ttl_that_the_replay_adds() -> None:
+def test_lease_comparison_reports_a_wrong_granted_ttl() -> None:
+    """The comparison ignores the key order and the extra TTL that the replay adds."""
+
     def compare(granted: int):
         recorded = rpc.LeaseTimeToLiveResponse(TTL=3, grantedTTL=5, keys=[b"b", b"a"])
         actual = rpc.LeaseTimeToLiveResponse(TTL=EXTRA_TTL, grantedTTL=extended_ttl(granted), keys=[b"a", b"b"])
@@ -78,7 +80,7 @@ def test_comparison_detects_watch_events_that_are_missing_or_extra_or_changed(re
     assert fields(watcher(recorded, actual).verdict(END)) == expected
 
 
-def test_undelivered_watch_event_counts_as_missing_only_once_the_replay_reaches_the_event_revision() -> None:
+def test_watch_event_is_not_reported_missing_until_the_replay_reaches_its_revision() -> None:
     state = ReplayState(10)
     comparison = watcher([A, B], [A], state)
     state.revision = 11
@@ -88,7 +90,7 @@ def test_undelivered_watch_event_counts_as_missing_only_once_the_replay_reaches_
     assert fields(comparison.verdict(END)) == ["events (missing)"]
 
 
-def test_extra_watch_event_is_a_difference_only_if_the_recorded_watcher_got_that_far() -> None:
+def test_extra_watch_event_is_a_difference_only_if_the_recorded_watch_reached_its_revision() -> None:
     assert watcher([A], [A, B]).verdict(END._replace(confirmed=11)) == ENDED_EARLY
     assert fields(watcher([A], [A, B]).verdict(END._replace(confirmed=12))) == ["events (unexpected)"]
 

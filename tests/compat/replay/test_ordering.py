@@ -41,7 +41,8 @@ def response(number: int, **fields: object) -> rpc.WatchResponse:
     return rpc.WatchResponse(header={"revision": number}, **fields)
 
 
-def test_requests_are_ordered_by_revision_and_each_write_precedes_the_reads_of_its_revision() -> None:
+def test_planner_orders_requests_by_revision() -> None:
+    """Each write precedes the reads of its revision."""
     slow_put, fast_put = call("KV.Put", 1, 9, 11), call("KV.Put", 0.5, 3, 12)
     early_read, late_read, stale_read = (
         call("KV.Range", 0, 8, 11),
@@ -171,7 +172,8 @@ def test_deletion_is_attributed_to_a_request_only_if_the_key_and_the_time_match(
     assert step.place[:2] == (11, phase)
 
 
-def test_planner_marks_requests_as_uncertain_during_auth_changes_or_after_unrecorded_ones() -> None:
+def test_planner_marks_a_request_whose_permissions_at_the_time_are_unknown() -> None:
+    """The permissions are unknown during an auth change and after an auth change that was not recorded."""
     change, during = call("Auth.RoleAdd", 1, 3, 10), call("KV.Range", 2, 4, 10)
     between, after = call("KV.Range", 4, 4.5, 10), call("KV.Range", 7, 8, 10)
     polls = [poll(0, auth_revision=1), poll(5, auth_revision=2), poll(6, auth_revision=3)]
@@ -196,7 +198,7 @@ def test_watch_requests_stay_in_order_when_a_response_has_a_lower_revision() -> 
 
 
 @pytest.mark.parametrize(("progress", "confirmed"), [(10, 0), (11, 11)])
-def test_progress_response_counts_only_if_its_revision_is_after_the_watcher_was_created(
+def test_planner_ignores_a_progress_response_that_is_no_newer_than_the_watch_creation(
     progress: int, confirmed: int
 ) -> None:
     request = rpc.WatchRequest(progress_request={})
