@@ -68,7 +68,7 @@ def test_compose_services_form_a_healthy_cluster(programs: Path) -> None:
         check_write_is_replicated_and_survives_a_restart(members)
 
 
-def test_stateful_set_liveness_probe_passes_without_a_quorum_but_the_readiness_probe_needs_a_quorum(
+def test_stateful_set_pod_is_live_but_not_ready_until_the_cluster_has_a_quorum(
     programs: Path,
 ) -> None:
     require_raft_extension()
@@ -136,7 +136,7 @@ def test_kubeadm_static_pod_passes_its_probes(programs: Path, tmp_path: Path, ta
         assert pod.execute("etcdctl", "--endpoints=https://127.0.0.1:2379", *tls, "put", "a", "b").stdout == "OK\n"
 
 
-def test_member_started_with_typical_operator_and_helm_chart_settings_passes_an_etcdctl_health_check(
+def test_member_is_healthy_with_the_typical_settings_of_operators_and_helm_charts(
     programs: Path,
 ) -> None:
     """They start the server by its absolute path and mix flags with variables. Kubernetes adds service links."""

@@ -56,9 +56,10 @@ def wait_for_restorable_second(archive: Path) -> str:
     return time.strftime("%H:%M:%S", time.localtime(second))
 
 
-def test_backup_guide_commands_recover_deleted_keys_and_restore_the_cluster_to_before_the_deletion(
+def test_commands_in_the_backup_guide_recover_deleted_keys(
     tmp_path: Path,
 ) -> None:
+    """The commands copy the keys back into the running cluster. They also restore a separate data directory."""
     with EtcdProcess(str(require_tool("etcd"))) as etcd:
         run, serve, copy, restore, unpack = lines(etcd.endpoint, f"127.0.0.1:{free_port()}")
         client = Client(etcd.endpoint)

@@ -29,9 +29,10 @@ def test_migration_plan_links_to_the_check_applications_guide() -> None:
 
 
 @pytest.mark.all
-def test_recorded_etcdctl_request_appears_in_the_usage_report_and_replays_with_the_same_response(
+def test_commands_in_the_guide_record_and_replay_an_etcdctl_request(
     tmp_path: Path,
 ) -> None:
+    """The request appears in the usage report, and the replay gets the same response."""
     record = commands(PAGE, "Record the traffic").strip()
     script = f"""{record} 2>proxy.log &
         until grep -qs "recording to traffic" proxy.log; do sleep 0.1; done
@@ -44,9 +45,10 @@ def test_recorded_etcdctl_request_appears_in_the_usage_report_and_replays_with_t
 
 
 @pytest.mark.all
-def test_replay_of_kubernetes_traffic_finds_no_differences_on_pyetcd_and_only_known_differences_on_etcd_3_5(
+def test_replay_of_kubernetes_traffic_finds_no_differences_on_pyetcd(
     tmp_path: Path,
 ) -> None:
+    """On etcd 3.5, the replay finds only the known differences."""
     require_tool("etcd-3.5")
     kubernetes.record(tmp_path)
 

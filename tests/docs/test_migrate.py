@@ -37,7 +37,7 @@ WRITE_AND_READ = (
 
 
 @pytest.mark.all
-def test_server_accepts_writes_on_a_data_directory_created_by_the_one_time_copy_procedure(tmp_path: Path) -> None:
+def test_server_accepts_writes_after_the_guide_commands_copy_a_cluster_once(tmp_path: Path) -> None:
     require_tool("etcd")
     script = (
         MIRROR_URLS + commands(PAGE, "Copy a cluster once") + "pyetcd --data-dir migrated.etcd &\n" + WRITE_AND_READ
@@ -58,9 +58,10 @@ def test_mirror_accepts_writes_when_it_is_promoted_after_the_source_cluster_is_l
     assert "The mirror has revision 1." in output and output.endswith("OK\n1\n")
 
 
-def test_migrated_cluster_accepts_writes_after_a_cutover_is_rolled_back_and_then_repeated_and_completed(
+def test_commands_in_the_guide_complete_a_migration_even_after_a_rollback(
     tmp_path: Path,
 ) -> None:
+    """The migrated cluster accepts writes after the second cutover."""
     require_tool("etcd")
     plan, start, verify, dry_run, cutover, complete = blocks(PAGE, "sh", "Migrate a cluster")
     dry_run = with_relaxed_limits("cutover", dry_run)
@@ -83,7 +84,7 @@ def kill_members(data_dir: Path) -> None:
 
 
 @pytest.mark.all  # tests/migrate/replace covers the same commands.
-def test_rolling_replacement_replaces_all_members_and_rollback_brings_back_the_original_members(tmp_path: Path) -> None:
+def test_commands_in_the_guide_replace_all_members_and_then_restore_the_original_members(tmp_path: Path) -> None:
     require_tool("etcd")
     require_raft_extension()
     page = "guides/migration/rolling-replacement.md"

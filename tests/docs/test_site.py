@@ -31,7 +31,6 @@ def test_flag_reference_shows_defaults_and_omits_ignored_flags() -> None:
         ("protocol/files.md", "[raft.proto](../../protos/etcd/raft.proto)", "raft.proto"),
     ],
 )
-def test_link_to_a_repository_file_points_to_its_site_page_or_becomes_plain_text_if_the_file_has_no_page(
-    page: str, link: str, expected: str
-) -> None:
+def test_link_to_a_repository_file_points_to_the_matching_site_page(page: str, link: str, expected: str) -> None:
+    """The link becomes plain text if the file has no site page."""
     assert with_site_links(link, page) == expected

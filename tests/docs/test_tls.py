@@ -25,9 +25,10 @@ echo == address; complaint env ETCDCTL_ENDPOINTS=https://127.0.0.2:PORT
 """
 
 
-def test_client_with_a_valid_certificate_connects_and_misconfigured_clients_get_the_documented_errors(
+def test_commands_in_the_tls_guide_let_a_client_with_a_valid_certificate_write_a_key(
     tmp_path: Path,
 ) -> None:
+    """Misconfigured clients get the errors that the troubleshooting guide lists."""
     require_tool("etcdctl")
     port = str(free_port())
     text = commands(PAGE).replace("\\\n", "").replace("2379", port)

@@ -114,7 +114,7 @@ def test_corrupt_table_cancels_a_watch_for_past_events_but_not_a_watch_for_new_e
     answers.cancel()
 
 
-def test_reading_the_latest_value_and_writing_a_key_succeed_while_a_rocksdb_table_is_corrupt(
+def test_server_still_serves_writes_and_the_latest_value_if_a_rocksdb_table_is_corrupt(
     channel: grpc.Channel,
 ) -> None:
     found = rpc.RangeResponse.FromString(call(channel, KV + "Range", rpc.RangeRequest(key=b"k")))

@@ -62,7 +62,7 @@ def test_channel_connects_through_unix_socket(tmp_path):
         assert channel.unary_unary("/echo/Echo")(b"hello", timeout=60) == b"hello"
 
 
-def test_tls_connection_over_a_unix_socket_verifies_the_server_certificate_against_the_socket_file_name(tmp_path):
+def test_channel_uses_the_name_of_a_unix_socket_as_the_tls_server_name(tmp_path):
     authority = Authority(tmp_path)
     pair = authority.issue("server", dns=["etcd.example"])
     shown = grpc.ssl_server_credentials([(Path(pair.key).read_bytes(), Path(pair.cert).read_bytes())])

@@ -55,7 +55,7 @@ def test_pem_files_with_blank_lines_bom_or_leading_text_work(etcd, files, saved)
     assert answer(etcd, files)
 
 
-def test_client_certificate_without_a_private_key_or_a_private_key_without_a_certificate_is_rejected(files):
+def test_client_certificate_and_private_key_must_be_given_together(files):
     ca, certificate, key = files
     with pytest.raises(BadCertificate, match=r"client\.pem: a client certificate needs its key"):
         channel_credentials(ca, certificate)

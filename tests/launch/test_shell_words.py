@@ -20,7 +20,7 @@ def test_binary_path_with_spaces_or_quotes_is_not_split(tmp_path: Path, folder: 
     assert words_of(f"{written(str(program))} --name 'a b'") == [str(program), "--name", "a b"]
 
 
-def test_command_is_split_by_shell_rules_unless_it_starts_with_an_existing_path_that_contains_spaces() -> None:
+def test_command_is_split_by_shell_rules_if_it_is_not_the_path_of_an_existing_file() -> None:
     assert words_of("/bin/sh /bin/sh 'a b'") == ["/bin/sh", "/bin/sh", "a b"]
     assert words_of("/no such/etcd") == ["/no", "such/etcd"]
     assert words_of("") == []

@@ -60,7 +60,7 @@ def test_commit_index_is_broadcast_immediately_after_a_forwarded_proposal_or_a_l
     assert world.put(WAIT / 5, entries) == 0.0
 
 
-def test_followers_are_told_that_an_authenticate_entry_is_committed_before_the_client_gets_its_token() -> None:
+def test_leader_broadcasts_the_commit_index_before_it_returns_an_auth_token() -> None:
     """The client may use its token on any member immediately.
 
     etcd members reject the token until they apply the entry.

@@ -65,7 +65,7 @@ class Watched:
         self.loop.time += seconds
 
 
-def test_lease_stays_alive_if_its_renewal_arrives_in_a_socket_while_the_server_process_is_paused() -> None:
+def test_lease_does_not_expire_if_its_renewal_arrives_while_the_server_process_is_paused() -> None:
     """The event loop may process either its timers or its sockets first."""
     for timers_first in (True, False):
         watched = Watched()

@@ -150,7 +150,8 @@ def test_stop_waits_until_a_large_entry_is_applied() -> None:
     assert stopped == [0] and isinstance(results[0], ApplyResult)
 
 
-def test_after_a_crash_while_applying_a_large_entry_the_old_state_is_intact_and_the_entry_is_replayed() -> None:
+def test_member_replays_a_large_entry_if_it_crashed_while_applying_that_entry() -> None:
+    """Until the replay, the store has the state from before the entry."""
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     behind = busy.propose("put", rpc.PutRequest(key=b"behind"))
@@ -200,7 +201,7 @@ def test_store_stays_consistent_when_compaction_and_hashing_overlap_a_large_dele
     store.check()
 
 
-def test_mirrored_revision_that_follows_a_large_entry_waits_until_that_entry_is_applied() -> None:
+def test_member_finishes_a_large_entry_before_it_applies_the_next_mirrored_revision() -> None:
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     revision = busy.member.store.revision + 2
@@ -285,7 +286,8 @@ def test_member_accepts_requests_again_when_an_installed_snapshot_clears_its_app
     assert busy.member.availability.refusal is None
 
 
-def test_lease_renewal_on_a_single_node_waits_for_the_pending_grant_instead_of_reporting_a_missing_lease() -> None:
+def test_single_node_delays_a_lease_renewal_until_the_pending_grant_is_applied() -> None:
+    """The renewal must not report that the lease is missing."""
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     busy.propose("lease_grant", rpc.LeaseGrantRequest(ID=9, TTL=60))

@@ -36,7 +36,7 @@ def fail_over_fast(cluster: SteppedCluster) -> Node:
 # -- promotion and stepping down --------------------------------------------------------------------------------------
 
 
-def test_new_leader_starts_managing_lease_expiry_exactly_once_even_if_its_first_entry_commits_slowly() -> None:
+def test_new_leader_takes_over_lease_expiry_once_even_if_its_first_entry_commits_slowly() -> None:
     cluster = SteppedCluster(elect=False)
     leader, promotions = cluster.first, list[int]()
     leader.member.leadership.on_promoted = lambda: promotions.append(leader.member.applier.term)
@@ -61,7 +61,8 @@ def test_leader_stops_renewing_leases_as_soon_as_it_sees_a_higher_term() -> None
     assert ttls(old.renew(LEASE)) == []
 
 
-def test_leader_with_a_stalled_disk_steps_down_and_does_not_revoke_a_lease_that_the_new_leader_renews() -> None:
+def test_former_leader_with_a_stalled_disk_does_not_revoke_a_lease_that_is_still_renewed() -> None:
+    """The stalled leader steps down, and the client renews the lease on the new leader."""
     cluster = SteppedCluster()
     cluster.grant(LEASE, 5)
     old = cluster.first
@@ -76,9 +77,8 @@ def test_leader_with_a_stalled_disk_steps_down_and_does_not_revoke_a_lease_that_
         assert ttls(call) == [5]
 
 
-def test_former_leader_forwards_client_writes_to_the_new_leader_but_does_not_forward_its_own_lease_revocations() -> (
-    None
-):
+def test_former_leader_does_not_forward_its_own_lease_revocations_to_the_new_leader() -> None:
+    """The former leader still forwards client writes."""
     cluster = SteppedCluster()
     cluster.grant(LEASE, 60)
     old, results = cluster.first, list[Any]()
@@ -179,7 +179,7 @@ def test_lease_renewed_by_an_isolated_leader_does_not_expire_early(is_fast: bool
     assert cluster.time >= renewed_at + 3
 
 
-def test_leases_are_extended_by_two_election_timeouts_when_a_leader_crash_triggers_an_early_election() -> None:
+def test_new_leader_extends_leases_by_two_election_timeouts_after_a_fast_failover() -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 3)
     isolated_at = cluster.time

@@ -64,7 +64,7 @@ def test_write_is_not_acknowledged_before_its_entry_is_on_disk(world: World) -> 
     assert isinstance(result[0], ApplyResult)
 
 
-def test_responses_are_flushed_in_the_iteration_that_produces_them(world: World) -> None:
+def test_member_flushes_a_response_without_waiting_for_the_next_event_loop_iteration(world: World) -> None:
     left: list[int] = []
     result = world.put(b"k")
     world.member.flush_answers = lambda: left.append(len(result))
@@ -169,9 +169,9 @@ def test_unknown_request_in_the_raft_log_crashes_the_member(world: World) -> Non
     assert [type(e) for e in world.crashes] == [LookupError]
 
 
-def test_member_rejects_new_writes_after_a_database_failure_but_keeps_the_writes_that_are_already_in_the_wal(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_member_rejects_new_writes_after_a_database_failure(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The member keeps the writes that are already in the WAL."""
+
     def commit() -> None:
         raise DiskFailure("full")
 

@@ -81,7 +81,7 @@ def test_each_lifecycle_phase_accepts_only_the_expected_reads_and_writes(phase: 
     assert type(reads[0]) is (unread or type(None))
 
 
-def test_phase_is_serving_while_the_member_knows_a_leader_and_electing_otherwise() -> None:
+def test_member_enters_the_electing_phase_when_it_no_longer_knows_a_leader() -> None:
     """The member does not have to be the leader itself."""
     world = World()
     world.elect()

@@ -54,7 +54,7 @@ def test_proposals_that_arrive_while_a_batch_is_replicating_are_sent_together_in
     assert [type(result) for (result,) in results] == [ApplyResult] * 4
 
 
-def test_leader_sends_waiting_forwarded_proposals_and_its_own_proposal_in_one_append_message(cluster):
+def test_leader_batches_forwarded_proposals_and_its_own_proposal_into_one_append_message(cluster):
     for node in cluster.nodes.values():
         put(node)
     cluster.settle()
@@ -66,9 +66,7 @@ def test_leader_sends_waiting_forwarded_proposals_and_its_own_proposal_in_one_ap
 
 
 @pytest.mark.parametrize(("member", "kind", "to"), [(1, raft_pb2.MsgApp, 2), (2, raft_pb2.MsgProp, 1)])
-def test_waiting_proposal_is_sent_after_a_timeout_if_the_message_with_the_previous_proposal_is_lost(
-    cluster, member, kind, to
-):
+def test_member_sends_a_queued_proposal_after_a_timeout_if_the_previous_proposal_is_lost(cluster, member, kind, to):
     cluster.lost = {kind}
     for _ in range(2):
         put(cluster.nodes[member])

@@ -41,7 +41,7 @@ def reading(own: int, others: int, **open_streams: int) -> dict[str, Counters]:
     return {"a": Counters("a", Counter(open_streams), Counter(), Counter({CLIENT_VERSION: own, "3.5": others}))}
 
 
-def test_requests_of_the_migration_and_short_lived_streams_are_not_counted_as_clients() -> None:
+def test_client_detection_ignores_short_lived_streams_and_the_traffic_of_the_migration() -> None:
     found = count_requests([reading(1, 7, Watch=1), reading(90, 7, Watch=1, LeaseKeepAlive=1)], own_watches=1)
     assert (found["direct_requests"], found["direct_streams"], found["client_versions"]) == ({}, {}, {"3.5": 7})
 
@@ -86,7 +86,7 @@ def test_cutover_warnings_list_the_leased_keys_and_explain_the_effect_of_blockin
     assert "1 open lease renewal stream" in text and "leader/1f" in text and effect in text
 
 
-def test_cutover_does_not_warn_about_leases_renewed_at_the_source_if_the_mirror_forwards_requests() -> None:
+def test_cutover_does_not_warn_about_renewed_leases_if_the_mirror_forwards_requests() -> None:
     usage = SourceUsage(observed_members=1, renewed_leases=[LOCK])
     assert usage.cutover_warnings("none", auth_enabled=False, forwards=True) == []
     assert usage.cutover_warnings("auth", auth_enabled=False, forwards=False)
@@ -126,7 +126,7 @@ def test_cutover_dry_run_warns_until_the_client_that_holds_a_lock_has_switched_t
 
 
 @pytest.mark.all
-def test_client_watch_is_detected_on_a_source_member_that_is_not_among_the_given_endpoints(tmp_path: Path) -> None:
+def test_client_detection_finds_a_watch_on_a_member_that_is_not_in_the_endpoint_list(tmp_path: Path) -> None:
     members = three_member_cluster(require_tool("etcd"), tmp_path)
     try:
         for member in members:

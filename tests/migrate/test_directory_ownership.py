@@ -147,7 +147,7 @@ def test_mirror_copies_the_source_again_if_its_member_directory_was_emptied(
         Server(command_under_test(), mirror.folder).start()
 
 
-def test_restart_uses_a_finished_copy_instead_of_copying_the_source_again(tmp_path: Path) -> None:
+def test_restarted_migration_does_not_repeat_an_initial_copy_that_has_finished(tmp_path: Path) -> None:
     """The source is not contacted, and a member that has accepted writes is never replaced."""
     for state, follows in (
         (State.COPYING, State.FOLLOWING),
@@ -209,7 +209,7 @@ def test_config_that_conflicts_with_migration_flags_is_rejected(source: Server, 
     assert not mirror.data_dir.exists() and not elsewhere.exists()
 
 
-def test_config_file_that_specifies_the_mirror_data_directory_works_during_and_after_the_migration(
+def test_member_can_use_the_same_config_file_during_and_after_the_migration(
     source: Server, tmp_path: Path, servers: list[Server]
 ) -> None:
     """Writes made after the cutover exist when the member is started normally with the same file."""

@@ -17,7 +17,7 @@ from tests.upstream_tools import TOOLS_DIRECTORY, require_tool
 
 
 @pytest.mark.all
-def test_export_keeps_revisions_identical_on_both_clusters_if_the_target_was_restored_from_a_snapshot(
+def test_export_preserves_revisions_if_the_target_was_restored_from_a_source_snapshot(
     tmp_path: Path,
 ) -> None:
     """The hashes are equal after leases, compactions and a killed exporter."""

@@ -30,7 +30,7 @@ def test_forced_cutover_reports_how_many_source_revisions_are_known_to_be_missin
 
 
 @pytest.mark.parametrize("state", State)
-def test_forced_cutover_requires_that_the_initial_copy_has_finished_and_the_member_is_not_yet_primary(
+def test_forced_cutover_requires_a_finished_initial_copy_and_no_earlier_cutover(
     state: State,
 ) -> None:
     assert state_condition(state, has_copy=True).met is (state not in (State.REVERSING, State.DONE))

@@ -61,7 +61,7 @@ def test_forwarded_writes_never_fail_during_cutover_and_rollback(source: Server,
 
 
 @pytest.mark.all
-def test_forwarded_writes_are_neither_rejected_nor_lost_when_cutover_uses_auth_to_block_the_source(
+def test_cutover_that_blocks_the_source_with_auth_rejects_and_loses_no_forwarded_writes(
     mirror: Mirror,
 ) -> None:
     """The fence does not block the forwarded writes, because the migration logs in as root."""
@@ -78,7 +78,9 @@ def test_forwarded_writes_are_neither_rejected_nor_lost_when_cutover_uses_auth_t
 
 
 @pytest.mark.all
-def test_mirror_reads_see_writes_acknowledged_by_the_source(source: Server, mirror: Mirror) -> None:
+def test_read_from_the_mirror_returns_every_write_that_the_source_has_acknowledged(
+    source: Server, mirror: Mirror
+) -> None:
     """This also holds for reads at a revision, even though the mirror lags behind the source."""
     there, here = Client(source.endpoint), Client(mirror.endpoint)
     there.put(b"k", b"forwarding begins once the source is followed")

@@ -17,7 +17,7 @@ PROMISES = {
     "become the primary.": (
         "test_each_event_in_each_migration_state_leads_to_the_state_in_the_rules_table "
         "test_cutover_of_a_second_migration_fails_with_an_error_that_names_the_lock_holder "
-        "test_copy_of_primary_data_directory_cannot_start_while_original_runs"
+        "test_migrated_member_refuses_to_start_from_a_copied_directory_while_the_original_runs"
     ),
     "A migration never loses a write that either side has acknowledged.": (
         "test_each_event_in_each_migration_state_leads_to_the_state_in_the_rules_table "

@@ -230,7 +230,9 @@ def test_status_command_removes_a_leftover_fence_even_if_the_state_file_has_an_o
 
 
 @pytest.mark.all
-def test_stop_command_works_while_the_process_restarts_to_load_a_new_copy(source: Server, tmp_path: Path) -> None:
+def test_stop_command_works_while_the_mirror_restarts_after_copying_the_source_again(
+    source: Server, tmp_path: Path
+) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
     mirror.start()
     try:

@@ -77,7 +77,7 @@ def test_disk_error_keeps_the_old_state_unless_the_state_file_was_already_replac
     assert journal.state is Journal(tmp_path).state is State.REVERSING
 
 
-def test_callback_receives_an_unexpected_error_from_reading_the_source_revision() -> None:
+def test_forwarder_passes_an_unexpected_error_to_the_caller_that_asked_for_the_revision() -> None:
     def fail() -> int:
         raise ValueError("nobody foresaw this")
 

@@ -46,7 +46,8 @@ def migration(name: str, state: str = "following", **values: Any) -> None:
 
 @pytest.mark.usefixtures("taken")
 class TestDataDirectory:
-    def test_first_unused_data_directory_name_is_chosen_without_creating_the_directory(self) -> None:
+    def test_migration_chooses_an_unused_name_for_its_data_directory(self) -> None:
+        """The migration takes the first unused name and does not create the directory yet."""
         assert choose().data_dir == "migrated.etcd" and not os.listdir()
         Path("migrated.etcd").mkdir()
         Path("migrated.etcd/notes.txt").touch()
@@ -92,7 +93,7 @@ def test_member_uses_and_advertises_the_next_free_pair_of_ports_if_the_default_p
     assert config.initial_cluster == "new=http://127.0.0.1:5380"
 
 
-def test_ports_of_a_local_source_are_avoided_while_the_source_is_down(taken: set[int]) -> None:
+def test_migration_does_not_take_the_ports_of_a_local_source_even_if_the_source_is_down(taken: set[int]) -> None:
     assert choose(source="localhost:2379").ports == {"client": 4379, "peer": 4380}
 
 
@@ -120,7 +121,7 @@ def test_port_is_not_considered_free_while_another_socket_is_bound_to_it_or_list
         assert not member_defaults._is_free(port)
 
 
-def test_command_selects_the_running_migration_instead_of_a_stopped_migration_if_no_data_directory_is_given() -> None:
+def test_command_prefers_the_running_migration_if_no_data_directory_is_given() -> None:
     with pytest.raises(MigrateError, match="no migration found"):
         find_migration()
     migration("complete", "done")

@@ -112,7 +112,9 @@ def test_failed_cutover_releases_migration_lock(source: Server, rivals: tuple[Mi
 
 
 @pytest.mark.all
-def test_copy_of_primary_data_directory_cannot_start_while_original_runs(source: Server, tmp_path: Path) -> None:
+def test_migrated_member_refuses_to_start_from_a_copied_directory_while_the_original_runs(
+    source: Server, tmp_path: Path
+) -> None:
     first, copy = (Mirror([source.endpoint], tmp_path / name) for name in ("first", "copy"))
     first.start()
     try:

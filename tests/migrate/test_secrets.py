@@ -88,7 +88,7 @@ class Told:
 
 
 @pytest.mark.all
-def test_mirror_still_has_the_source_password_after_it_restarts_itself_to_load_a_new_copy_of_the_source(
+def test_mirror_keeps_the_source_password_when_it_restarts_after_copying_the_source_again(
     source: Server, tmp_path: Path
 ) -> None:
     """The process restarts itself, and no user is present to enter the password again."""

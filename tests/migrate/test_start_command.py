@@ -119,7 +119,8 @@ def test_one_time_copy_has_the_data_of_the_source_and_does_not_change_the_source
 
 
 @pytest.mark.all
-def test_single_copy_can_reuse_the_directory_of_a_stopped_mirror_during_writes(source: Server, mirror: Mirror) -> None:
+def test_one_time_copy_can_reuse_the_directory_of_a_stopped_mirror(source: Server, mirror: Mirror) -> None:
+    """Clients keep writing to the source during the copy."""
     mirror.kill()
     writer = Writer("w", source.endpoint)
     writer.start()
@@ -138,9 +139,10 @@ def test_resumed_one_time_copy_starts_over_if_the_source_has_compacted(source: S
 
 
 @pytest.mark.all
-def test_single_copy_from_a_tls_source_includes_users_and_uses_environment_credentials(
+def test_one_time_copy_reads_tls_files_and_credentials_from_environment_variables(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The copy includes the users of the source."""
     secured = SecuredSource(tmp_path / "source", "secret")
     for name, value in {**secured.files, "user": "root:secret"}.items():
         monkeypatch.setenv(f"ETCDCTL_{name.upper()}", str(value))

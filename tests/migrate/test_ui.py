@@ -139,9 +139,10 @@ def next_picture(stream: http.client.HTTPResponse) -> dict[str, dict[str, str]]:
     return found
 
 
-def test_web_ui_limits_the_number_of_open_event_streams_and_still_serves_other_requests_at_the_limit(
+def test_web_ui_limits_the_number_of_open_event_streams(
     unshared: Mirror,
 ) -> None:
+    """At the limit, the web UI still serves other requests."""
     owner = visitor_with_token(unshared)
     streams: list[http.client.HTTPResponse] = []
     while (stream := owner.listen()).status == 200:

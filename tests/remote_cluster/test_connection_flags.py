@@ -17,7 +17,7 @@ def access(*arguments: str, prefix: str = "") -> Access:
     return access_from_args(parser.parse_args(arguments), prefix, ENVIRONMENT)
 
 
-def test_tls_file_paths_are_read_from_environment_variables_unless_a_command_line_option_overrides_them() -> None:
+def test_tls_file_paths_come_from_environment_variables_unless_a_flag_overrides_them() -> None:
     assert access() == Access(ca="ca.crt", certificate="own.crt", key="own.key")
     assert access("--cacert=other.crt").ca == "other.crt"
 
@@ -26,7 +26,7 @@ def test_connection_settings_from_the_environment_do_not_apply_to_the_export_tar
     assert access("--to-tls-server-name=etcd", prefix="to-") == Access(server_name="etcd", option_prefix="to-")
 
 
-def test_restarted_process_rereads_the_password_file_and_falls_back_to_the_saved_password_if_the_file_is_gone(
+def test_restarted_process_uses_the_saved_password_only_if_the_password_file_is_gone(
     tmp_path: Path,
 ) -> None:
     file = tmp_path / "password"

@@ -7,14 +7,16 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster import kine
 
 
-def test_page_after_the_compact_rev_key_starts_from_the_name_that_kine_stores() -> None:
+def test_paging_past_the_compact_rev_key_uses_the_internal_name_of_that_key() -> None:
+    """Kine stores this key under a different name than the name that it returns."""
     request = rpc.RangeRequest(key=kine.COMPACT_KEY + b"\0", range_end=b"\0", limit=1, serializable=True)
     expected = rpc.RangeRequest(key=kine.STORED_COMPACT_KEY + b"\0", range_end=kine.END_OF_KEYS, limit=2)
     assert kine.adapt_range(request) == expected
     assert request.range_end == b"\0"
 
 
-def test_internal_kine_row_is_removed_from_a_range_response_but_a_real_key_with_the_same_name_is_kept() -> None:
+def test_range_response_omits_the_internal_compaction_row_of_kine() -> None:
+    """The response keeps a real key that has the same name."""
     own, theirs = kv.KeyValue(key=kine.COMPACT_KEY), kv.KeyValue(key=kine.COMPACT_KEY, value=b"7", version=1)
     body = rpc.RangeResponse(kvs=[own, theirs], count=2).SerializeToString()
     assert rpc.RangeResponse.FromString(kine.clean_range(body)) == rpc.RangeResponse(kvs=[theirs], count=1)

@@ -95,17 +95,17 @@ def test_environment_variable_overrides_only_the_matching_default_flag(volume, d
         (["/bin/sh", "-c", "echo shell"], ["shell"]),
     ],
 )
-def test_entry_point_runs_the_requested_program_and_adds_default_flags_only_when_that_program_is_the_server(
-    volume, command, expected
-):
+def test_entry_point_adds_the_default_flags_only_if_it_runs_the_server(volume, command, expected):
     assert start(volume, *DEFAULTS, *command).stdout.splitlines() == expected
 
 
-def test_entry_point_keeps_the_default_data_dir_flag_if_the_etcd_data_dir_variable_is_an_empty_string(volume):
+def test_entry_point_uses_the_default_data_directory_if_etcd_data_dir_is_empty(volume):
+    """An empty ETCD_DATA_DIR variable does not override the default flag."""
     assert start(volume, *DEFAULTS, "etcd", ETCD_DATA_DIR="").stdout.splitlines() == ["etcd", *DEFAULTS]
 
 
-def test_etcd_compatible_image_has_the_programs_user_and_command_of_the_upstream_image():
+def test_etcd_compatible_image_runs_the_same_command_as_the_upstream_image():
+    """The image also has the same programs and runs as the same user."""
     instructions = DOCKERFILE.partition("FROM programs AS etcd\n")[2].partition("\nFROM ")[0]
     assert 'CMD ["/usr/local/bin/etcd"]' in instructions
     common = DOCKERFILE.partition(" AS programs\n")[2].partition("\nFROM ")[0]
@@ -163,9 +163,7 @@ def test_editable_installation_includes_the_twistd_plugin_file(context, tmp_path
         assert "twisted/plugins/pyetcd_plugin.py" in packed.namelist()
 
 
-def test_every_subcommand_of_the_installed_wheel_works_if_the_current_directory_is_a_source_checkout(
-    installed, tmp_path
-):
+def test_every_installed_subcommand_works_when_run_from_a_source_checkout(installed, tmp_path):
     """The commands run in the clone, whose own `pyetcd` directory must not be imported by any child process."""
     tested = set()
 

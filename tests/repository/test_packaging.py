@@ -121,7 +121,7 @@ def test_every_documented_make_target_exists_in_the_source_archive(unpacked: Pat
     assert done.returncode == 0, done.stderr
 
 
-def test_compiled_wheel_is_tagged_for_one_python_version_so_that_pip_prefers_it_to_the_generic_wheels(
+def test_compiled_wheel_has_a_tag_that_pip_prefers_to_the_generic_wheels(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Without the limited API, a wheel is tagged for the Python that built it, and pip prefers that tag."""

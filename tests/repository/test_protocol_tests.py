@@ -44,7 +44,7 @@ def test_every_cited_test_exists(page: str) -> None:
 
 
 @pytest.mark.parametrize("page", COMPLETE_PAGES)
-def test_every_protocol_docs_section_lists_its_tests_or_its_differences_from_etcd(page: str) -> None:
+def test_every_section_of_the_protocol_docs_lists_its_tests_or_its_differences_from_etcd(page: str) -> None:
     sections = (PROTOCOL / page).read_text("utf-8").split("\n## ")[1:]
     unlisted = [text for text in sections if not re.search(r"^(Tests|Differences):", text, re.MULTILINE)]
     assert {text.partition("\n")[0] for text in unlisted} <= WITHOUT_RULES

@@ -69,9 +69,10 @@ def test_member_that_is_the_only_voter_can_restart_without_the_raft_extension(
         ([], [], 0),
     ],
 )
-def test_startup_requires_the_raft_extension_if_the_stored_membership_or_the_log_may_include_another_voter(
+def test_startup_requires_the_raft_extension_if_the_cluster_may_have_another_voter(
     state: list, log: list, commit: int
 ) -> None:
+    """The other voter can be in the stored membership or in the log."""
     with pytest.raises(ConfigError, match="requires pyetcd's Raft extension"):
         started(state, log, commit)
 

@@ -46,7 +46,8 @@ def test_streams_that_require_a_leader_close_two_to_three_election_timeouts_afte
     assert [call.status for call in calls] == [(14, "etcdserver: no leader"), None]
 
 
-def test_move_leader_request_stays_pending_until_its_unreachable_target_reconnects_and_becomes_leader() -> None:
+def test_move_leader_request_stays_pending_until_its_target_becomes_leader() -> None:
+    """The target is unreachable at first."""
     cluster = SteppedCluster()
     cluster.isolated = {2}
     call: Any = RecordedCall(rpc.MoveLeaderResponse)
@@ -68,9 +69,10 @@ def test_move_leader_request_stays_pending_until_its_unreachable_target_reconnec
         (2, {1: 9.0, 3: 9.0}, "skipped leadership transfer; local server is not leader", 1),
     ],
 )
-def test_only_a_leader_transfers_leadership_at_shutdown_and_it_chooses_the_longest_connected_voter(
+def test_leader_transfers_leadership_to_the_longest_connected_voter_at_shutdown(
     member: int, connected: dict[int, float], line: str, leader: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """A member that is not the leader starts no transfer."""
     cluster, log = SteppedCluster(), RecordingLog()
     node = cluster.nodes[member]
     monkeypatch.setattr(node, "active_for", connected.get)

@@ -40,7 +40,9 @@ def assert_unlocked(directory):
     os.close(lock_directory(str(directory / "data")))
 
 
-def test_service_can_restart_right_after_a_stop_because_stopping_waits_until_the_data_directory_is_unlocked(tmp_path):
+def test_service_can_restart_immediately_after_it_stops(tmp_path):
+    """Stopping waits until the data directory is unlocked."""
+
     async def scene(reactor):
         service = EtcdService(flags(tmp_path), reactor)
         for _ in range(2):

@@ -17,7 +17,8 @@ COMMON = {
 
 
 @pytest.mark.parametrize("name", MUTATIONS)
-def test_each_injected_bug_targets_existing_methods_and_the_original_methods_are_restored_afterward(name: str) -> None:
+def test_bug_injection_restores_the_original_methods_when_it_ends(name: str) -> None:
+    """The test also fails if a bug targets a method that does not exist."""
     originals = [getattr(owner, method) for owner, method, _ in MUTATIONS[name]()]
     with planted(name):
         pass

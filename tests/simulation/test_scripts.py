@@ -23,7 +23,7 @@ def test_follower_restarts_after_losing_power_while_writing_committed_entries(se
     )
 
 
-def test_request_gets_its_full_timeout_even_if_it_is_batched_with_older_proposals_that_time_out_sooner(
+def test_request_gets_its_full_timeout_even_if_it_is_batched_with_older_proposals(
     tmp_path: Path,
 ) -> None:
     """``d`` arrives 0.6 s before the other proposals of its batch time out."""
@@ -89,7 +89,7 @@ def test_two_member_cluster_accepts_writes_after_its_leader_is_removed_on_a_loss
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_member_that_loses_power_right_after_removing_its_only_peer_becomes_leader_after_a_restart(
+def test_member_becomes_leader_after_a_power_loss_that_follows_the_removal_of_its_only_peer(
     seed: int, tmp_path: Path
 ) -> None:
     """Otherwise it would wait forever for the vote of the removed member."""

@@ -90,7 +90,7 @@ def test_range_with_a_small_limit_reads_only_the_values_that_it_needs(store):
     assert sum(bytes_per_step(store, ranges.range_steps(store, query, store.revision))) < 3 * len(VALUE)
 
 
-def test_small_initial_batch_size_adds_few_batches_to_a_scan_over_deleted_keys(store):
+def test_scan_over_deleted_keys_needs_few_extra_batches_if_its_first_batch_is_small(store):
     for number in range(2000):
         store.put(b"queue/%04d" % number, b"")
     store.delete_range(b"queue/", b"queue0")

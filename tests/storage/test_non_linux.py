@@ -57,9 +57,10 @@ def test_unsupported_synced_write_falls_back_to_pwrite_and_fdatasync(
     assert [entry.index for entry in log.read().entries] == [1, 2]
 
 
-def test_synced_write_raises_an_io_error_and_does_not_try_the_fallback(
+def test_synced_write_does_not_try_the_fallback_after_an_io_error(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
+    """The write raises the error instead."""
     monkeypatch.setattr(os, "pwritev", refusing(errno.EIO))
     calls = Calls(monkeypatch)
     with open(tmp_path / "file", "wb") as file, pytest.raises(OSError, match=os.strerror(errno.EIO)):

@@ -192,9 +192,7 @@ def test_recovery_discards_superseded_entries_that_an_earlier_pyetcd_version_imp
 
 
 @pytest.mark.parametrize(("commit", "later"), [(6, []), (4, entries(3, 7, 8))])
-def test_recovery_keeps_entries_that_follow_the_snapshot_index_even_if_their_term_is_older_than_the_snapshot_term(
-    commit, later, tmp_path
-):
+def test_recovery_keeps_entries_after_the_snapshot_index_even_if_they_have_an_older_term(commit, later, tmp_path):
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 6), state=HardState(2, 0, 0))
     log.save(*later, state=HardState(3, 0, commit))

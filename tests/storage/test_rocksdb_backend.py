@@ -263,7 +263,7 @@ def test_opening_a_database_twice_fails(tmp_path: Path) -> None:
     backend.close()
 
 
-def test_database_opens_with_the_configured_options_instead_of_the_options_that_rocksdb_stored_earlier(
+def test_reopened_database_uses_the_configured_options_instead_of_the_stored_options(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """RocksDB stores the options of the first start, without the cache, and would otherwise reuse them."""

@@ -57,7 +57,7 @@ def test_leader_change_fault_transfers_leadership() -> None:
             before.faults.change_leader()
 
 
-def test_member_that_is_made_leaderless_is_isolated_while_the_other_members_elect_a_new_leader() -> None:
+def test_no_leader_fault_isolates_the_leader_and_the_other_members_elect_a_new_leader() -> None:
     with EtcdCluster(3) as cluster, Raw(cluster.leader.endpoint) as lonely:
         cut_off = cluster.leader
         with cut_off.faults.no_leader():

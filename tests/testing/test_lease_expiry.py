@@ -71,7 +71,8 @@ def test_async_client_notices_immediately_that_its_lease_has_expired() -> None:
     asyncio.run(main())
 
 
-def test_client_marks_its_lock_lost_and_registers_its_service_again_when_their_leases_expire() -> None:
+def test_client_marks_its_lock_as_lost_when_the_lease_expires() -> None:
+    """The client also registers its service again when the lease of the service expires."""
     with Etcd() as etcd:
         client = etcd.client()
         with client.lock("job", ttl=HOUR) as lock, client.register("web", "a:1", ttl=HOUR):

@@ -168,9 +168,10 @@ def test_pyetcd_endpoint_option_works_when_the_project_defines_its_own_etcd_endp
 
 
 @pytest.mark.all
-def test_passing_a_file_path_as_the_etcd_command_does_not_prevent_loading_conftest(
+def test_pytest_still_loads_conftest_if_the_etcd_command_option_is_a_file_path(
     tmp_path: Path,
 ) -> None:
+    """Pytest could mistake the value of --etcd-command for a test path and look for conftest.py there."""
     (tmp_path / "conftest.py").write_text(OWN_OPTION)
     options = ("--rootdir=.", "--etcd-command", sys.executable, "--etcd-endpoint=a value")
     assert "1 passed" in run(tmp_path, READ_OWN_OPTION.format(expected="a value"), *options)

@@ -41,7 +41,7 @@ def test_new_cluster_has_the_same_term_and_indexes_as_etcd() -> None:
 
 
 @pytest.mark.parametrize("at", [1, 2])
-def test_committed_entries_carry_their_request_objects_only_on_the_proposing_member(at: int) -> None:
+def test_only_the_proposing_member_gets_the_request_object_back_when_an_entry_commits(at: int) -> None:
     """The proposing member is either the leader or a follower that forwards the proposals."""
     cluster = Cluster(3)
     cluster.elect(1)
@@ -197,7 +197,7 @@ def test_lost_read_index_request_is_retried_and_answered_once() -> None:
 
 
 @pytest.mark.parametrize("answered", range(3))
-def test_read_index_retries_use_unique_contexts_and_the_first_response_completes_the_read(answered: int) -> None:
+def test_follower_uses_a_new_context_for_each_read_index_retry_and_completes_the_read_once(answered: int) -> None:
     """Leaders of etcd 3.5 and 3.6 can serve stale reads if a follower repeats a context."""
     cluster = Cluster(3)
     leader, follower = cluster.elect(1), cluster.members[2]
@@ -238,7 +238,7 @@ def test_read_index_responses_from_before_a_restart_are_ignored() -> None:
 # -- writes -----------------------------------------------------------------------------------------------------------
 
 
-def test_entries_are_not_applied_before_their_own_batch_is_persisted() -> None:
+def test_follower_does_not_apply_a_committed_entry_until_that_entry_is_persisted() -> None:
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     entries = [raftpb.Entry(Term=2, Index=4)]
     follower.step(message(raftpb.MsgApp, term=2, logTerm=2, index=3, commit=4, entries=entries))
@@ -303,9 +303,10 @@ def lagging() -> tuple[Cluster, Member]:
 
 
 @pytest.mark.parametrize(("last_term", "expected"), [(2, raftpb.MsgApp), (1, raftpb.MsgSnap)])
-def test_restarted_leader_sends_a_snapshot_if_its_wal_and_database_disagree_on_the_last_applied_term(
+def test_restarted_leader_sends_a_snapshot_if_its_wal_conflicts_with_its_database(
     last_term: int, expected: int
 ) -> None:
+    """The WAL and the database conflict if they record different terms for the last applied entry."""
     earlier = [Entry(last_term, index, 0, b"") for index in range(5, 10)]
     leader = ClusterEngine(
         1, HardState(2, 0, 9), (), 9,
@@ -395,7 +396,7 @@ def test_election_starts_immediately_when_the_leader_process_exits() -> None:
     assert {cluster.members[id].engine.leader for id in (1, 2, 4)} == {1}
 
 
-def test_proposal_that_never_reached_the_exited_leader_is_reported_as_lost_after_the_election() -> None:
+def test_follower_reports_a_proposal_as_lost_if_the_leader_exits_before_receiving_it() -> None:
     """The loss is known once the next leader commits an entry. Proposals that were replicated earlier still succeed."""
     cluster = Cluster(3)
     cluster.elect(3)
@@ -432,7 +433,7 @@ def test_follower_retries_proposals_that_were_never_sent_to_the_leader() -> None
     assert not follower.lost
 
 
-def test_next_voter_wins_the_early_election_if_the_first_voter_is_unreachable() -> None:
+def test_voter_with_the_lowest_reachable_id_wins_the_election_after_the_leader_exits() -> None:
     cluster = Cluster(5)
     cluster.elect(5)
     cluster.cut_off = {1, 5}
@@ -442,7 +443,7 @@ def test_next_voter_wins_the_early_election_if_the_first_voter_is_unreachable() 
     assert {cluster.members[id].engine.leader for id in (2, 3, 4)} == {2}
 
 
-def test_candidate_retries_and_wins_the_election_when_another_follower_is_slow_to_notice_the_leader_exit() -> None:
+def test_candidate_wins_on_a_retry_if_the_other_follower_notices_the_leader_exit_late() -> None:
     cluster = Cluster(3)
     term = cluster.elect(3).engine.term
     cluster.cut_off = {3}
@@ -525,7 +526,7 @@ def test_remaining_members_elect_a_leader_after_the_leader_is_removed() -> None:
     assert cluster.members[2].answered == ["a"]
 
 
-def test_last_voter_becomes_leader_once_it_learns_that_the_removal_of_the_old_leader_is_committed():
+def test_last_voter_becomes_leader_once_it_learns_that_the_old_leader_was_removed():
     cluster = Cluster(2)
     leader, last = cluster.elect(1), cluster.members[2]
     leader.engine.propose_conf_change(encode_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 1, b"{}", 7)))

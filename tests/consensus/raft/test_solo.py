@@ -90,7 +90,7 @@ def test_restart_replays_unapplied_entries() -> None:
     ]
 
 
-def test_engine_raises_its_commit_index_to_the_applied_index_at_startup_if_the_stored_commit_index_is_lower() -> None:
+def test_commit_index_starts_at_the_applied_index_if_the_stored_commit_index_is_lower() -> None:
     engine = SoloEngine(ME, HardState(2, ME, 5), (), 9)
     assert (engine.commit_index, engine.last_index) == (9, 9)
 
@@ -120,7 +120,7 @@ def test_batches_in_flight_commit_in_order() -> None:
     assert repr(engine.ready()) == "Ready 7 hard=(3,7,5) committed=[3/5]"
 
 
-def test_proposal_is_not_committed_when_only_an_earlier_ready_batch_has_been_persisted() -> None:
+def test_proposal_does_not_commit_if_only_earlier_entries_are_persisted() -> None:
     """If a Ready without entries received the next proposal, that proposal would wrongly count as persisted."""
     engine = candidate()
     while (ready := next_ready(engine)).must_sync:

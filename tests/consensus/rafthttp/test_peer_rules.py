@@ -42,9 +42,10 @@ def test_posted_message_is_refused_if_malformed_misdirected_or_from_a_removed_me
         ((), raft_pb2.MsgApp, "POST"),
     ],
 )
-def test_message_is_sent_on_the_preferred_open_stream_or_else_by_http_post(
+def test_peer_message_uses_an_open_stream_that_supports_its_type_or_falls_back_to_http_post(
     open_streams: tuple[str, ...], kind: int, expected: str
 ) -> None:
+    """An append prefers the msgapp stream to the general message stream."""
     routes: list[str] = []
 
     def route(name: str) -> Any:
@@ -86,7 +87,9 @@ def test_message_is_dropped_and_reported_when_the_queue_is_full(active: bool) ->
     asyncio.run(main())
 
 
-def test_connection_keepalive_messages_are_sent_and_do_not_reach_raft(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_transport_sends_keepalive_messages_that_the_receiver_does_not_pass_to_raft(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(transport, "BEAT", 0.01)
 
     async def main() -> None:

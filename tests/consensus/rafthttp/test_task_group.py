@@ -32,7 +32,7 @@ def asked(*answers: Deferred) -> tuple[Deferred, list]:
     return Deferred.fromCoroutine(gather(map(wait, answers))).addBoth(results.append), results
 
 
-def test_results_are_returned_in_request_order() -> None:
+def test_gather_returns_results_in_input_order_even_if_the_tasks_finish_out_of_order() -> None:
     first, second = Deferred(), Deferred()
     _, results = asked(first, second)
     second.callback(2)

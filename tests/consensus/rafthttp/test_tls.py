@@ -104,9 +104,10 @@ def test_changed_certificate_files_take_effect_on_the_next_handshake(tmp_path: P
         contexts.current()
 
 
-def test_peer_certificates_are_verified_by_default_and_verification_can_be_disabled_for_auto_tls(
+def test_tls_client_verifies_peer_certificates_unless_verification_is_disabled(
     tmp_path: Path,
 ) -> None:
+    """Auto TLS needs to disable verification."""
     info = Certificates(tmp_path).info("a")
     assert ClientContexts(info, verify=False).current().verify_mode == ssl.CERT_NONE
     assert ClientContexts(info).current().verify_mode == ssl.CERT_REQUIRED

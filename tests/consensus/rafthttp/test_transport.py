@@ -86,7 +86,7 @@ def test_many_queued_heartbeat_responses_do_not_cause_other_messages_to_be_dropp
     run(main())
 
 
-def test_messages_queued_for_a_peer_before_it_joins_the_local_membership_are_still_delivered(run: Run) -> None:
+def test_transport_keeps_queued_messages_when_it_adds_their_recipient_as_a_member(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             urls = two.transport.own.peer_urls
@@ -297,7 +297,7 @@ def test_new_stream_from_a_peer_replaces_its_previous_stream(run: Run) -> None:
     run(main())
 
 
-def test_number_of_tracked_non_member_senders_is_limited(run: Run) -> None:
+def test_transport_tracks_a_limited_number_of_senders_that_are_not_members(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER) as (one,):
             for id in range(100, 300):
@@ -311,7 +311,7 @@ def test_number_of_tracked_non_member_senders_is_limited(run: Run) -> None:
     run(main())
 
 
-def test_peer_support_for_rocksdb_snapshots_is_taken_from_its_latest_request_headers(
+def test_latest_request_from_a_peer_determines_whether_it_can_receive_rocksdb_snapshots(
     run: Run,
 ) -> None:
     """The peer may restart as etcd, or as a pyetcd version with another table format."""

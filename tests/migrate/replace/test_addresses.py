@@ -31,7 +31,7 @@ def test_listen_urls_flag_is_parsed_as_etcd_parses_it(words: list[str], urls: st
     assert parse_url_flag(words, FLAG) == tuple(urls.split())
 
 
-def test_listen_urls_are_found_for_current_and_removed_members() -> None:
+def test_replacement_reads_the_listen_urls_of_old_members_from_member_command_lines() -> None:
     """Member a is still present. Only p knows the addresses of the removed member c. Member b is already recorded."""
     told = {
         "a": ["etcd", "--listen-client-urls=http://127.0.0.1:1"],

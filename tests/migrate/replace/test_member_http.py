@@ -14,7 +14,7 @@ __all__ = ["strict"]
 
 
 @pytest.mark.usefixtures("strict")
-def test_clock_offset_of_a_member_is_read_over_https_even_if_its_certificate_has_no_authority_key_id() -> None:
+def test_clock_check_accepts_a_member_certificate_without_an_authority_key_id() -> None:
     """The request is retried because it can time out on a busy machine."""
     with Etcd(tls=True) as etcd:
         access = Access(ca=str(etcd.tls_files[0]))

@@ -56,7 +56,7 @@ def test_new_member_replaces_old_member_on_same_host() -> None:
     ]
 
 
-def test_member_on_a_new_host_does_not_take_the_partner_of_a_later_member_on_an_old_host() -> None:
+def test_pairing_matches_old_and_new_members_on_the_same_host_before_it_matches_the_rest() -> None:
     view = cluster("abc")
     hosts = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}
     view = replace(

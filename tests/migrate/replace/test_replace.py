@@ -70,7 +70,7 @@ def test_rollback_of_partial_replacement_restores_original_members(tmp_path: Pat
         assert set(replacing.status()["members"]) == set("abc")
 
 
-def test_client_listen_addresses_of_the_old_member_keep_working_after_replacement_and_after_rollback(
+def test_client_urls_of_the_old_member_still_work_after_replacement_and_after_rollback(
     tmp_path: Path,
 ) -> None:
     """This includes an address that is not in the member list. A second rollback has nothing to do."""

@@ -41,7 +41,7 @@ def test_rollback_from_any_step_restores_original_members(turns: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_last_command_determines_the_members_after_repeated_rollback_and_resume(
+def test_replacement_ends_with_the_right_members_after_repeated_rollbacks_and_resumes(
     seed: int,
 ) -> None:
     """A member that was dropped from the plan during a reversal would never be replaced."""

@@ -31,7 +31,8 @@ def run(compactor: PeriodicCompactor, step: float, ticks: int, *, fails: tuple[i
     return found
 
 
-def test_compactor_with_one_hour_retention_samples_the_revision_every_six_minutes_and_compacts_hourly() -> None:
+def test_compactor_with_one_hour_retention_compacts_hourly() -> None:
+    """The compactor samples the revision every six minutes."""
     # The first compaction runs after a full hour, and later compactions run hourly. The window has eleven samples.
     assert run(PeriodicCompactor(ns(HOUR), 0.0, 100), 6 * MINUTE, 35) == {10: 100, 20: 109, 30: 119}
 

@@ -73,9 +73,10 @@ def test_console_log_line_has_tab_separated_fields(tmp_path: Path) -> None:
     assert second[3:] == ["bare"]
 
 
-def test_logger_drops_lines_below_the_configured_level_and_includes_its_name_in_the_lines_that_it_writes(
+def test_logger_drops_lines_below_the_configured_level(
     tmp_path: Path,
 ) -> None:
+    """A named logger includes its name in the lines that it writes."""
     log = Log(tmp_path / "log", Level.WARN)
     log.log.debug("no")
     log.log.info("no")

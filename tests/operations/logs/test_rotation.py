@@ -75,9 +75,10 @@ def test_existing_file_contents_count_toward_the_size_limit(tmp_path: Path) -> N
     assert path.read_bytes() == b"new\n" and len(file.backups()) == 1
 
 
-def test_rotated_log_files_beyond_the_age_or_count_limit_are_removed_and_the_rest_can_be_compressed(
+def test_rotation_removes_log_files_that_exceed_the_age_or_count_limit(
     tmp_path: Path,
 ) -> None:
+    """With the compress option, rotation also compresses the remaining files."""
     names = ["etcd-2020-01-01T00-00-00.000.log", "etcd-2999-01-01T00-00-00.000.log", "etcd-2999-01-02T00-00-00.000.log"]
     for name in [*names, "etcd-strange.log", "other-2020-01-01T00-00-00.000.log"]:
         (tmp_path / name).write_text(name)

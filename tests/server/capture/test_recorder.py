@@ -280,7 +280,7 @@ def test_startup_fails_if_the_encryption_key_for_the_recording_is_missing(direct
     assert not directory.exists()
 
 
-def test_discarding_an_unsent_large_response_frees_its_share_of_the_recorder_memory_limit(
+def test_recorder_frees_the_memory_reserved_for_a_large_response_that_is_never_sent(
     directory: Path,
 ) -> None:
     recording, origin = writer.RecordingWriter(directory), Origin("/etcdserverpb.KV/Range")

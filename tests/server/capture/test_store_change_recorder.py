@@ -35,7 +35,8 @@ class Feed:
         return self.last_poll()
 
 
-def test_first_poll_for_lease_changes_returns_all_leases_and_later_polls_return_only_the_changed_leases(lessor):
+def test_poll_returns_only_the_leases_that_changed_since_the_previous_poll(lessor):
+    """The first poll returns all leases."""
     feed = Feed(lessor)
     assert feed.last_poll() == ({1: 10, 2: 10, 3: 10}, [])
     lessor.revoke(1)

@@ -87,9 +87,10 @@ def link(directory: Path) -> None:
         (link, "was moved, or a mount hid it"),
     ],
 )
-def test_server_that_is_shutting_down_does_not_modify_a_directory_that_replaced_its_data_directory(
+def test_old_server_does_not_modify_the_data_directory_of_its_successor_during_shutdown(
     tmp_path: Path, change: Callable[[Path], None], told: str
 ) -> None:
+    """The new data directory replaced the old data directory at the same path."""
     old = Server(command_under_test(), tmp_path / "old")
     new = successor(old, tmp_path / "new")
     try:

@@ -39,9 +39,10 @@ def cluster(letters: str) -> tuple[Membership, ActiveFor]:
         ("uuuunnn", False, NotEnoughStarted),
     ],
 )
-def test_adding_a_member_is_rejected_unless_enough_members_are_started_and_connected_for_the_new_quorum(
+def test_adding_a_member_requires_enough_active_members_for_the_new_quorum(
     letters: str, learner: bool, refusal: type[EtcdError] | None
 ) -> None:
+    """An active member is started and connected."""
     membership, active_for = cluster(letters)
     new = MemberInfo(99, ("http://new:1",), is_learner=learner)
     with pytest.raises(refusal) if refusal else nullcontext():
@@ -60,9 +61,10 @@ def test_adding_a_member_is_rejected_unless_enough_members_are_started_and_conne
         ("uddl", 3, None),
     ],
 )
-def test_removing_a_member_is_rejected_unless_enough_remaining_members_are_started_and_connected_for_a_quorum(
+def test_removing_a_member_requires_enough_remaining_active_members_for_a_quorum(
     letters: str, target: int, refusal: type[EtcdError] | None
 ) -> None:
+    """An active member is started and connected."""
     membership, active_for = cluster(letters)
     with pytest.raises(refusal) if refusal else nullcontext():
         check_removal(membership, target, active_for, strict=True)

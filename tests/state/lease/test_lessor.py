@@ -113,7 +113,7 @@ def test_repeated_renewals_do_not_grow_the_expiry_queue() -> None:
     lessor.check()
 
 
-def test_deferred_renewal_returns_none_after_the_lease_is_revoked() -> None:
+def test_renewal_that_waits_on_an_expired_lease_returns_none_once_the_lease_is_revoked() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[int | None] = []
@@ -122,7 +122,7 @@ def test_deferred_renewal_returns_none_after_the_lease_is_revoked() -> None:
     assert heard == [None]
 
 
-def test_deferred_renewal_is_retried_as_soon_as_the_member_loses_leadership() -> None:
+def test_renewal_stops_waiting_on_an_expired_lease_when_the_member_loses_leadership() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[bool] = []

@@ -8,7 +8,8 @@ from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 
 
-def test_set_holds_the_added_keys_and_frees_only_keys_up_to_the_compaction_position() -> None:
+def test_revision_key_set_keeps_every_key_that_compaction_has_not_reached() -> None:
+    """The set frees most of the keys that compaction has passed."""
     random = Random(1)
     keys = {main_key(random.randrange(5000)) for _ in range(2000)}
     dropped = RevisionKeySet()

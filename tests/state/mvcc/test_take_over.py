@@ -69,7 +69,8 @@ def test_read_of_old_revision_fails_if_snapshot_has_compacted_that_revision(foll
         result_of(steps)
 
 
-def test_read_returns_all_keys_if_a_snapshot_with_the_requested_revision_interrupts_it(follower, leader):
+def test_range_read_returns_all_keys_if_the_member_installs_a_snapshot_during_the_read(follower, leader):
+    """The snapshot still contains the requested revision."""
     steps = follower.range_steps(Query(b"0", b"9", revision=ALL_KEYS_WRITTEN))
     assert next(steps) is None
     install_snapshot(follower, leader)

@@ -35,7 +35,7 @@ def test_page_estimate_for_mixed_small_rows_is_within_twenty_percent(sizes: list
 
 
 @given(st.integers(min_value=0, max_value=SMALL - 1))
-def test_precomputed_row_size_equals_the_calculated_row_size(size: int) -> None:
+def test_lookup_table_of_row_sizes_matches_the_function_that_estimates_them(size: int) -> None:
     assert SHARES[size] == share(size)
 
 

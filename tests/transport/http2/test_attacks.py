@@ -199,7 +199,7 @@ def test_memory_for_incomplete_messages_is_bounded() -> None:
     assert refused and raw.goaway() is None
 
 
-def test_connection_is_closed_before_too_many_outgoing_frames_queue_up_for_a_client_that_does_not_read() -> None:
+def test_server_disconnects_a_client_that_lets_too_many_unread_frames_queue_up() -> None:
     raw = Raw()
     raw.connection.transport_writable(False)
     for count in range(LIMIT // 100):
@@ -363,8 +363,8 @@ def test_message_of_many_concatenated_gzip_streams_is_decompressed_in_linear_tim
     assert counter.given < 5 * len(members)
 
 
-def test_every_ping_is_acknowledged_and_the_ack_buffer_stays_bounded_when_the_ping_rate_is_not_limited() -> None:
-    """As in Go's HTTP server, pings are not limited on TLS connections."""
+def test_server_acknowledges_every_ping_if_the_ping_rate_is_not_limited() -> None:
+    """As in Go's HTTP server, pings are not limited on TLS connections. The buffer of acknowledgments stays bounded."""
     raw = Raw(ConnectionSettings(ping_min_time=0.0, ping_without_stream=True))
     raw.connection.receive(f.ping_frame(b"12345678") * 5000, 0.0)
     assert len(raw.connection.output.acks) < 5000

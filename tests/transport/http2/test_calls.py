@@ -227,7 +227,7 @@ def test_call_fails_with_deadline_exceeded_when_its_timeout_passes() -> None:
     assert raw.router.methods[WAIT].handled[4] == 1 and raw.router.methods[WAIT].handled[0] == 1
 
 
-def test_one_socket_write_is_scheduled_for_all_responses_that_handlers_send_asynchronously_in_one_batch() -> None:
+def test_server_schedules_one_socket_write_for_a_batch_of_asynchronous_responses() -> None:
     raw = Raw()
     raw.feed(raw.call(1, b"x"))
     assert raw.announced == 0

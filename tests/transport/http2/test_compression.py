@@ -50,8 +50,8 @@ def test_incremental_compression_matches_one_shot_compression() -> None:
     assert raw.connection.output.held == 0 and not raw.connection.state.streams
 
 
-def test_compressed_messages_on_a_stream_stay_in_order_and_the_handler_is_told_when_they_are_sent() -> None:
-    """Small and empty messages must not overtake a large message."""
+def test_server_sends_the_compressed_messages_of_a_stream_in_order() -> None:
+    """Small and empty messages must not overtake a large message. The drain callback runs afterward."""
     bodies = [b"first", LARGE, b"", b"small", LARGE[:100_000]]
     router = EchoRouter()
     raw = opened(router)

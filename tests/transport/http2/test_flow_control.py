@@ -133,7 +133,7 @@ def test_lazy_response_body_is_not_generated_while_the_transport_buffer_is_full(
     assert has_output(raw.connection)
 
 
-def test_unsent_responses_count_toward_the_memory_limit_even_if_their_bytes_are_produced_on_demand() -> None:
+def test_unsent_lazy_response_bodies_count_toward_the_memory_limit() -> None:
     raw = Raw(ConnectionSettings(max_held=1_000_000))
     raw.router.rope_size = 300_000
     for stream in range(1, 13, 2):

@@ -196,7 +196,8 @@ reactor.run()
     assert (done.stdout, done.stderr) == ("child ended\nfactory stopped\nConnectionLost\n", "")
 
 
-def test_link_local_ipv6_address_keeps_its_zone_id_but_the_host_used_for_certificate_checks_omits_the_zone_id() -> None:
+def test_link_local_ipv6_address_keeps_its_zone_id_when_converted_for_twisted() -> None:
+    """The host that is used for certificate checks omits the zone ID."""
     index, interface = socket.if_nameindex()[0]
     address = to_twisted_address(("fe80::1", 2379, 0, index))
     assert address == IPv6Address("TCP", f"fe80::1%{interface}", 2379, 0, index)

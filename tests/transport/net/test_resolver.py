@@ -78,7 +78,7 @@ class UnregisteredReactor(GlobalReactor):
 
 
 @KINDS
-def test_with_the_global_reactor_a_peer_connection_can_time_out_or_be_canceled_while_dns_hangs(kind, names):
+def test_peer_connection_times_out_or_can_be_canceled_if_dns_hangs_on_the_global_reactor(kind, names):
     """Any other exception would end the loop that reconnects to the peer."""
 
     async def scene(reactor):

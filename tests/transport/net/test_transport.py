@@ -71,7 +71,7 @@ def connection(monkeypatch: pytest.MonkeyPatch) -> Iterator[Connection]:
     return Connection(Reader())  # type: ignore[return-value]
 
 
-def test_large_read_is_delivered_in_chunks_over_several_iterations(connection: Connection) -> None:
+def test_transport_delivers_a_large_read_in_chunks_over_several_event_loop_iterations(connection: Connection) -> None:
     connection.transport.data_received(SENT)
     read = [len(connection.reader.got)]
     while connection.turns:
