@@ -57,7 +57,7 @@ def test_disk_stall_ends_when_the_process_that_started_the_stall_exits(
 
 
 def _stall_until_input(file: str) -> None:
-    enter("tests.conformance.test_hunt_stall", [file], network=False)
+    enter("tests.conformance.test_fault_injection_stall", [file], network=False)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     pipe = subprocess.PIPE
     with subprocess.Popen([sys.executable, "-c", MEMBER, file], stdin=pipe, stdout=pipe, process_group=0) as member:

@@ -13,7 +13,7 @@ UNSAFE_COMMAND = re.compile(r"""(sys\.executable|python\d*\}?"\)?|python),\s*"-[
 def test_every_python_child_process_is_started_with_the_safe_path_flag():
     paths = [path for package in PACKAGES for end in ("*.py", "*.toml") for path in (ROOT / package).rglob(end)]
     unsafe = [str(path) for path in paths if UNSAFE_COMMAND.search(path.read_text(encoding="utf-8"))]
-    assert not unsafe, "these files start Python without -P. Pass -P, or use launch.python_command.python_module."
+    assert not unsafe, "these files start Python without -P. Pass -P, or use python_module()."
 
 
 def test_python_command_is_flagged_only_if_it_lacks_the_safe_path_flag():
