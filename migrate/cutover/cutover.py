@@ -37,15 +37,21 @@ RENEW_BELOW_SECONDS = 30.0
 """Leases that expire sooner than this are renewed at the source, so that they last until reverse replication starts."""
 
 
-def pause_exceeded(max_pause: float, stall_reason: str) -> MigrateError:
-    """Return the error for a write pause that took too long.
+def timeout_error(problem: str, stall_reason: str, advice: str) -> MigrateError:
+    """Return the error for a step that timed out while it waited for replication.
 
-    ``stall_reason`` says why replication is stalled, or is empty if replication is running.
+    ``stall_reason`` says why replication is stalled, or is empty if replication is running. The message includes
+    ``advice`` only if replication is running.
     """
-    exceeded = f"the write pause exceeded --max-pause ({max_pause:g} s)"
     if stall_reason:
-        return MigrateError(f"{exceeded}, because replication is stalled: {stall_reason}. Fix that problem, and retry")
-    return MigrateError(f"{exceeded}; retry under less load, or raise the limit")
+        return MigrateError(f"{problem}, because replication is stalled: {stall_reason}. Fix that problem, and retry")
+    return MigrateError(f"{problem}; {advice}")
+
+
+def pause_exceeded(max_pause: float, stall_reason: str) -> MigrateError:
+    """Return the error for a write pause that took too long."""
+    exceeded = f"the write pause exceeded --max-pause ({max_pause:g} s)"
+    return timeout_error(exceeded, stall_reason, "retry under less load, or raise the limit")
 
 
 class Cutover:

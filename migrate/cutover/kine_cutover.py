@@ -16,6 +16,7 @@ from ..background_task_names import MIRROR
 from ..errors import MigrateError
 from ..replication_controller import Replication
 from ..states import State
+from .cutover import timeout_error
 from .fences import Fence
 from .forced_cutover import promote
 from .options import CutoverOptions
@@ -102,8 +103,6 @@ def _catch_up(replication: Replication, deadline: float) -> int:
         replication.lock.go_on()
         if time.monotonic() > deadline:
             late = f"the mirror did not reach revision {wanted} in time"
-            if why := replication.follower.troubles.why(MIRROR):
-                raise MigrateError(f"{late}, because replication is stalled: {why}. Fix that problem, and retry")
-            raise MigrateError(f"{late}; retry, or raise --max-pause")
+            raise timeout_error(late, replication.follower.troubles.why(MIRROR), "retry, or raise --max-pause")
         time.sleep(POLL_SECONDS)
     return wanted
