@@ -10,7 +10,12 @@ from typing import TypeVar
 import pytest
 
 from pyetcd.client import Client
+from pyetcd.client.core.rpc_methods import RANGE
+from pyetcd.client.core.session import ANY_KEY
+from pyetcd.client.core.transport import CallFailed, NotSent, Target
+from pyetcd.client.sync.coroutine_runner import run
 from pyetcd.launch.etcd_process import EtcdProcess
+from tests.clusters.cluster import eventually
 from tests.servers import command_under_test
 from tests.upstream_tools import TOOLS_DIRECTORY, require_tool
 
@@ -48,6 +53,22 @@ def client(etcd: EtcdProcess, request: pytest.FixtureRequest) -> Iterator[Client
     """Yield a client whose key prefix is unique to the test."""
     with Client(etcd.endpoint, prefix=f"{request.node.name}/") as one:
         yield one
+
+
+def wait_until_disconnected(client: Client) -> None:
+    """Wait until grpcio has noticed that the client's only server has exited.
+
+    grpcio notices a closed connection in a background thread. Until then, grpcio still sends requests on that
+    connection, and a write fails with OutcomeUnknown instead of being retried.
+    """
+    session = client._space.session
+
+    def request_is_not_sent() -> bool:
+        with pytest.raises(CallFailed) as caught:
+            run(session.transport.call(Target(session.endpoint, "", None), RANGE.path, ANY_KEY))
+        return isinstance(caught.value, NotSent)
+
+    eventually(request_is_not_sent)
 
 
 class FakeTransportBase:

@@ -21,7 +21,7 @@ from pyetcd.client.core import session
 from pyetcd.launch.certificates import Authority
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.ports import free_port
-from tests.client.conftest import command_of
+from tests.client.conftest import command_of, wait_until_disconnected
 from tests.servers import LOW_BCRYPT_COST, Server, command_under_test, etcdctl
 from tests.upstream_tools import require_tool
 
@@ -194,6 +194,7 @@ def test_write_succeeds_across_server_restart(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint, timeout=60) as client:
         client.put("a", "1")
         own_etcd.kill()
+        wait_until_disconnected(client)
         starter = threading.Thread(target=own_etcd.start)
         starter.start()
         client.put("a", "2")
@@ -221,7 +222,9 @@ def guarded(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[EtcdProc
 def test_client_authenticates_again_after_restart_invalidates_token(guarded: EtcdProcess) -> None:
     with Client(guarded.endpoint, user="app", password="word", prefix="app/", timeout=60) as client:
         client.put("a", "1")
-        guarded.restart()  # a restart invalidates all tokens
+        guarded.stop()
+        wait_until_disconnected(client)
+        guarded.start()  # a restart invalidates all tokens
         client.put("a", "2")
         assert client.get("a").version == 2  # type: ignore[union-attr]
 

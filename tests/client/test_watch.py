@@ -14,7 +14,7 @@ import pytest
 
 from pyetcd.client import AsyncClient, Client, ClientClosed, Compacted, PermissionDenied, put
 from pyetcd.launch.etcd_process import EtcdProcess
-from tests.client.conftest import command_of
+from tests.client.conftest import command_of, wait_until_disconnected
 from tests.servers import LOW_BCRYPT_COST, etcdctl
 from tests.upstream_tools import require_tool
 
@@ -129,6 +129,7 @@ def test_watch_resumes_after_server_restart(own_etcd: EtcdProcess) -> None:
             client.put("a", str(number))
             if number % 2:
                 own_etcd.kill()
+                wait_until_disconnected(client)
                 own_etcd.start()
         client.put("a", "4")
         assert [change.text for change in islice(changes, 5)] == ["0", "1", "2", "3", "4"]
@@ -143,7 +144,9 @@ def test_watch_resumes_after_auth_token_becomes_invalid(tmp_path: Path) -> None:
         with client, client.watch("a") as changes:
             client.put("a", "1")
             assert next(changes).text == "1"
-            server.restart()  # a restart invalidates the token
+            server.stop()
+            wait_until_disconnected(client)
+            server.start()  # a restart invalidates the token
             client.put("a", "2")
             assert next(changes).text == "2"
 
