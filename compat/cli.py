@@ -173,7 +173,10 @@ def _upstream_command() -> str:
     for path in (str(BUILT_ETCD), "etcd"):
         if found := shutil.which(path):
             return shlex.quote(found)
-    raise NotRun("upstream etcd was not found. Build it with `make peers`, or pass its command with --official")
+    raise NotRun(
+        "cannot find the upstream etcd binary. Add etcd to PATH, pass its path with --official, or run `make peers` "
+        "to build etcd in a source checkout"
+    )
 
 
 def _pyetcd_command() -> str:

@@ -47,7 +47,7 @@ class DirectoryClient:
 
     def run(self, target: Target) -> Transcript:
         if self._environment is None:
-            raise NotRun("the client's environment is not installed. Call prepare() before run()")
+            raise NotRun("the client's dependencies are not installed. Call prepare() before run()")
         placeholders = {
             "environment": str(self._environment),
             "folder": str(self.folder),

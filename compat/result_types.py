@@ -154,8 +154,10 @@ def compare_transcripts(client: Client, official: Transcript, ours: Transcript) 
 def _cell(client: Client, feature: str, official: Transcript, ours: Transcript) -> Cell:
     expected, actual = official.of(feature), ours.of(feature)
     if broken := [text for text in expected if text.startswith(BROKEN)]:
-        return Cell(client.name, feature, note=f"the test program failed on upstream etcd: {broken[0]}", ran=False)
+        return Cell(
+            client.name, feature, note=f"the client's test program failed on upstream etcd: {broken[0]}", ran=False
+        )
     if not expected and not actual:
-        reason = official.failure or "the test program printed no observations for this feature"
+        reason = official.failure or "the test program printed no results for this feature"
         return Cell(client.name, feature, note=reason, ran=False)
     return Cell(client.name, feature, expected, actual, client.known.get(feature, ""))

@@ -126,8 +126,8 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, str]:
         _detect_kubernetes_only(arguments, channel)
     if not (version.startswith("3.7.") or arguments.any_release or arguments.kubernetes):
         raise CannotTest(
-            f"{url} reports version {version}, but the cases were recorded from etcd 3.7.1. "
-            "Pass --any-release to test it anyway"
+            f"{url} reports version {version}, but the test cases were recorded from etcd 3.7.1. Pass --any-release to "
+            "test this server anyway"
         )
     return remote, version
 

@@ -182,7 +182,7 @@ def etcd(etcd_release: str, request: pytest.FixtureRequest) -> Iterator[Etcd]:
 
 def _skip_with_existing_server(request: pytest.FixtureRequest) -> None:
     if _option(request.config, "endpoint"):
-        pytest.skip("this test starts its own server, so it cannot run with --etcd-endpoint")
+        pytest.skip("this test starts its own server. To run the test, omit --etcd-endpoint")
 
 
 def _existing(url: str) -> Iterator[Any]:

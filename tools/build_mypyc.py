@@ -78,7 +78,10 @@ def main() -> int:
     except KeyboardInterrupt:
         shutil.rmtree(FOLDER, ignore_errors=True)  # it may not exist yet
         return 130
-    print(f"'make serve' and 'make cluster' now use {SERVER}, until a source file changes.")
+    print(
+        f"'make serve' and 'make cluster' now use the compiled server, {SERVER}. After a source file changes, they use "
+        "the pure-Python server until you run 'make compiled' again."
+    )
     return 0
 
 

@@ -41,7 +41,7 @@ def events(run: Run) -> None:
     )
     run.say(
         "event-ttl",
-        f"all events expired, and at least one event lasted more than half of its TTL: {seconds > EVENT_SECONDS / 2}",
+        f"all events expired, the last event after more than half of the TTL: {seconds > EVENT_SECONDS / 2}",
     )
     run.measure("events gone after s", seconds)
 
@@ -121,7 +121,7 @@ def compaction(run: Run, old: str) -> None:
     codes = {event["object"].get("code") if event["type"] == "ERROR" else None for event in watched}
     run.say(
         "compaction",
-        "a watch from the compacted resourceVersion either succeeds or returns only status 410 errors: "
+        "a watch from the compacted resourceVersion returns no error other than 410 Gone: "
         f"{codes in ({410}, {None}, set())}",
     )
 

@@ -93,7 +93,7 @@ def _check_pagination_snapshot(run: Run, path: str) -> None:
     )
     run.say(
         "lists",
-        "a new list includes the object that was created between two page requests: "
+        "a later list request returns the object that was created between two page requests: "
         f"{'five/between-pages' in names(run.api.get(path))}",
     )
 
@@ -175,7 +175,7 @@ def watches(run: Run) -> None:
     run.say("watches", f"revisions strictly increase: {rising == sorted(set(rising))}")
     run.say("watches", f"watches with a bookmark: {sum(bool(each.bookmarks) for each in watchers)}")
     late = all(each.bookmarks and each.bookmarks[-1] >= rising[-1] for each in watchers)
-    run.say("watches", f"the last bookmark of every watch has at least the revision of the last event: {late}")
+    run.say("watches", f"every watch received a bookmark at or after the revision of the last event: {late}")
     run.say("watches", f"errors: {sorted({error for each in watchers for error in each.errors})}")
 
 

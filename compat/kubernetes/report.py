@@ -50,7 +50,7 @@ def page(rows: Sequence[Row], facts: RunConditions) -> str:
 
 def _head(facts: RunConditions) -> Iterator[str]:
     yield "# Kubernetes on pyetcd\n"
-    yield "`make kubernetes` wrote this report. It ran the same script on upstream etcd and then on pyetcd."
+    yield "`make kubernetes` ran the same checks on upstream etcd and then on pyetcd, and wrote this report."
     yield "Both runs used the same machine, and each run had its own API server.\n"
     yield (
         f"- Kubernetes {facts.kubernetes} (kube-apiserver, kube-controller-manager, kubectl), `EtcdRangeStream` enabled"

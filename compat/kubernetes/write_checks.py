@@ -86,7 +86,7 @@ def many_config_maps(run: Run) -> None:
     run.say("configmaps", f"the list includes the latest resourceVersion: {revision(listed) >= max(revisions)}")
     stored = {item["metadata"]["name"]: item["metadata"]["resourceVersion"] for item in listed["items"]}
     same = sum(stored[f"map-{number:05}"] == str(made) for number, made in enumerate(revisions))
-    run.say("configmaps", f"{same} listed ConfigMaps still have their original resourceVersion")
+    run.say("configmaps", f"{same} ConfigMaps in the list still have their original resourceVersion")
     run.say("configmaps", Counter(item["metadata"]["namespace"] for item in listed["items"]).most_common())
 
 

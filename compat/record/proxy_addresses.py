@@ -53,9 +53,11 @@ def _parse_route(text: str, access: Access, has_certificate: bool) -> Route:
     if address is None or address.scheme not in ("http", "https"):
         raise RecordingError(f"invalid route {text!r}: LISTEN must be HOST:PORT, http://HOST:PORT or https://HOST:PORT")
     if (address.scheme == "https" or endpoint.secure) and not has_certificate:
-        raise RecordingError(f"the route {text} uses TLS, so the proxy needs --cert-file and --key-file")
+        raise RecordingError(f"the route {text} uses TLS, so --cert-file and --key-file are required")
     if address.scheme == "http" and endpoint.secure:
         raise RecordingError(f"invalid route {text!r}: the member uses TLS, so LISTEN must also use https://")
     if endpoint.target.replace("[", "").replace("]", "") == f"{address.host}:{address.port}":
-        raise RecordingError(f"invalid route {text!r}: LISTEN and MEMBER are the same address. Listen on another port")
+        raise RecordingError(
+            f"invalid route {text!r}: both sides of LISTEN=MEMBER are the same address. Use another port for LISTEN"
+        )
     return Route(address, endpoint)

@@ -101,7 +101,8 @@ class Certificates:
                 return identity._replace(common_name=name)
         raise TLSError(
             f"the proxy has no certificate for the common name {name!r} from the issuer "
-            f"{client.issuer.rfc4514_string()!r}. Pass such a certificate with --client-identity CERT,KEY"
+            f"{client.issuer.rfc4514_string()!r}, so the proxy cannot connect to etcd as this client. Pass a matching "
+            "certificate with --client-identity CERT,KEY"
         )
 
 

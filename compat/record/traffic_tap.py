@@ -49,7 +49,7 @@ class Tap:
         self._added += EVENT.size + len(data) + EVENT_OVERHEAD
         if self._added - self._removed > self._max_backlog:
             reason = "the decoder was too slow for the traffic"
-            say(f"the recording ends early, because {reason}. The proxy continues to forward traffic")
+            say(f"recording stopped early, because {reason}. The proxy continues to forward traffic")
             self.stop(reason, complete=False)
 
     def stop(self, reason: str, *, complete: bool = True) -> None:

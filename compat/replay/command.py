@@ -72,9 +72,9 @@ def _started(process: CandidateProcess, snapshot: Snapshot) -> Iterator[tuple[Ca
         try:
             if not candidate.is_on_own_directory():
                 raise NotRun(
-                    f"{process.name} does not serve the data directory that the replay created, so the replay was "
-                    "canceled before it wrote any data. Use a --server command that starts a server on an etcd data "
-                    "directory"
+                    f"{process.name} is not using the data directory that the replay prepared, so the replay was "
+                    "canceled before writing any data. The --server command must start a new server that loads its "
+                    "etcd data from that directory"
                 )
             status = candidate.ask("Maintenance.Status", rpc.StatusRequest())
         except ReplayStopped as error:
@@ -87,8 +87,8 @@ def _add_remarks(results: Results, failure: str, recorded_version: str, version:
     if version != recorded_version:
         results.notes.append(
             f"The server under test reports version {version} in Maintenance.Status, and the recorded server reported "
-            f"{recorded_version}. Some clients choose features by version. Such clients may send the server under "
-            "test requests that the recording does not contain."
+            f"{recorded_version}. Some clients choose features by version. With the new version, those clients may "
+            "send requests that the recording does not contain."
         )
     if failure:
         results.problems.append(f"The recording is incomplete: {shown_text(failure)}.")

@@ -60,9 +60,9 @@ class Player:
             self._results.stop(problem)
         elif self._state.has_lost_values and not self._results.differences:
             self._results.stop(
-                "The replay rebuilt a write from watch events, because no recorded request could reproduce the write. "
-                "The server under test rejected the write, and then accepted a retry with empty values. The recorded "
-                "values may be too large, so check that server's request size limit."
+                "The server under test rejected a write, possibly because the values were too large. Check that "
+                "server's request size limit. The replay had rebuilt the write from watch events, and continued with "
+                "empty values instead."
             )
 
     def _play(self, step: Step) -> None:
@@ -130,8 +130,8 @@ class Player:
         revision = expected if verdict == [] else self._candidate.revision()
         if revision > expected:
             raise ReplayStopped(
-                f"a {exchange.rpc} request changed data on the server under test, but changed no data on the "
-                "recorded server"
+                f"a {exchange.rpc} request changed data on the server under test, but changed no data during the "
+                "recording"
             )
         if revision > self._state.revision:
             self._reach(revision)
@@ -167,7 +167,7 @@ class Player:
         if actual is None or max(0, actual.compact_revision) != recorded.compacted or self._state.has_lost_values:
             self._results.notes.append(
                 "The hashes of the final data could not be compared, because the server under test returned no hash, "
-                "has a different compact revision, or rejected a write."
+                "reported a different compact revision, or rejected a write."
             )
         elif actual.hash != recorded.hash:
             found = [Difference("hash", str(recorded.hash), str(actual.hash))]

@@ -10,7 +10,8 @@ from .plan.steps import Undecided
 
 VALUES_LOST = Undecided("the server under test rejected an earlier write, so its data differs from the recording")
 AUTH_UNKNOWN = Undecided(
-    "the permissions are unknown, because a change to users or roles overlapped the request or was not recorded"
+    "the user's permissions are unknown, because a change to users or roles ran concurrently with the request or was "
+    "not recorded"
 )
 
 

@@ -16,9 +16,9 @@ from .replay_state import AUTH_UNKNOWN, ReplayState
 from .server_under_test.connection import Candidate, Outcome, user_of
 from .verdict_counts import Verdict
 
-RACED_WITH_LEASE = Undecided("the request ran concurrently with the grant, revocation or expiry of a lease")
+RACED_WITH_LEASE = Undecided("a lease was granted, was revoked or expired while the request was running")
 UNHEALTHY = Undecided("during the recording, the member reported an alarm or had no leader")
-NO_SUCH_USER = Undecided("the user of the request does not exist on the server under test")
+NO_SUCH_USER = Undecided("the user who sent the request does not exist on the server under test")
 WITH_PASSWORD = ("Auth.Authenticate", "Auth.UserAdd", "Auth.UserChangePassword")
 
 

@@ -19,9 +19,9 @@ from .verdict_counts import Verdict
 
 OVERTAKEN = Undecided("a compaction ran while the watcher was catching up")
 PREV_KV_COMPACTED = Undecided(
-    "only one of the two servers sent a key's previous value (prev_kv), because of a compaction"
+    "a compaction removed a key's previous value (prev_kv) from either the recorded event or the replayed event"
 )
-ENDED_EARLY = Undecided("the watcher ended during the recording, before it had received all of its events")
+ENDED_EARLY = Undecided("the recorded watcher was closed before receiving all of its events")
 
 
 class WatchComparison:

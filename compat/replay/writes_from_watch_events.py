@@ -46,7 +46,7 @@ def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state
         if _write(operations, candidate).response is None:
             problem = shown_text(outcome.status.text or outcome.status.code)
             raise ReplayStopped(
-                f"the server under test rejects the changes of revision {state.revision + 1}: {problem}"
+                f"the server under test rejected the write for revision {state.revision + 1}: {problem}"
             )
 
 

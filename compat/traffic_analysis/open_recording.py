@@ -54,7 +54,7 @@ def _check_outputs(arguments: argparse.Namespace, directory: Path) -> None:
     for name in names:
         if Path(name).exists() and any(path and Path(name).samefile(path) for path in inputs):
             raise NotRun(
-                f"cannot write a report to {name}, because that file is part of the recording or is its encryption "
-                "key. Choose another name"
+                f"cannot write a report to {name}, because the report would overwrite part of the recording or the "
+                "encryption key file. Choose another name"
             )
     check_reports_writable(arguments)

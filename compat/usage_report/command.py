@@ -77,7 +77,7 @@ def _samples(heap: list[tuple[float, Sample]]) -> list[Document]:
 def _summary(document: Document) -> list[str]:
     counts = pluralize(document["requests"], "request"), pluralize(len(document["clients"]), "client")
     version, seconds = document["recorded_version"], document["seconds"]
-    lines = [f"The recording of etcd {version} has {counts[0]} from {counts[1]} in {seconds:.1f} s."]
+    lines = [f"The recording of etcd {version} covers {seconds:.1f} s and contains {counts[0]} from {counts[1]}."]
     if not document["requests"]:
         lines.append("The recording is empty. Check that the clients connect to the recorder, and record again.")
     if not document["complete"]:
@@ -85,7 +85,9 @@ def _summary(document: Document) -> list[str]:
     if document["undecoded"]:
         lines.append(f"Requests or connections that could not be decoded: {document['undecoded']}.")
     if omitted := document["omitted_usage_rows"]:
-        lines.append(f"The tables of RPCs omit the {pluralize(omitted, 'row')} with the fewest requests.")
+        lines.append(
+            f"The RPC tables omit {pluralize(omitted, 'row')} in total. Omitted rows have the fewest requests."
+        )
     return lines
 
 

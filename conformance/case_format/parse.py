@@ -144,9 +144,7 @@ def parse_step(line: str) -> Step:
 def _call(text: str) -> Step:
     match = _CALL.fullmatch(text)
     if match is None:
-        raise ValueError(
-            f"invalid step: {text}. The line is neither a request such as KV.Range nor any other known kind of step"
-        )
+        raise ValueError(f"invalid step: {text}. Expected a request, such as KV.Range, or a step keyword")
     rpc_for(match["method"])
     return Step(
         StepKind.CALL,
@@ -193,7 +191,8 @@ def _stream(name: str, verb: str, rest: str) -> Step:
         match = re.fullmatch(r"(\d*)\s*(any order)?", rest)
         if match is None:
             raise ValueError(
-                "invalid expect step. Use the form 'STREAM expect [COUNT] [any order]', such as 'w expect 2'"
+                "invalid expect step. Use the form 'STREAM expect [COUNT] [any order]', such as 'w expect 2' or 'w "
+                "expect 2 any order'"
             )
         step.count, step.any_order = int(match[1] or 1), bool(match[2])
     elif rest:

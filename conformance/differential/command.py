@@ -104,7 +104,8 @@ def _one_seed(
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text, encoding="utf-8")
         console.print(
-            f"saved as {path}. To use it as a test case, record its responses with 'pyetcd conformance record'"
+            f"saved as {path}. To turn the saved steps into a test case, record the expected responses with 'pyetcd "
+            "conformance record'"
         )
     return True
 

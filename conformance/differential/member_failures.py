@@ -12,9 +12,11 @@ from ..case_format.case import Step, StepKind
 MIN_MEMBERS_FOR_KILL = 3
 """The smallest cluster that keeps its quorum when one member is down."""
 NEEDS_ALL_MEMBERS = {
-    "Auth.Authenticate": "a restarted member may have lost auth tokens, depending on when it last saved its database",
-    "Cluster.MemberAdd": "the test does not start the new member, so a kill could leave too few members for a quorum",
-    "Cluster.MemberRemove": "the cluster may shrink to two members, and a quorum then needs both members",
+    "Auth.Authenticate": "a restarted member may no longer accept auth tokens that were issued before the restart",
+    "Cluster.MemberAdd": (
+        "the case adds a member that never starts, so killing another member could cause a loss of quorum"
+    ),
+    "Cluster.MemberRemove": "the case could leave only two members, so killing a member could cause a loss of quorum",
 }
 """The requests that rule out killing a member during their case, with the reasons."""
 

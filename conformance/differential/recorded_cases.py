@@ -31,8 +31,10 @@ SAME, DIFFERENT, SKIPPED, ENDED = "no difference", "different", "skipped", "clus
 SKIPPED_CASES = {
     "kv/request_size_exact": "the request size depends on server-chosen IDs, which differ between the two clusters",
     "traps/25_error_texts": "the case removes the leader from the cluster, and the next leader is random",
-    "txn/very_deep": "the responses are nested too deeply to normalize their cluster and member IDs",
-    "cluster/member_urls": "etcd members crash when a member is updated with a missing or invalid URL",
+    "txn/very_deep": (
+        "the responses are nested too deeply to mask the cluster and member IDs, which differ between the two clusters"
+    ),
+    "cluster/member_urls": "etcd members crash when a MemberUpdate request has a missing or invalid URL",
 }
 DEPENDS_ON_MEMBER_IDS = ("Maintenance.Hash", "POST /v3/maintenance/hash")
 """Requests whose hash includes the member IDs. They are sent, but any response is accepted."""
@@ -54,8 +56,8 @@ def run_recorded_cases(names: list[str], seed: int, servers: ServerPair, console
         return True
     if ended := [name for name, outcome in outcomes.items() if outcome == ENDED]:
         raise CannotTest(
-            f"one of the two clusters did not start or had no leader in these cases: {', '.join(ended)}. "
-            "See the error that was printed for each case"
+            "the following test cases could not run, because a cluster did not start or had no leader: "
+            f"{', '.join(ended)}. See the error that was printed for each case"
         )
     if SAME not in outcomes.values():
         raise CannotTest("none of the selected cases could run. The lines above give the reasons")

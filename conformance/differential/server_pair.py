@@ -103,6 +103,6 @@ def retry_after_election(play: Callable[[], Result], name: str, console: Console
         if console is not None:
             console.print(f"{name}: a cluster held an unexpected election; retrying")
     raise CannotTest(
-        f"{name}: a cluster held an unexpected election in each of {TRIES} attempts. "
-        "Reduce the load on this machine and try again"
+        f"{name}: an unexpected election interrupted all {TRIES} attempts to compare the clusters. Reduce the load on "
+        "this machine and try again"
     )

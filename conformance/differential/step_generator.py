@@ -75,8 +75,8 @@ class ScriptGenerator(RequestGenerator):
                 return lines
             vars(self.world).update(before)
         raise CannotTest(
-            "no request in the selected groups is safe to send to an existing server. "
-            "Select other groups with --only, or pass server commands instead of URLs"
+            "no request in the selected groups is safe to send to an existing server. Select other groups with "
+            "--only, or replace the URLs with commands that start the servers"
         )
 
     def _draw(self) -> Lines:

@@ -10,16 +10,16 @@ MUTUAL_EXCLUSION = "mutual_exclusion"
 LEASE_MEANINGS = {
     LEASE_TTL: "a lease lasts at least its TTL, measured from when the last acknowledged renewal was sent",
     LEASE_REVOKED: "a revoked or expired lease cannot be renewed",
-    LEASE_FOUND: "a request for a live lease always finds the lease",
+    LEASE_FOUND: "a live lease is never reported as not found",
     LEASE_EXPIRES: "a lease that is not renewed expires",
     MUTUAL_EXCLUSION: "two clients never hold the same lock at the same time",
 }
 MEANINGS = {
     DURABLE: "acknowledged writes survive a crash",
     CONSISTENT: "all members have the same revisions and data",
-    LINEARIZABLE: "each request takes effect once, between its start and its response",
+    LINEARIZABLE: "each request takes effect at a single instant between its start and its response",
     "log": "the version, create revision and previous value in each event match the earlier events",
-    STARTS: "a member serves requests again after a fault and does not exit unexpectedly",
+    STARTS: "a member recovers from each fault and never exits unexpectedly",
     "ordered": "a watch delivers events in revision order",
     "unique": "a watch delivers no event twice",
     "atomic": "a watch delivers all events of a revision in one response",

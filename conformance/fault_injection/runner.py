@@ -86,7 +86,8 @@ class HuntRunner:
         for violation in violations:
             if self._repro_attempts:
                 self._print(
-                    f"  looking for fewer faults and a smaller workload that still violate {violation.guarantee}"
+                    f"  trying to reproduce the {violation.guarantee} violation with fewer faults and a smaller "
+                    "workload"
                 )
                 self._repeat(violation, minimize_plan(plan, partial(self._reproduces, violation)))
             self._print(f"  {violation.guarantee}: {violation.certainty()}\n  {violation.command}")

@@ -125,7 +125,7 @@ class Workload:
         log, reached = read_changes(self._members(), self.load, self._read_to + 1, last)
         if reached < last:
             self._cluster.settle()
-            raise Violated(RELIABLE, f"no watch delivered revision {last} within {READ_SECONDS:.0f} s")
+            raise Violated(RELIABLE, f"revision {last} did not arrive on any watch within {READ_SECONDS:.0f} s")
         self._log.update(log)
         self._read_to = last
         return last

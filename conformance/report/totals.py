@@ -74,7 +74,7 @@ class Report:
         for result in self.results:
             if result.broken or result.skipped:
                 return result.broken or result.skipped
-        return "the selected cases have no steps to compare"
+        return "the selected test cases have no responses to check"
 
 
 def _count(reason: str, cases: int, steps: int) -> str:

@@ -31,7 +31,7 @@ def find_violation(history: list[Operation], log: Log) -> str:
         before, state = state, _apply_events(state, log.get(revision, ()))
         for op in at_revision:
             if op.end < latest.start:
-                return f"{op} finished before {latest} began, but the revisions put them in the opposite order"
+                return f"{op} finished before {latest} began, but their revisions are in the opposite order"
             if op.seen is not None and (wrong := _describe_mismatch(op, before, state)):
                 return f"{op}: {wrong}"
             latest = max(latest, op, key=lambda operation: operation.start)
@@ -99,7 +99,7 @@ def _describe_mismatch(op: Operation, before: dict[bytes, Pair], after: dict[byt
     if op.kind == "get":
         return "" if op.seen[1] == found else f"the key's value was {found}"
     if changed and (found.value if found else b"") != (b"" if op.kind == "delete" else op.value):
-        return f"the acknowledged write was lost; the store's history has {found}"
+        return f"the acknowledged write was lost; at that revision, the key's value was {found}"
     old = (before if changed else after).get(op.key)
     if op.kind == "delete" and bool(old) != changed:
         return f"the result contradicts the key's previous value {old}"

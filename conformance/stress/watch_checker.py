@@ -58,7 +58,7 @@ def _order(watched: WatchHistory, broken: dict[str, str]) -> None:
             broken.setdefault("unique", f"revision {first} arrived twice")
         if first <= promised:
             broken.setdefault(
-                "bookmarkable", f"revision {first} arrived after progress was reported up to revision {promised}"
+                "bookmarkable", f"revision {first} arrived late, after a progress notification for revision {promised}"
             )
         newest = max(newest, last)
 
@@ -91,7 +91,9 @@ def _content(
         if event.before != (expected.before if watched.prev_kv else None) and not forgotten:
             broken.setdefault("prev_kv", f"{event} has prev_kv {event.before} instead of {expected.before}")
         if event.pair is not None and (event.pair.create == event.pair.mod) != (expected.before is None):
-            broken.setdefault("is_create", f"{event} has a create revision that contradicts the store's history")
+            broken.setdefault(
+                "is_create", f"{event} has a create revision that marks a new key as updated, or an updated key as new"
+            )
 
 
 def _gaps(watched: WatchHistory, events: list[ObservedEvent], log: Log, last: int, broken: dict[str, str]) -> None:

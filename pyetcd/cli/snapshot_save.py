@@ -47,10 +47,13 @@ def _save(args: argparse.Namespace) -> int:
     if saved.unconfirmed:
         entries = "WAL entry was" if saved.unconfirmed == 1 else f"{saved.unconfirmed} WAL entries were"
         effect = (
-            "The snapshot includes only entries that were recorded as committed, so acknowledged writes may be missing."
+            "The snapshot omits such entries. If the cluster did commit them, acknowledged writes may be missing."
             if args.committed_only
-            else "The snapshot includes the whole WAL, so no acknowledged write is lost, but it may include writes "
-            "that were never committed. To save only what is known to be committed, use --committed-only."
+            else (
+                "All WAL entries were applied to the snapshot, so no acknowledged write is lost. The snapshot may "
+                "include writes that were never committed. To save only writes that are known to be committed, use "
+                "--committed-only."
+            )
         )
         print(f"Warning: it is unknown whether the last {entries} committed. {effect}", file=sys.stderr)
     print(f"Snapshot saved at {args.filename} (revision {saved.revision})")

@@ -69,8 +69,8 @@ def _diagnose_http(endpoint: Endpoint, context: ssl.SSLContext | None) -> str:
     if members.status == 200 and b"peerURLs" in members.body:
         return IS_PEER_PORT
     return (
-        "etcd responds to HTTP requests, but not to gRPC requests. Check that the cluster has a quorum, that the port "
-        "is not one of --listen-client-http-urls, and that any proxy in between forwards gRPC"
+        "etcd responds to HTTP requests, but not to gRPC requests. Check that the cluster has a quorum and that any "
+        "proxy in between forwards gRPC. The URLs in --listen-client-http-urls do not serve gRPC"
     )
 
 

@@ -35,7 +35,7 @@ def check_files(ca: File, certificate: File, key: File) -> tuple[bytes | None, b
         )
     if key and not certificate:
         raise BadCertificate(
-            f"{key}: a private key needs its client certificate, but no certificate file was specified"
+            f"{key}: this private key was specified without a client certificate. Specify the certificate file too"
         )
     roots = _read_ca_file(Path(ca)) if ca else None
     chain, private = _read_key_pair(Path(certificate), Path(key)) if certificate and key else (None, None)

@@ -100,14 +100,13 @@ class DataDirectory:
         """A message that says how the directory was removed, replaced or moved, or "" if it is still in place."""
         if not self.is_in_place:
             return (
-                f"{self._name} was removed or replaced while the server was running, so the server has stopped "
-                "writing to it"
+                f"{self._name} was removed or replaced while the server was running, so the server can no longer store "
+                "data"
             )
         if not refers_to(self._name, self._held[0].descriptor):
             return (
-                f"{self._name} was moved, or a mount hid it, while the server was running. The server's data is "
-                f"now at {readable(self.member)}. Move the data back or remove the mount before you restart the "
-                "server"
+                f"{self._name} was moved or covered by a mount while the server was running. The server's data is now "
+                f"at {readable(self.member)}. Move the data back or remove the mount before you restart the server"
             )
         return ""
 

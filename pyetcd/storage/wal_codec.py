@@ -208,7 +208,7 @@ class RecordDecoder:
                 raise self._bad(
                     offset,
                     end,
-                    f"the checksum record has {crc:08x}, but the checksum of the preceding records is {self.crc:08x}",
+                    f"the stored checksum is {crc:08x}, but the checksum of the preceding records is {self.crc:08x}",
                 )
             self.crc = crc
         else:

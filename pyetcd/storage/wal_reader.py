@@ -146,7 +146,7 @@ def select_segments(directory: str, after: int) -> list[Segment]:
     chosen = segments[usable[-1] :]
     for before, segment in pairwise(chosen):
         if segment.sequence != before.sequence + 1:
-            raise CorruptWal(f"{segment.path}: the earlier WAL segment {before.sequence + 1} is missing")
+            raise CorruptWal(f"{segment.path}: WAL segment {before.sequence + 1} is missing before this file")
     return chosen
 
 

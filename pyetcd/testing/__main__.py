@@ -71,7 +71,7 @@ def _serve(control: Control, port: int) -> None:
             print(f"etcd {control.etcd.url} control http://127.0.0.1:{server.server_port}", flush=True)
             server.serve_forever()
     except OSError as error:
-        raise NotReady(f"cannot serve the control API on --control={port}: {sentence(error)}") from error
+        raise NotReady(f"cannot serve the control API on port {port} (--control): {sentence(error)}") from error
     finally:
         control.etcd.close()
 

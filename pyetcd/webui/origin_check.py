@@ -54,7 +54,8 @@ class LocalPort:
         host, origin = headers.get("Host", ""), headers.get("Origin")
         if not self._is_local_host(host):
             return (
-                "the Host header does not name this machine. Use localhost, an IP address or this machine's host name"
+                "the Host header does not match this machine. In the URL, use localhost, an IP address or this "
+                "machine's host name"
             )
         if origin is not None and origin.split("://", 1)[-1] != host:
             return "cross-site requests are not allowed"

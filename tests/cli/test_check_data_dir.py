@@ -158,7 +158,7 @@ EDITS: dict[str, tuple[Edit, str]] = {
     "invalid revision key": (lambda b: b.put(Bucket.KEY, b"x" * 17, b""), "is not a valid revision"),
     "record with a different revision": (
         lambda b: b.put(Bucket.KEY, main_key(5), encode_kv(b"c", 4, 4, 1, b"")),
-        "revision 5.0, key 'c': the record has an empty key or a wrong mod revision (mod revision 4)",
+        "revision 5.0, key 'c': the record has an empty key or a wrong mod revision (found 4, expected 5)",
     ),
     "skipped version": (
         lambda b: b.put(Bucket.KEY, main_key(6), encode_kv(b"b", 3, 6, 3, b"")),
@@ -288,7 +288,7 @@ def test_missing_wal_entries_are_not_an_error_if_a_snapshot_covers_them(tmp_path
     contents = check_wal(wal, part, applied=11)
     assert part.holds and contents is not None and [entry.index for entry in contents.entries] == [12]
     assert part.notes == [
-        "the WAL has a gap before entry 12, because a snapshot from the leader replaced those entries"
+        "the WAL has a gap before entry 12, which is normal after the member received a snapshot from the leader"
     ]
     behind = Part("log")
     assert check_wal(wal, behind) is None and not behind.holds

@@ -73,8 +73,8 @@ def keys_in(snapshot: Path) -> bytes:
     [
         (1, [], b"abc", ""),
         (1, ["--committed-only"], b"abc", ""),
-        (3, [], b"abc", "the last 2 WAL entries were committed. The snapshot includes the whole WAL"),
-        (3, ["--committed-only"], b"a", "the last 2 WAL entries were committed. The snapshot includes only"),
+        (3, [], b"abc", "the last 2 WAL entries were committed. All WAL entries were applied to the snapshot"),
+        (3, ["--committed-only"], b"a", "the last 2 WAL entries were committed. The snapshot omits"),
     ],
 )
 def test_snapshot_includes_wal_entries_beyond_the_commit_index_unless_an_option_excludes_them(
@@ -106,7 +106,7 @@ def test_saving_a_member_with_a_separate_wal_directory_requires_the_wal_dir_opti
 @pytest.mark.parametrize(
     ("problem", "message"),
     [
-        ("locked", "To save a running member, use 'etcdctl snapshot save'"),
+        ("locked", "To take a snapshot of a running member, use 'etcdctl snapshot save'"),
         ("missing", "is not a directory"),
         ("empty", "no member found in"),
         ("corrupt", "data/member/wal/0000000000000000-0000000000000000.wal: corrupt record"),

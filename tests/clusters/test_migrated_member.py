@@ -100,4 +100,4 @@ def test_migration_mirror_refuses_to_start_in_a_multi_node_cluster(cluster: Migr
     mirror = Mirror([cluster.source.endpoint], cluster.folder / "a", *cluster.members["a"].flags)
     mirror.launch()
     assert mirror.process is not None and mirror.process.wait(60) == 1
-    assert "on a member of a multi-node cluster" in mirror.log_text(mirror.log_start)
+    assert "this pyetcd member is part of a multi-node cluster" in mirror.log_text(mirror.log_start)

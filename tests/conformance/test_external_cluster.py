@@ -119,7 +119,7 @@ def test_cluster_with_auth_is_tested_as_root_and_left_unchanged(
         assert main([*run, *cluster.tls]) == 0, capsys.readouterr().err
         output = capsys.readouterr().err
         assert "TLS, authenticated as root" in output
-        assert "the cluster already has users or roles of its own" in output
+        assert "could read or change the cluster's existing users or roles" in output
         assert cluster.read_state(*root) == before
 
 
@@ -194,7 +194,7 @@ def test_keys_written_by_other_clients_are_not_deleted(alone: ExternalCluster, t
     with pytest.raises(ServerInUse, match=r"another client is writing to .*\. Its keys \(app/1\) were kept"):
         session.close()
     assert alone.ctl("get", "--from-key", "!", "--keys-only").split() == ["app/1"]
-    with pytest.raises(ServerInUse, match=r"Its data \(1 key\) was kept"):
+    with pytest.raises(ServerInUse, match=r"That client's data \(1 key\) was not deleted"):
         target.session(CASE)
     assert alone.ctl("get", "app/1").split() == ["app/1", "theirs"]
 
@@ -249,8 +249,8 @@ def test_printed_recovery_command_disables_auth_after_run_is_killed(alone: Exter
         while not is_auth_enabled(alone):
             assert running.poll() is None
         running.kill()
-        (advice,) = [line for line in running.stderr if "If this process is killed" in line][-1:]
-    _, *call = shlex.split(advice.partition("undo the step with: ")[2])
+        (advice,) = [line for line in running.stderr if "If the test run is killed" in line][-1:]
+    _, *call = shlex.split(advice.partition("unblock the clients with: ")[2])
     alone.ask("a", *call)
     assert not is_auth_enabled(alone)
 

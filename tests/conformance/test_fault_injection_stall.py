@@ -30,7 +30,7 @@ with open(sys.argv[1], "wb") as file:
 def test_disk_stall_fault_is_rejected_without_private_linux_namespaces() -> None:
     with pytest.raises(UnsupportedHost, match="namespaces are not available"):
         check_stalls()
-    with pytest.raises(AssertionError, match="own PID namespace"), stalled_syncs(0):
+    with pytest.raises(AssertionError, match="private PID namespace"), stalled_syncs(0):
         pass
 
 

@@ -77,4 +77,4 @@ def test_runner_skips_cases_that_need_etcd_flags_if_the_server_does_not_accept_t
 ) -> None:
     """The runner can still restart such a server."""
     assert main(["run", "--server", placeholder_command(), "--only=kubernetes/restart", "--only=kv/quota"]) == 0
-    assert "the case requires a server that accepts etcd's flags: 1 case" in capsys.readouterr().err
+    assert "so it requires a --server command without placeholders: 1 case" in capsys.readouterr().err

@@ -65,4 +65,4 @@ def test_responses_match_etcd_when_each_request_of_a_case_goes_to_a_random_membe
 def test_differential_test_fails_when_members_do_not_start(capsys: pytest.CaptureFixture[str]) -> None:
     official, case = f"{require_tool('etcd')} --log-level=error", ("--cases", "kv/compact")
     assert main(["duel", "--reference", official, "--endpoint", "false", "--members", "3", *case]) == 2
-    assert "did not start or had no leader in these cases: kv/compact" in capsys.readouterr().err
+    assert "did not start or had no leader: kv/compact" in capsys.readouterr().err

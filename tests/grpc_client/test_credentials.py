@@ -59,7 +59,9 @@ def test_client_certificate_and_private_key_must_be_given_together(files):
     ca, certificate, key = files
     with pytest.raises(BadCertificate, match=r"client\.pem: a client certificate needs its key"):
         channel_credentials(ca, certificate)
-    with pytest.raises(BadCertificate, match=r"client\.key: a private key needs its client certificate"):
+    with pytest.raises(
+        BadCertificate, match=r"client\.key: this private key was specified without a client certificate"
+    ):
         channel_credentials(ca, key=key)
 
 

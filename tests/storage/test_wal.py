@@ -327,7 +327,7 @@ def test_missing_segment_is_reported_as_corruption(stepped: OpenLog) -> None:
     log.close()
     first, second, *_ = list_segments(log.directory)
     os.unlink(second.path)
-    with pytest.raises(CorruptWal, match="the earlier WAL segment 1 is missing"):
+    with pytest.raises(CorruptWal, match="WAL segment 1 is missing before this file"):
         read_wal(log.directory)
     os.unlink(first.path)
     with pytest.raises(CorruptWal):

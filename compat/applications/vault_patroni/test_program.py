@@ -51,7 +51,7 @@ def check_step(
         for one, lock, leader in before:
             if lock is None or not is_kept(cluster.urls, one.lock_prefix, lock) or one.leader() != leader:
                 raise ScenarioFailed(f"{one.name} lost its lock")
-            print(f"{feature}: {one.name} kept its lock and renews its lease")
+            print(f"{feature}: {one.name} still holds its lock and is still renewing its lease")
         for one in (*holders, *restarted):
             if not one.write_and_read_back(feature):
                 raise ScenarioFailed(f"{one.name} rejected a write or lost data")
@@ -89,7 +89,7 @@ def run(scenario: Callable[[Cluster, Vault, Patroni], None], programs: Path, acc
         for one in (vault, patroni):
             one.start(cluster.urls)
             if not one.write_and_read_back("start"):
-                raise ScenarioFailed(f"{one.name} rejected its first write")
+                raise ScenarioFailed(f"the first write and read-back check on {one.name} failed")
         scenario(cluster, vault, patroni)
 
 

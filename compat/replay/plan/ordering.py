@@ -25,9 +25,9 @@ NOT_REPLAYED = {
 }  # fmt: skip
 
 NO_OUTCOME = Skipped("the request had no response, or failed with a transient error")
-UNKNOWN_USER = Skipped("the request was denied, and the recording does not show which user sent it")
-BEFORE_SNAPSHOT = Skipped("the request was executed before the snapshot was taken")
-AFTER_LAST_REVISION = Skipped("the request ran at a revision that is higher than the last revision in the recording")
+UNKNOWN_USER = Skipped("the original request was denied, and the recording does not show which user sent the request")
+BEFORE_SNAPSHOT = Skipped("the request ran before the snapshot that the replay starts from")
+AFTER_LAST_REVISION = Skipped("the request ran after the last data change that the recording contains")
 MALFORMED = Skipped("the request is malformed")
 NOT_AN_RPC = Skipped("the request is not part of the v3 API")
 RACED_WITH_COMPACTION = Undecided("the request ran concurrently with a compaction")
@@ -91,7 +91,7 @@ def reason_to_skip(exchange: DecodedCall) -> Skipped | None:
     if exchange.request is None:
         return MALFORMED if exchange.rpc in RPCS else NOT_AN_RPC
     if exchange.rpc in NOT_REPLAYED or (exchange.rpc == "Maintenance.Alarm" and exchange.request.action):
-        return Skipped("requests that manage or maintain cluster members are not replayed")
+        return Skipped("membership changes and maintenance operations are not replayed")
     if exchange.rpc in ("Election.Observe", "Health.Watch"):
         return Skipped("the stream is not replayed, because its responses depend on timing")
     if outcomes.is_transient(call):

@@ -66,7 +66,7 @@ class Plan:
             elif isinstance(record, WatchRecord):
                 self._add_watch(record)
             elif isinstance(record, Undecoded):
-                skipped = Skipped("the recorder could not decode the request or the traffic on its connection")
+                skipped = Skipped("the recorder could not decode a request or a connection's traffic")
                 results.count(Origin("", record.client), "(unknown)", skipped)
         database.executescript(INDEXES)
 

@@ -48,7 +48,8 @@ class FaultTarget:
             if (found := self.cluster.wait_for(node)) < told:
                 raise Violated(
                     DURABLE,
-                    f"member {node.name} restarted at revision {found}, but a client had already seen revision {told}",
+                    f"member {node.name} went back to revision {found} after a restart, but a client had already seen "
+                    f"revision {told}",
                 )
 
     def crash(self) -> None:

@@ -76,7 +76,7 @@ def overdue(calls: Sequence[LeaseCall]) -> str:
         if seconds > 2 * ttl + OVERDUE_SECONDS and len(polls) >= OVERDUE_POLLS:
             return (
                 f"lease {calls[0].lease:x} with a TTL of {ttl} s still existed after {seconds:.1f} s without a "
-                f"renewal, although the Raft term stayed at {term}"
+                f"renewal, although the leader did not change (Raft term {term})"
             )
     return ""
 
@@ -211,8 +211,8 @@ def _describe_early_absence(absence: LeaseCall, renewal: LeaseCall) -> str:
     """Return the end of a message about a missing lease. The caller's text says how the lease was found missing."""
     request = "grant" if renewal.action is Action.GRANT else "renewal"
     return (
-        f"only {absence.end - renewal.start:.1f} s after a {request} was sent, although member {renewal.member} (term "
-        f"{renewal.term}) had acknowledged the {request} with a TTL of {renewal.ttl} s"
+        f"only {absence.end - renewal.start:.1f} s after a {request} was sent. Member {renewal.member} (term "
+        f"{renewal.term}) had acknowledged that {request} with a TTL of {renewal.ttl} s"
     )
 
 

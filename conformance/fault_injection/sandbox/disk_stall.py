@@ -38,7 +38,7 @@ def check_stalls() -> None:
 def stalled_syncs(group: int) -> Iterator[None]:
     """Block the disk syncs of all processes in a process group that the test started. Raises UnsupportedHost."""
     assert has_private_namespace("mounts"), (
-        "cannot attach strace, because this test is not running in its own PID namespace"
+        "refusing to attach strace outside a private PID namespace, because strace could stall unrelated processes"
     )
     processes = [int(path.name) for path in Path("/proc").glob("[0-9]*") if _group_of(int(path.name)) == group]
     inject = f"inject={SYNC_CALLS}:delay_enter={LONGEST_MICROSECONDS}"

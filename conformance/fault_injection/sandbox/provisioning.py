@@ -65,7 +65,7 @@ class Sandbox:
 
     def _disk(self, folder: Path) -> Disk | None:
         for requirement, kind in ((Requirement.POWER, PoweredDisk), (Requirement.DISK, Disk)):
-            with self._record_if_unsupported(requirement, "mounting this kind of disk requires root on Linux"):
+            with self._record_if_unsupported(requirement, "mounting a test disk requires Linux and root privileges"):
                 if not has_private_namespace("mounts"):
                     raise UnsupportedHost("Linux namespaces are not available")
                 return kind(folder)
@@ -73,7 +73,7 @@ class Sandbox:
 
     def _machines(self, count: int) -> Sequence[Machine | None]:
         machines: list[Machine] = []
-        with self._record_if_unsupported(Requirement.NETWORK, "the members cannot be given separate networks"):
+        with self._record_if_unsupported(Requirement.NETWORK, "cannot create a network namespace for each member"):
             machines = make_machines(count)
             with self._record_if_unsupported(Requirement.THIN_LINE, "bandwidth cannot be limited"):
                 machines[0].slow_down("1mbit")

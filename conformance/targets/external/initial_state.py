@@ -42,21 +42,21 @@ class ServerBaseline:
 
 
 ADVICE = {
-    "members": "the tests did not cause this change; check the members with `etcdctl member list`",
+    "members": "the tests do not change the cluster's membership; check the members with `etcdctl member list`",
     "authentication": (
-        "if authentication was off before, run `etcdctl --user root:PASSWORD auth disable`; "
-        "otherwise, run `etcdctl auth enable`"
+        "if authentication was disabled before the tests, run `etcdctl --user root:PASSWORD auth disable`; otherwise, "
+        "run `etcdctl auth enable`"
     ),
     "users": (
-        "if a user was left behind, run `etcdctl user delete NAME`; if a user is missing, run `etcdctl user add` and "
-        "`etcdctl user grant-role`"
+        "if the tests left an extra user, run `etcdctl user delete NAME`; if a user is missing, run `etcdctl user "
+        "add` and `etcdctl user grant-role`"
     ),
     "roles": (
-        "if a role was left behind, run `etcdctl role delete NAME`; if a role is missing, run `etcdctl role add` and "
-        "`etcdctl role grant-permission`"
+        "if the tests left an extra role, run `etcdctl role delete NAME`; if a role is missing, run `etcdctl role "
+        "add` and `etcdctl role grant-permission`"
     ),
     "alarms": "clear the alarms with `etcdctl alarm disarm`",
-    "downgrade": "the tests did not cause this change; to cancel a downgrade, run `etcdctl downgrade cancel`",
+    "downgrade": "the tests do not start or cancel downgrades; to cancel a downgrade, run `etcdctl downgrade cancel`",
     "leases": "revoke a lease with `etcdctl lease revoke ID`",
     "keys": "list the keys with `etcdctl get --prefix --keys-only ''`, and delete those that you do not need",
 }

@@ -77,8 +77,8 @@ class ExternalServer:
         if now.contents:
             self._baseline = replace(self._baseline, keys=now.keys, leases=now.leases)
             raise ServerInUse(
-                f"another client is writing to {self.survey.address}. Its data ({now.contents}) was kept. "
-                "Stop that client, or test another server"
+                f"another client is writing to {self.survey.address}. That client's data ({now.contents}) was not "
+                "deleted. Stop that client, or test another server"
             )
 
     def sent(self, step: Step) -> str:
@@ -94,7 +94,10 @@ class ExternalServer:
         if not command or command == self._last_undo_commands.get(step.method):
             return ""
         self._last_undo_commands[step.method] = command
-        return f"the next step briefly blocks other clients. If this process is killed, undo the step with: {command}"
+        return (
+            "the next step briefly blocks other clients. If the test run is killed, unblock the clients with: "
+            f"{command}"
+        )
 
     def _undo_command(self, step: Step) -> str:
         """Return the etcdctl command that undoes ``step`` if the step blocks other clients, or "" otherwise.
@@ -141,7 +144,9 @@ class ExternalServer:
         if self._in_use:
             self.clean_up()
         if wrong := list(changes(self._baseline, self._with_retries(read_baseline))):
-            raise CannotTest(f"{self.survey.address} changed during the test: {'; '.join(wrong)}")
+            raise CannotTest(
+                f"the state of the server at {self.survey.address} changed during the test: {'; '.join(wrong)}"
+            )
         store = f"the store contains {self._baseline.contents}" if self._baseline.contents else "the store is empty"
         return f"{self.survey.address}: members, users, roles and alarms are unchanged, and {store}"
 

@@ -54,8 +54,8 @@ class AsyncResource:
     async def __aenter__(self) -> Self:
         if self._has_exited:
             raise ClientClosed(
-                f"this {type(self).__name__} was closed at the end of an `async with` block and cannot be reused: "
-                "make another one by repeating the call that created it"
+                f"this {type(self).__name__} was closed at the end of an `async with` block and cannot be reused. To "
+                "make another one, repeat the original call"
             )
         return await self
 

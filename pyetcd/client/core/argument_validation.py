@@ -50,7 +50,7 @@ def seconds(value: object, name: str) -> float:
             f"wrong argument type: got {short(value)}. A valid {name} is a number of seconds, or None for no limit"
         )
     if isnan(value):
-        raise ValueError(f"invalid argument: got {value}. A valid {name} is a number of seconds, or None for no limit")
+        raise ValueError(f"invalid {name}: got {value}. A valid {name} is a number of seconds, or None for no limit")
     return float(value)
 
 

@@ -38,8 +38,8 @@ def _copy_buffer(argument: object) -> bytes:
     except TypeError:
         what = f"{short(argument)} ({type(argument).__name__})"
         raise TypeError(
-            f"valid keys and values are str or bytes, not {what}: str(…) or json.dumps(…) makes text from other "
-            "types, so convert the argument with one of these functions"
+            f"convert the argument, because keys and values are str or bytes, not {what}: str(…) or json.dumps(…) "
+            "makes text from other types"
         ) from None
 
 

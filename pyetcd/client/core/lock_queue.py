@@ -82,7 +82,7 @@ class Candidate:
 
     def _check_open(self) -> None:
         if self._closed:
-            raise NotAcquired("stopped waiting for the lock or leadership: the lock or campaign object was closed")
+            raise NotAcquired("stopped waiting, because the lock object or election campaign was closed")
 
     async def close(self) -> None:
         """Leave the queue or release the lock. A waiting ``open`` call is interrupted, even if it runs on another

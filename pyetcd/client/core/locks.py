@@ -34,7 +34,9 @@ class Gate(Protocol):
 
 
 E = TypeVar("E", bound=Event)
-NEVER_TAKEN = "this lock was never taken. To take the lock, use a `with` or `async with` statement or call `acquire`"
+NEVER_TAKEN = (
+    "the lock was never taken through this object. Call `acquire` first, or use a `with` or `async with` statement"
+)
 
 
 def resolve_timeout(blocking: bool, timeout: float | None, default: float | None) -> float | None:
@@ -137,7 +139,7 @@ class ReusableLock(Generic[E]):
         self._waiting_candidate = candidate = Candidate(self._space, self._name, self._value, lose)
         try:
             if self._closings != closings:
-                raise NotAcquired("the lock was closed before it was acquired")
+                raise NotAcquired("the lock object was closed before the lock was acquired")
             await candidate.open(self._ttl, wait)
             self._latest, self.is_taken, self._lost = candidate, True, lost
         finally:

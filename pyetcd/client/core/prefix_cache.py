@@ -191,8 +191,8 @@ class Readable(Mapping[str, V]):
     def _data(self) -> dict[str, V]:
         if self._copy is None:
             raise NotHeld(
-                "cannot read this mapping because it has not begun loading. "
-                "Await it first, or use it in an `async with` statement"
+                f"this {type(self).__name__} has not begun loading its keys. Before you read from the mapping, await "
+                "it or use it in an `async with` statement"
             )
         return self._copy.present()
 

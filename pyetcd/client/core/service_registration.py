@@ -87,7 +87,7 @@ class RegisteredKey:
         try:
             await grant.open(self._ttl, patient=patient)
             if self._closed:  # ``close`` may have run before this lease was granted
-                raise ClientClosed("the registration is closed")
+                raise ClientClosed("cannot register the key, because the registration object was closed")
             request = rpc.PutRequest(key=self._key, value=self._value, lease=grant.id)
             await self._session.call(PUT, request, repeatable=True)
         except BaseException:

@@ -65,8 +65,8 @@ class Session:
         """Raise ClientClosed in a forked child, where the client receives no responses and renews no leases."""
         if self.is_inherited:
             raise ClientClosed(
-                "a forked child process cannot use the client of its parent. "
-                "The child needs its own client, so make another one after the fork"
+                "a forked child process cannot use the client of its parent. To get a working client, make another "
+                "one after the fork"
             )
 
     async def call(

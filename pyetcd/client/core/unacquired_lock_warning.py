@@ -9,8 +9,8 @@ import weakref
 from collections.abc import Callable
 
 WARNING = (
-    "this lock (or election campaign) was created but never taken, so it provides no mutual exclusion. "
-    "To acquire it, use it in a `with` or `async with` statement, or call `acquire`"
+    "this lock (or election campaign) was created but never taken, so it provides no mutual exclusion. Call "
+    "`acquire`, or use the object in a `with` or `async with` statement"
 )
 GRACE_SECONDS = 1.0
 """How long the creator of a lock has to enter it before a write by another thread or task causes the warning."""

@@ -37,8 +37,8 @@ class Resource:
     def __enter__(self) -> Self:
         if self._has_exited:
             raise ClientClosed(
-                f"this {type(self).__name__} was closed at the end of a `with` block and cannot be reused: "
-                "make another one by repeating the call that created it"
+                f"this {type(self).__name__} was closed at the end of a `with` block and cannot be reused. To make "
+                "another one, repeat the original call"
             )
         return self
 

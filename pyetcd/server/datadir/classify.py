@@ -40,7 +40,7 @@ class DirKind(Enum):
     MEMBER = "contains the data of a member that is not a mirror"
     OFFICIAL = "contains the data of an upstream etcd member"
     MIRROR = "contains a mirror of another cluster"  # the initial copy may still be in progress
-    SUCCESSOR = "contains the data of a member that took over from another cluster in a migration"
+    SUCCESSOR = "contains the data of a member that was the target of a migration cutover"
     EXPORT = "contains the state of 'pyetcd migrate export'"
     REPLACEMENT = "contains the state of 'pyetcd migrate replace'"
     UNCLEAR = "contains incomplete or conflicting data"
@@ -146,9 +146,9 @@ def _missing_wal_error(wal: str, state: str) -> str:
 def missing_wal_message(wal: str, state: str, applied: int) -> str:
     """Return the error message for a database that has applied entries but has no WAL."""
     return (
-        f"no WAL found in {wal}, but the database in {state} is at entry {applied}. "
-        "Check --wal-dir, or put the WAL back. If a restore was interrupted, repeat the restore. "
-        "To start without the data, use an empty --data-dir"
+        f"no WAL found in {wal}, but the database in {state} is at entry {applied}. Check --wal-dir, or move the WAL "
+        "files back to that location. If a restore was interrupted, repeat the restore. To start with an empty "
+        "database instead, use an empty --data-dir"
     )
 
 
@@ -197,7 +197,7 @@ def _with_migration(found: Contents) -> Contents:
     if state == "done":
         return found
     text = (
-        f"{path} records that a migration was cut over to this member, but the member's data is missing. Restore "
-        f"the directory {found.member} from a backup"
+        f"the member's data is missing, although {path} shows that this member was the target of a migration cutover. "
+        f"Restore the directory {found.member} from a backup"
     )
     return found._replace(kind=DirKind.UNCLEAR, why=text)

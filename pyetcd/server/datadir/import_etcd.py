@@ -85,8 +85,8 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
             elif check_unchanged(etcd_directory, import_dir):
                 retire_wal(etcd_directory.wal, Files())  # in case the import was interrupted before this step
         log.warn(
-            "pyetcd writes to its own database and does not update etcd's database file, so a copy of that file is "
-            "not a current backup; use 'etcdctl snapshot save' or 'pyetcd backup' instead",
+            "copying etcd's database file does not give a current backup, because pyetcd writes only to its own "
+            "database; use 'etcdctl snapshot save' or 'pyetcd backup' instead",
             path=etcd_database_path(data_dir),
         )
     return DataDirectory(data_dir, os.path.join(wal_dir, IMPORT_DIRECTORY) if wal_dir else "", member=import_dir)
@@ -106,8 +106,8 @@ def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
         imported = record["transaction"]
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise UnusableDirectory(
-            f"cannot read {RECORD} in {import_dir} ({error}). To import etcd's data again, remove {import_dir}. This "
-            "discards all writes since the previous import"
+            f"cannot read {RECORD} in {import_dir} ({error}). To import etcd's data again, remove {import_dir}. "
+            "Removing that directory discards all writes that pyetcd accepted since the previous import"
         ) from None
     if record.get("has-others"):  # etcd cannot have applied more entries, but even a failed start changes the file
         return True
@@ -115,8 +115,8 @@ def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
         txid = reader.meta.txid
     if txid != imported:
         raise UnusableDirectory(
-            f"{database} has changed since it was imported into {import_dir}, because etcd has run on it again. "
-            f"To keep etcd's data, remove {import_dir}. To keep pyetcd's data, move "
+            f"{database} has changed since it was imported into {import_dir}, because etcd was started on this data "
+            f"directory again. To keep etcd's data, remove {import_dir}. To keep pyetcd's data, move "
             f"{os.path.dirname(os.path.dirname(database))} out of the data directory"
         )
     return False

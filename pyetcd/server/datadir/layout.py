@@ -33,7 +33,11 @@ def lock_and_check(config: Config, log: Logger) -> int:
     if kind == "proxy":
         log.fatal("v2 http proxy has already been deprecated in 3.6", dir_type=kind)
         raise FatalExit(
-            "", 2, reason=f"{config.data_dir} belongs to a v2 proxy of etcd 3.5 or earlier, which is not supported"
+            "",
+            2,
+            reason=(
+                f"{config.data_dir} belongs to a v2 proxy of etcd 3.5 or earlier. The v2 proxy mode is not supported"
+            ),
         )
     text = "Initialize and start etcd server" if kind == "empty" else "server has already been initialized"
     log.info(text, data_dir=config.data_dir, dir_type=kind)

@@ -68,7 +68,9 @@ def copy_member(path: str, wal_dir: str, scratch: str) -> Iterator[tuple[RocksBa
             else:
                 copy = _copy_pyetcd(found, wal_dir, scratch, held)
         except (DirectoryInUse, InUse) as error:
-            raise CannotReadMember(f"{error}. To save a running member, use 'etcdctl snapshot save'") from None
+            raise CannotReadMember(
+                f"{error}. To take a snapshot of a running member, use 'etcdctl snapshot save'"
+            ) from None
         except (UnusableDirectory, BrokenFile, CorruptWal) as error:
             raise CannotReadMember(str(error)) from None
         yield copy

@@ -67,7 +67,7 @@ def fetch_join_info(config: Config, resolve: Resolver = resolve_host) -> JoinInf
     _check_never_started(own, members)
     if (learners := sum(member.is_learner for member in members)) > config.max_learners:
         raise ConfigError(  # this member would refuse an addition in the log that the other members have applied
-            f"membership: too many learner members in cluster: it has {learners}, and --max-learners is "
+            f"membership: too many learner members in cluster: the cluster has {learners}, but --max-learners is "
             f"{config.max_learners}. Set --max-learners to the same value as on the other members"
         )
     return JoinInfo(own.id, cluster_id, members)
@@ -96,9 +96,8 @@ def _check_never_started(own: MemberInfo, members: Sequence[MemberInfo]) -> None
         etcdctl = f"etcdctl --endpoints={others} member"
         raise ConfigError(
             f"member {own.id:x} has already been bootstrapped, but its data is missing. Restore the data directory, or "
-            f"replace the member: {etcdctl} remove {own.id:x}, then "
-            f"{etcdctl} add {own.name} --peer-urls={','.join(own.peer_urls)}, "
-            f"then start it with --initial-cluster-state=existing"
+            f"replace the member: run `{etcdctl} remove {own.id:x}`, then run `{etcdctl} add {own.name} "
+            f"--peer-urls={','.join(own.peer_urls)}`, and then start the member with --initial-cluster-state=existing"
         )
 
 

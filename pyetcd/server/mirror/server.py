@@ -16,9 +16,10 @@ from pyetcd.server.mirror.migration_interface import MirrorControl
 from pyetcd.server.server import Server
 
 HAS_OTHERS = (
-    "cannot run a migration on a member of a multi-node cluster, because etcd members crash on the Raft entries "
-    "that a migration writes. To continue the migration, remove the other members first. To run this member "
-    "without the migration, start it with 'pyetcd' instead of 'pyetcd migrate start'"
+    "cannot run the migration, because this pyetcd member is part of a multi-node cluster. Upstream etcd members "
+    "crash on the Raft entries that a migration writes. To continue the migration, remove the other members from this "
+    "member's cluster, not from the source cluster. To run this member without the migration, start it with 'pyetcd' "
+    "instead of 'pyetcd migrate start'"
 )
 
 

@@ -89,9 +89,7 @@ class InheritedAddresses:
 
     def _close_listeners(self) -> None:
         """Close the listeners. Existing client connections stay open."""
-        self._log.info(
-            "closing the listeners on the removed member's client URLs", urls=[str(url) for url in self._open]
-        )
+        self._log.info("closing the listeners on --inherited-client-urls", urls=[str(url) for url in self._open])
         for port in self._open.values():
             port.close_listener()
         self._open.clear()

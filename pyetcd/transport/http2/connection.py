@@ -193,7 +193,8 @@ class Connection:
                 handle_overload(state)
             if not output.writable and len(output.frames) > MAX_UNSENT_FRAMES:
                 raise HTTP2ConnectionError(
-                    ErrorCode.ENHANCE_YOUR_CALM, "the client keeps sending but does not read the frames from the server"
+                    ErrorCode.ENHANCE_YOUR_CALM,
+                    "the client keeps sending frames without reading the server's responses",
                 )
             state.rest = _parse(state, state.rest + data if state.rest else data)
             if state.complete_calls:

@@ -31,7 +31,7 @@ ROUTE = "--route 127.0.0.1:1=127.0.0.1:2"
         ("--route unix://file=127.0.0.1:2", "LISTEN must be HOST:PORT"),
         ("--route 127.0.0.1:1=member", "invalid endpoint member"),
         ("--route 127.0.0.1:1=http://127.0.0.1:1", "the same address"),
-        ("--route 127.0.0.1:1=https://root:SECRET@127.0.0.1:2", "needs --cert-file"),
+        ("--route 127.0.0.1:1=https://root:SECRET@127.0.0.1:2", "--cert-file and --key-file are required"),
         (f"{ROUTE} --cert-file file", "must be used together"),
         (f"{ROUTE} --cert-file file --key-file file", "failed to find any PEM data"),
         (f"{ROUTE} --client-identity a,b", "require --trusted-ca-file"),
@@ -93,4 +93,4 @@ def test_recording_ends_early_instead_of_blocking_traffic_when_the_decoder_is_to
         received = decoder.read()
         tap.discard()
     assert len(received) < 3 << 20 and received.endswith(b'["the decoder was too slow for the traffic", false]')
-    assert capsys.readouterr().err.count("ends early") == 1
+    assert capsys.readouterr().err.count("stopped early") == 1

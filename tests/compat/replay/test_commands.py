@@ -123,7 +123,7 @@ def test_report_counts_every_request_even_if_there_are_too_many_keys_and_clients
         ("encrypted", "is encrypted. Pass its key with --encryption-key-file"),
         ("encrypted --encryption-key-file other.key", "is encrypted with another key"),
         ("encrypted --encryption-key-file traffic/calls.bin", "invalid encryption key file"),
-        ("traffic --json traffic/calls.bin", "because that file is part of the recording"),
+        ("traffic --json traffic/calls.bin", "would overwrite part of the recording"),
         ("traffic --json --html", "only one report can be written to standard output"),
         ("traffic --html missing/report.html", "missing/report.html: No such file or directory"),
     ],

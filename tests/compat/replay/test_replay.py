@@ -157,7 +157,7 @@ def test_replay_fails_before_any_write_if_the_server_under_test_is_a_proxy_for_a
         before = client("Maintenance.Status").raftIndex
         proxy = f"{require_tool('etcd')} grpc-proxy start --endpoints={existing.endpoint}"
         done = run("replay", shop, f"--server={proxy} --listen-addr=127.0.0.1:{{port}} --data-dir={{data}}")
-        assert done.returncode == 2 and "does not serve the data directory" in done.stderr
+        assert done.returncode == 2 and "is not using the data directory" in done.stderr
         assert client("Maintenance.Status").raftIndex == before
 
 

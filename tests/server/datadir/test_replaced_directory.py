@@ -83,8 +83,8 @@ def link(directory: Path) -> None:
         (empty, "was removed or replaced"),
         (empty_member, "was removed or replaced"),
         (remove_files, "was removed or replaced"),
-        (move, "was moved, or a mount hid it"),
-        (link, "was moved, or a mount hid it"),
+        (move, "was moved or covered by a mount"),
+        (link, "was moved or covered by a mount"),
     ],
 )
 def test_old_server_does_not_modify_the_data_directory_of_its_successor_during_shutdown(

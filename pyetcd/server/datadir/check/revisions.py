@@ -66,7 +66,8 @@ def _check_record(packed: int, body: bytes, history: RowHistory, part: Part) -> 
     main = main_revision(packed)
     if not record.key or record.mod_revision != main:
         part.problem(
-            f"{where}: the record has an empty key or a wrong mod revision (mod revision {record.mod_revision})"
+            f"{where}: the record has an empty key or a wrong mod revision (found {record.mod_revision}, expected "
+            f"{main})"
         )
     created, version = record.create_revision, record.version
     if not 0 < created <= main or version < 1 or (version == 1 and created != main):

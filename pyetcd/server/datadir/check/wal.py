@@ -50,7 +50,8 @@ def _read(wal: str, after: int, applied: int, part: Part) -> tuple[WalContents, 
     contents, torn = read_tail(wal, after, applied)
     if contents.base_index > after:
         part.notes.append(
-            f"the WAL has a gap before entry {applied + 1}, because a snapshot from the leader replaced those entries"
+            f"the WAL has a gap before entry {applied + 1}, which is normal after the member received a snapshot from "
+            "the leader"
         )
     return contents, torn
 
@@ -72,7 +73,7 @@ def check_position(contents: WalContents, applied: int, term: int, part: Part) -
             f"{contents.hard_state.term}"
         )
     waiting = sum(1 for entry in contents.entries if entry.index > applied)
-    part.detail = f"the database is at entry {applied}, with {waiting} entries left to apply"
+    part.detail = f"the database is at entry {applied}, with {waiting} later entries in the WAL"
 
 
 def check_snapshots(snap: str, part: Part) -> None:
