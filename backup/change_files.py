@@ -78,8 +78,8 @@ def decode_file(data: bytes, file: ChangeFile, name: str) -> Iterator[tuple[int,
         yield end, block
     if end_of_blocks != (file.last, file.until):
         raise CorruptArchive(
-            f"{name} is corrupt at offset {offset}: the file does not end at the revision and time that its name "
-            "specifies"
+            f"{name} is corrupt at offset {offset}: the last revision and timestamp in the file do not match the file "
+            "name"
         )
 
 
@@ -124,6 +124,5 @@ def iter_changes(block: ArchiveBlock, name: str) -> Iterator[Change]:
         expected += 1
     if expected != block.last + 1:
         raise CorruptArchive(
-            f"{name} is corrupt: a block specifies {block.last} as its last revision, but the block's changes end at "
-            f"revision {expected - 1}"
+            f"{name} is corrupt: the last revision in a block should be {block.last}, but is {expected - 1}"
         )

@@ -26,12 +26,17 @@ class GapKind(StrEnum):
 CAUSES = {
     GapKind.COMPACTED: "the source cluster compacted the revisions before the backup received them",
     GapKind.LATE: (
-        "the backup did not receive the changes in this period as they happened, so their times are unknown; "
-        "restore with --revision"
+        "the backup did not receive the changes in this period in real time, so their times are unknown; restore "
+        "with --revision"
     ),
-    GapKind.RESTORED: "the source cluster was restored from an older backup, so a new timeline starts",
-    GapKind.CLOCK: "the clock of the backup machine was changed, so a new timeline starts",
-    GapKind.MISSING_CHANGES: "a change file is missing from the archive",
+    GapKind.RESTORED: (
+        "the source cluster was restored from an older backup, so the archive starts a new timeline (sequence of "
+        "revisions)"
+    ),
+    GapKind.CLOCK: (
+        "the clock of the backup machine was changed, so the archive starts a new timeline (sequence of revisions)"
+    ),
+    GapKind.MISSING_CHANGES: "a file of recorded changes is missing from the archive",
     GapKind.MISSING_SNAPSHOT: "a snapshot is missing from the archive",
     GapKind.NO_SNAPSHOT: "the archive has no snapshot for this period yet",
 }

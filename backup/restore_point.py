@@ -116,8 +116,8 @@ def open_with_fallback(
         ]
         if reasons := [*map(str, damage), *missing]:
             warn(
-                f"{reasons[0]}. The snapshot from {format_time(plan.base.moment)} is used instead. The keys and values "
-                "are not affected, but the users, roles and storage version are those of that snapshot"
+                f"{reasons[0]}. The snapshot from {format_time(plan.base.moment)} is used instead. The keys and "
+                "values are not affected, but the users, roles and storage version come from this substitute snapshot"
             )
         yield found
 
@@ -132,10 +132,9 @@ def open_restore_point(archive: Archive, plan: RestorePlan, moment: int = 0) -> 
     """
     if lost := next(filter(plan.needs, archive.timeline.losses.empty_files), None):
         raise CorruptArchive(
-            f"{archive.path_of(lost.name)} is missing. The file held no key changes, but it may have recorded that "
-            f"leases were granted or ended. The restore stops because {MANIFEST} lists the file as required. To "
-            f"restore without the missing file, move {MANIFEST} out of the archive. The restored leases may then be "
-            "outdated"
+            f"{archive.path_of(lost.name)} is missing. The file held no key changes, but without the file, the "
+            f"restored leases may be outdated. To restore anyway, move {MANIFEST}, which lists the required files, "
+            "out of the archive"
         )
     compacted, leases = plan.base.compacted, Leases()
     for _, block in _blocks(archive, plan):

@@ -27,7 +27,12 @@ FAMILIES = (
     ("writes", CounterMetricFamily, "writes", "Number of keys written."),
     ("deletes", CounterMetricFamily, "deletes", "Number of keys deleted."),
     ("bytes", CounterMetricFamily, "written_bytes", "Total size of the keys and values written, in bytes."),
-    ("growth", GaugeMetricFamily, "key_growth", "Number of keys created minus keys deleted since pyetcd top started."),
+    (
+        "growth",
+        GaugeMetricFamily,
+        "key_growth",
+        "Number of keys created minus keys deleted since 'pyetcd top' started.",
+    ),
 )
 
 
@@ -129,7 +134,8 @@ class WriteCounter:
             response = rpc.WatchResponse.FromString(body)
             if response.canceled:
                 raise SourceLost(
-                    f"the server canceled the watch: {response.cancel_reason or 'unread revisions were compacted'}"
+                    "the server canceled the watch: "
+                    f"{response.cancel_reason or 'revisions were compacted before the watch received them'}"
                 )
             self.problem, self._has_connected = "", True
             self._tried.set()

@@ -11,9 +11,9 @@ FENCE = "unblocking writes to the source"
 SWITCH = "finishing the last cutover or rollback"
 REVERSE_REPLICATION = "replicating to the old cluster"
 REVERSE_LEASES = "replicating leases to the other cluster"
-PRIMARY_LEASE = "renewing the migration's lease in the old cluster"
+PRIMARY_LEASE = "renewing this member's heartbeat lease in the old cluster"
 WEB_UI = "serving the web UI"
-WEB_UI_DATA = "collecting the data of the web UI"
+WEB_UI_DATA = "collecting data for the web UI"
 
 IDENTIFIERS = {
     MIRROR_STARTUP: "the beginning of the mirror",

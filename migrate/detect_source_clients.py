@@ -32,19 +32,28 @@ LOSE_LOCKS = "These clients lose their leases, locks and leadership unless they 
 FENCE_EFFECTS = {
     "auth": "'--fence auth' revokes the write permissions of clients that stay on the source, so their writes fail. "
     f"{LOSE_LOCKS}",
-    "nospace": "'--fence nospace' rejects the puts of clients that stay on the source, but only during the cutover. "
-    f"Afterward, their writes succeed on the old cluster but never reach the new member. {LOSE_LOCKS}",
-    "corrupt": "'--fence corrupt' rejects the requests of clients that stay on the source, but only during the "
-    "cutover. Afterward, their writes succeed on the old cluster but never reach the new member. "
-    f"{LOSE_LOCKS}",
-    "command": "With '--fence command', your --fence-command determines what happens to clients that stay on the "
-    f"source. {LOSE_LOCKS}",
-    "none": "'--fence none' does not block clients that stay on the source. After the cutover, their writes succeed "
-    f"on the old cluster but never reach the new member. {LOSE_LOCKS}",
+    "nospace": (
+        "'--fence nospace' raises etcd's NOSPACE alarm on the source. The alarm rejects put requests from clients "
+        "that stay on the source, but only during the cutover. Afterward, their writes succeed on the source but "
+        f"never reach the new member. {LOSE_LOCKS}"
+    ),
+    "corrupt": (
+        "'--fence corrupt' raises etcd's CORRUPT alarm on the source, which damages no data. The alarm rejects "
+        "requests from clients that stay on the source, but only during the cutover. Afterward, their writes succeed "
+        f"on the source but never reach the new member. {LOSE_LOCKS}"
+    ),
+    "command": (
+        "The shell command that you pass to --fence-command determines what happens to clients that stay on the "
+        f"source. {LOSE_LOCKS}"
+    ),
+    "none": (
+        "'--fence none' does not block clients that stay on the source. After the cutover, their writes succeed on "
+        f"the source but never reach the new member. {LOSE_LOCKS}"
+    ),
 }
 ENABLES_AUTH = (
-    "'--fence auth' enables authentication on the source, so the reads and writes of clients that still use the "
-    f"source fail with 'user name is empty'. {LOSE_LOCKS}. Some clients, such as Patroni, must be restarted after that "
+    "'--fence auth' enables authentication on the source. Clients that stay on the source get the error 'user name "
+    f"is empty' for reads and writes. {LOSE_LOCKS}. Some clients, such as Patroni, must be restarted after that "
     "error, even if you roll back"
 )
 
@@ -118,8 +127,8 @@ class SourceUsage:
         warnings = [f"Clients still connect directly to the source{f': {activity}' if activity else ''}"]
         if leases := self._leases():
             warnings.append(
-                f"Clients hold leases on the source cluster{', either directly or through the mirror' * forwards}: "
-                f"{leases}"
+                "Clients hold leases on the source "
+                f"cluster{' (including clients that connect through the mirror)' * forwards}: {leases}"
             )
         move = "Move" if forwards else "Restart the mirror with --forward-writes, and move"
         if auth_enabled:  # A mirror cannot forward writes while authentication is enabled.
@@ -141,9 +150,9 @@ class SourceUsage:
 
     def _blind_spot(self) -> str:
         if not self.observed_members:
-            return "the source has no usable metrics at its client URLs, as is usual behind a proxy"
+            return "the source's client URLs do not serve etcd's request metrics (this is common behind a proxy)"
         if self.observed_members < self.members:
-            return f"the metrics of only {self.observed_members} of {self.members} members are available"
+            return f"metrics are available for only {self.observed_members} of {self.members} members"
         return ""
 
 

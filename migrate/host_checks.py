@@ -42,7 +42,7 @@ def check_quota(quota_bytes: int, source_bytes: int) -> Finding:
     """
     quota = quota_bytes or DEFAULT_QUOTA
     if 0 < quota <= source_bytes:
-        text = f"the source has {size(source_bytes)}, but the new member's quota is {size(quota)}"
+        text = f"the source has {size(source_bytes)} of data, but the new member's quota is {size(quota)}"
         return Finding("quota", BLOCKER, f"{text}; raise --quota-backend-bytes")
     return Finding("quota", OK, "large enough" if quota > 0 else "unlimited")
 
@@ -69,5 +69,8 @@ def _try_listen(url: str, bound: ExitStack) -> str:
     except OSError as error:
         if error.errno == errno.EADDRINUSE:
             return "the port is already in use; choose another port, or stop the process that uses it"
-        return f"{os.strerror(error.errno or errno.EINVAL)}; choose a local address that you may listen on"
+        return (
+            f"{os.strerror(error.errno or errno.EINVAL)}; choose a local address that this user has permission to "
+            "listen on"
+        )
     return ""

@@ -110,12 +110,13 @@ class Migration:
     def _advice(self) -> str:
         if self.journal.state in PRIMARY_STATES:
             return (
-                "Check that --from has the URLs of the old cluster. To use this cluster as the old cluster instead, "
-                "pass --overwrite. That option replaces all of its keys with the keys of the new member"
+                "Check that --from has the URLs of the old cluster. To replicate to the cluster that is now at those "
+                "URLs instead, pass --overwrite. That option replaces all keys in the cluster at those URLs with the "
+                "keys of the new member"
             )
         return (
-            "Check that --from has the URLs of the original source. To migrate this cluster instead, pass "
-            "--overwrite. That option discards the data that was copied so far"
+            "Check that --from has the URLs of the original source. To migrate the cluster that is now at those URLs "
+            "instead, pass --overwrite. That option discards the data that was copied so far"
         )
 
     # -- lifecycle ---------------------------------------------------------------------------------------------------
@@ -258,8 +259,8 @@ class Migration:
         self.wait_until_serving()
         if self.verification is None or self.journal.state is not State.FOLLOWING:
             raise MigrateError(
-                "a verification is possible only while the mirror replicates from the source (state 'following'), "
-                f"but the state is '{self.journal.state.value}'"
+                f"cannot verify the mirror in the state '{self.journal.state.value}'. The mirror must be replicating "
+                "from the source (state 'following')"
             )
         try:
             return self.verification.run(bool(request.get("restart")))

@@ -57,7 +57,7 @@ def _catch_up(replication: Replication) -> None:
         if member.revision > reached or replication.journal.state is State.COPYING:
             reached, deadline = member.revision, time.monotonic() + NO_PROGRESS_SECONDS
         elif time.monotonic() > deadline:
-            why = replication.troubles.last or "the source is not sending any changes"
+            why = replication.troubles.last or "the source is not sending the remaining changes"
             raise MigrateError(f"the copy is stalled at revision {reached}, but it must reach revision {wanted}: {why}")
         time.sleep(POLL_SECONDS)
 

@@ -28,9 +28,11 @@ from .v2_usage import check_v2
 
 TIMEOUT_SECONDS = 5.0  # short, because a user is waiting for the plan
 HISTORY = "the revision history since the last compaction, so that watches can resume"
-LOST_HISTORY = "the revision history before the copy (watches cannot resume from an earlier revision)"
+LOST_HISTORY = (
+    "the revision history before the copy (watches cannot resume from a revision that is older than the copy)"
+)
 PRESERVED = (
-    "all keys, with their values, create and mod revisions, versions and lease IDs",
+    "all keys, with their values, versions, lease IDs, create revisions and mod revisions",
     HISTORY,
     "leases, with their IDs, granted TTLs and remaining TTLs",
     "users, roles, permissions and password hashes",
@@ -42,29 +44,46 @@ NOT_PRESERVED = (
     "open connections and watches (clients must reconnect to the new address, and resume from their last revision)",
 )
 KINE_PRESERVED = (
-    "all keys, with their values and their create and mod revisions, which are Kubernetes resource versions",
-    "the TTL of each expiring key (the countdown restarts when the new member begins to accept writes)",
+    "all keys, with their values, create revisions and mod revisions (a mod revision is a Kubernetes resourceVersion)",
+    "the TTL of each key that has a TTL (the full TTL starts again when the new member begins to accept writes)",
 )
 KINE_STEPS = (
     "check that the replication lag is small and that a recent verification has passed",
     "check that clients have stopped writing to kine, because kine cannot block writes",
-    "read kine's last revision and wait until the mirror has it",
+    "wait until the mirror reaches kine's latest revision",
     "make this member the primary and complete the migration; writes are not replicated back to kine",
 )
 KINE_WARNING = "kine cannot block writes, so stop the API server before the cutover. The cutover cannot be rolled back"
-CLOCK = Finding("clock", OK, "clocks do not need to be synchronized, because lease TTLs are copied as durations")
+CLOCK = Finding(
+    "clock",
+    OK,
+    "clocks do not need to be synchronized, because the migration copies each lease's remaining TTL, not its "
+    "expiration time",
+)
 FENCES = {
-    "auth": "the cutover revokes write access for all users except root, and enables authentication if it is disabled",
-    "nospace": "the cutover temporarily raises the NOSPACE alarm, which blocks puts but not deletes or lease expiry",
-    "corrupt": "the cutover temporarily raises the CORRUPT alarm, which blocks all writes and lease expiry",
+    "auth": (
+        "the cutover revokes write access to the source for all users except root, and enables authentication if it "
+        "is disabled"
+    ),
+    "nospace": (
+        "the cutover temporarily raises the source's NOSPACE alarm, which blocks puts but not deletes or lease expiry"
+    ),
+    "corrupt": (
+        "the cutover temporarily raises the source's CORRUPT alarm, which blocks all writes and lease expiry but "
+        "damages no data"
+    ),
     "command": "the cutover runs the command from --fence-command",
-    "none": "the cutover blocks nothing at the source, and pauses only the writes that the mirror forwards",
+    "none": (
+        "the cutover pauses only writes that clients send through the mirror, so no client may write directly to the "
+        "source"
+    ),
 }
 
 
 CHECK_APPLICATIONS = (
     "check your applications before you migrate:",
-    "  record their traffic with 'pyetcd compat record', and replay it on pyetcd with 'pyetcd compat replay'",
+    "  record the applications' traffic with 'pyetcd compat record', and replay it on pyetcd with 'pyetcd compat "
+    "replay'",
     "  see docs/guides/migration/check-applications.md",
 )
 
@@ -123,12 +142,12 @@ def cutover_steps(fence: str) -> list[str]:
     return [
         "check that the replication lag is small and that a recent verification has passed",
         f"fence the source: {FENCES[fence]}",
-        "read the source's last revision and wait until the mirror has it",
-        "synchronize leases, remaining TTLs, users, roles and the compact revision",
-        "compare the hashes of the source and the mirror at that revision",
-        "make this member the primary: start accepting writes, and take over lease expiration from the source",
+        "wait until the mirror reaches the source's latest revision",
+        "synchronize leases and their remaining TTLs, users, roles and the compact revision",
+        "compare the hashes of the source and the mirror at the source's latest revision",
+        "make this member the primary: start accepting writes, and start expiring leases",
         "undo these steps automatically if the write pause exceeds --max-pause",
-        "replicate writes to the old cluster until you run 'rollback' or 'stop --complete'",
+        "replicate this member's writes to the old cluster until you run 'rollback' or 'stop --complete'",
     ]
 
 
@@ -182,7 +201,7 @@ def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:
         probes = probe_endpoints(source)
         findings = list(checks.check_members(source, probes))
         if not choose_endpoint(source, probes, without_quorum=True):
-            text = "no voting member responds; check --from and the reasons above"
+            text = "no voting member responds; check the URLs in --from, and see the errors above"
             return [*findings, Finding("source", BLOCKER, text)], []
         if not source.has_quorum:  # Wait for an election that may be in progress.
             connect(source, TIMEOUT_SECONDS, without_quorum=True)

@@ -55,7 +55,9 @@ def _member(status: rpc.StatusResponse) -> tuple[str, str]:
     if status.isLearner:
         return WARNING, f"{text}; this member is a learner, so the mirror does not replicate from it"
     if version < RELIABLE_PROGRESS:
-        return WARNING, f"{text}; versions before 3.5.13 can cause the replication lag to be underreported"
+        return WARNING, (
+            f"{text}; with etcd versions before 3.5.13, the reported replication lag can be lower than the actual lag"
+        )
     return OK, text
 
 
@@ -70,7 +72,7 @@ class _NoStateFile:
 
 def check_one_cluster(source: ClusterClient) -> Iterator[Finding]:
     """Check that all endpoints belong to one cluster, as ``pyetcd migrate start`` does. Raises WrongCluster."""
-    advice = "Pass only the URLs of one cluster to --from"
+    advice = "All URLs in --from must belong to the same cluster"
     try:
         ClusterIdentity(source, _NoStateFile(), "cluster", lambda _: None, lambda: advice, source.endpoint).settle()
     finally:
@@ -81,10 +83,13 @@ def check_one_cluster(source: ClusterClient) -> Iterator[Finding]:
 def check_quorum(source: ClusterClient, *, once: bool, copy: str) -> Iterator[Finding]:
     if source.has_quorum:
         return
-    text = f"the source has no leader, so {source.endpoint} may lack the last writes"
+    text = f"the source has no leader, so {source.endpoint} may lack the latest writes"
     if copy == "range":
         yield Finding(
-            "quorum", BLOCKER, f"{text}. To copy the data of a member that has no leader, you must pass --copy snapshot"
+            "quorum",
+            BLOCKER,
+            f"{text}. To copy the data of a member that has no leader, pass '--copy snapshot' instead of '--copy "
+            "range'",
         )
     elif once:
         yield Finding("quorum", WARNING, text)
@@ -141,14 +146,14 @@ def check_alarms(source: ClusterClient, *, once: bool) -> Iterator[Finding]:
         yield Finding(
             "alarms",
             WARNING,
-            "NOSPACE: the source is full, because its database has reached the storage quota. The copy can proceed, "
-            "and does not inherit the source's NOSPACE alarm",
+            "NOSPACE: the source is full, because its database has reached the storage quota. You can still copy the "
+            "source. The new member does not inherit the source's NOSPACE alarm",
         )
     else:
         text = (
-            "NOSPACE: the source is full, because its database has reached the storage quota. The copy does not "
-            "inherit the source's NOSPACE alarm, but a cutover must write to the source. Free some space or raise the "
-            f"source's quota, and run 'etcdctl alarm disarm'. {ONCE_ADVICE}"
+            "NOSPACE: the source is full, because its database has reached the storage quota. A cutover would fail, "
+            "because the cutover must write a lock key to the source. Free some space or raise the source's quota, "
+            f"and run 'etcdctl alarm disarm'. {ONCE_ADVICE}"
         )
         yield Finding("alarms", BLOCKER, text)
 
@@ -181,8 +186,7 @@ def check_auth(source: ClusterClient, fence: str) -> Iterator[Finding]:
     if enabled and status is None:
         text = (
             "the source does not report changes to users and roles, so such changes are not replicated "
-            "automatically. Run 'pyetcd migrate verify' before the cutover, because that command also copies the "
-            "changes to the mirror"
+            "automatically. To copy such changes to the mirror, run 'pyetcd migrate verify' before the cutover"
         )
         yield Finding("auth", WARNING, text)
     if fence == "auth" and (problem := _auth_fence_problem(source, enabled, status[1] if status else 0)):
@@ -200,8 +204,8 @@ def _auth_fence_problem(source: ClusterClient, enabled: bool | None, auth_revisi
     users = source.call(AUTH + "UserList", rpc.AuthUserListRequest(), rpc.AuthUserListResponse.FromString).users
     return (
         (
-            "the source has authentication disabled but already has a root user, and '--fence auth' must create "
-            "the root user itself"
+            "the source already has a root user. When authentication is disabled, the cutover must create its own "
+            "root user"
         )
         if ROOT in users
         else ""

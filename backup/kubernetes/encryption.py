@@ -34,8 +34,8 @@ def read_encryption_keys(path: Path) -> EncryptionKeys:
     except (yaml.YAMLError, LookupError, TypeError, AttributeError, ValueError):
         # The parser's message could quote a secret.
         raise BackupError(
-            f"{path} is not a valid EncryptionConfiguration. Pass the file that the API server's "
-            "--encryption-provider-config flag names"
+            f"{path} is not a valid EncryptionConfiguration. Pass the same file that you pass to the API server with "
+            "--encryption-provider-config"
         ) from None
 
 

@@ -80,9 +80,14 @@ class KeyRecovery:
         if self._exists(original):
             return original, f"attached to its lease {original:x}, which still exists"
         if self.leased_keys == "permanent":
-            return 0, f"its lease {original:x} no longer exists, so the recovered key has no lease and never expires"
+            return 0, (
+                f"the key's lease {original:x} no longer exists, so the recovered key has no lease and never expires"
+            )
         if self.leased_keys == "skip":
-            return None, f"its lease {original:x} no longer exists; pass --leased-keys to recover the key"
+            return None, (
+                f"the key's lease {original:x} no longer exists. To recover the key, pass --leased-keys new-lease or "
+                "--leased-keys permanent"
+            )
         ttl = self.lease_ttls[original]
         if not self.dry_run and not self._exists(self._new_leases.get(original, 0)):
             request = rpc.LeaseGrantRequest(TTL=ttl)

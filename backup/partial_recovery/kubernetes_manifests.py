@@ -71,7 +71,7 @@ def skip_reason(archived: ArchivedObject, selected: Mapping[tuple[str, str, str]
     metadata, status = fields["metadata"], fields.get("status") or {}
     has_controller = any(owner.get("controller") for owner in archived.owners)
     if metadata.get("deletionTimestamp"):
-        return "the object was already being deleted at that time"
+        return "the object was already being deleted at the selected point in time"
     if kind == ("", "Pod") and status.get("phase") in ("Succeeded", "Failed"):
         return "the Pod had finished, and would run again if it were recovered"
     if kind == ("batch", "Job") and any(
@@ -80,7 +80,7 @@ def skip_reason(archived: ArchivedObject, selected: Mapping[tuple[str, str, str]
     ):
         return "the Job had finished, and would run again if it were recovered"
     if kind == ("coordination.k8s.io", "Lease"):
-        return "the holder of the Lease creates it again automatically"
+        return "a Kubernetes Lease does not need recovery, because its holder re-creates the Lease automatically"
     service = selected.get(("Service", archived.id.namespace, archived.id.name))
     if (
         (kind == ("", "Pod") and has_controller and _has_workload_owner(archived))

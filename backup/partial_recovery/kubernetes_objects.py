@@ -80,8 +80,8 @@ class ObjectRecovery:
                 continue
             if deleted := archived.fields["metadata"].get("deletionTimestamp"):
                 raise BackupError(
-                    f"the deletion of namespace {archived.id.name} had already begun at the selected time. Choose a "
-                    f"time before {deleted}"
+                    f"namespace {archived.id.name} was already being deleted at the selected time. Choose a time "
+                    f"before {deleted}"
                 )
             try:
                 current = self._api.get(archived.id)
@@ -124,7 +124,7 @@ class ObjectRecovery:
         notes = [self._choose_volume(archived, manifest) if kind == CLAIM else "", self._describe_lost_owners(archived)]
         if archived.unknown_fields:
             notes.append(
-                "the object is recovered without these fields, because pyetcd's Kubernetes schemas lack them: "
+                "the recovered object omits fields that this version of pyetcd cannot decode: "
                 f"{', '.join(archived.unknown_fields)}"
             )
         if needs_second_pass := bool(archived.owners) or _has_custom_status(archived):
@@ -152,7 +152,7 @@ class ObjectRecovery:
                 raise
             self._api.create(without_allocations(manifest))
             return (
-                "the Service has a new cluster IP and new node ports, because its archived IP or ports are unavailable"
+                "the Service has a new cluster IP and new node ports, because its original IP or ports are unavailable"
             )
         return ""
 
@@ -160,7 +160,7 @@ class ObjectRecovery:
         metadata = current["metadata"]
         if (metadata.get("labels") or {}).get(UNFINISHED) == archived.uid:
             self._created[archived.uid] = archived
-            return Action.CREATE, "an interrupted recovery has already created the object"
+            return Action.CREATE, "an earlier, interrupted recovery already created the object"
         if metadata.get("deletionTimestamp"):
             return Action.FAIL, "the object is still being deleted; run the command again when it is gone"
         manifest = to_manifest(archived)
@@ -187,7 +187,11 @@ class ObjectRecovery:
             for owner in (_owner_id(archived, each) for each in archived.owners)
             if not self._is_recovered(owner) and self._api.get(owner) is None
         ]
-        return f"the object is recovered without references to these deleted owners: {', '.join(lost)}" if lost else ""
+        return (
+            (f"the recovered object omits the ownerReferences to these deleted owners: {', '.join(lost)}")
+            if lost
+            else ""
+        )
 
     def _is_recovered(self, object_id: ObjectID) -> bool:
         archived = self._by_name.get(object_id[1:]) or self._by_name.get((object_id.kind, "", object_id.name))
@@ -203,7 +207,9 @@ class ObjectRecovery:
             return Action.UNCHANGED, ""
         if current is None:
             if _was_deleted_with_claim(archived):
-                return Action.SKIP, "the reclaim policy was Delete, so the storage of the volume is gone"
+                return Action.SKIP, (
+                    "the reclaim policy was Delete, so the volume's backing storage is gone and cannot be recovered"
+                )
             return self._create(archived)
         holder = current["spec"].get("claimRef") or {}
         if not _is_usable(current, claim_id) or not holder.get("uid"):
@@ -243,7 +249,7 @@ class ObjectRecovery:
         for attempts_left in range(5, -1, -1):
             current = self._api.get(archived.id)
             if current is None:
-                raise RequestRefused(HTTPStatus.NOT_FOUND, "another client has deleted the object during the recovery")
+                raise RequestRefused(HTTPStatus.NOT_FOUND, "another client deleted the object during the recovery")
             try:
                 self._link_owners(archived, self._restore_status(archived, current))
                 return

@@ -205,8 +205,7 @@ def _parse(value: bytes) -> ArchivedObject:
         raise ValueError("the value is not a Kubernetes object in protobuf or JSON format")
     if any("." not in path for path in unknown):
         raise ValueError(
-            f"pyetcd does not know the fields of {fields['kind']} in {fields['apiVersion']}, so it cannot decode the "
-            "object"
+            f"cannot decode the object, because pyetcd has no schema for {fields['kind']} in {fields['apiVersion']}"
         )
     if fields["apiVersion"] == "apiextensions.k8s.io/v1beta1":
         _convert_definition(fields)

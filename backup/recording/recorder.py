@@ -157,8 +157,8 @@ class Recorder:
             self._late_since = changes.since
             since = time_format.format_time(changes.since)
             self.report_gap(
-                f"the backup fell behind the cluster at {since}, so the times of the delayed changes are unknown. "
-                "To restore to a point in this period, use --revision instead of --at"
+                f"the backup fell behind the cluster at {since}, so the times of the delayed changes are unknown. To "
+                "restore to a point between that time and when the backup caught up, use --revision instead of --at"
             )
 
     def _report_jump(self, milliseconds: int) -> None:
@@ -168,9 +168,9 @@ class Recorder:
         self.errors.record(
             f"the system clock jumped {'forward' if milliseconds > 0 else 'back'} by "
             f"{time_format.format_duration(abs(milliseconds))}",
-            f"the backup ignores the new system time for {hold}. If the system clock is not corrected within that "
-            "period, the backup adopts the new time and starts a new timeline (a separate sequence of revisions) in "
-            "the archive",
+            f"if the jump is a mistake, correct the system clock within {hold}. Until then, the backup timestamps "
+            "changes as if the clock had not jumped. After that, the backup uses the new time, and stores later "
+            "changes in a new timeline (a separate part of the archive) so that timestamps stay in order",
         )
 
     def _report_corrupt_end(self, file: ChangeFile, damage: CorruptArchive) -> None:

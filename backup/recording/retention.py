@@ -165,9 +165,9 @@ class _Cleanup:
             if lost.auth != plan.base.auth and is_expired(lost, start) and is_expired(plan.base, lost):
                 raise CorruptArchive(
                     f"cannot delete expired data yet, because the snapshot {self._archive.path_of(lost.name)} is "
-                    "missing. Without that snapshot, the archive cannot rebuild the users and roles at the start "
-                    "of the retention period. The deletion resumes automatically when that start has moved past "
-                    "the next snapshot"
+                    "missing. That snapshot has the users and roles that are needed to restore the oldest retained "
+                    "data. The deletion resumes automatically once the next snapshot is older than the retention "
+                    "period"
                 )
         try:
             _build_base(self._archive.storage, start, self._make_base)

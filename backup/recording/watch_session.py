@@ -206,8 +206,8 @@ class Session:
         if found.revision < self._begin:
             source.next_endpoint(source.endpoint)
             raise SourceError(
-                f"the snapshot came from a lagging member: it ends at revision {found.revision}, but the backup "
-                f"requires revision {self._begin} or later"
+                f"the snapshot came from a lagging member: the snapshot is at revision {found.revision}, but the "
+                f"backup requires revision {self._begin} or later"
             )
         base = BaseSnapshot(self.buffer.history, found.revision, found.compacted, auth, timestamp)
         self._context.storage.take(incoming, base.name)

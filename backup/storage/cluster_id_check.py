@@ -108,7 +108,7 @@ def create_cipher(storage: Storage, record: ArchiveMetadata, key: bytes) -> Ciph
     cipher = Cipher(key, record.id) if key else None
     if cipher and cipher.key_check != record.key_check:
         raise EncryptionKeyError(
-            f"the archive {storage} is encrypted with a different key than the key in --encryption-key-file"
+            f"wrong key in --encryption-key-file: the archive {storage} is encrypted with a different key"
         )
     return cipher
 

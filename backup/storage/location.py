@@ -120,7 +120,9 @@ def local_path(text: str) -> str:
     if not path.strip():
         raise BackupError("the archive location is empty. Pass a directory or a bucket URL")
     if path.startswith(("~", "$")):
-        raise BackupError(f"invalid location {text}: the shell did not expand {path[0]}. Pass the full path")
+        raise BackupError(
+            f"invalid location {text}: the shell did not expand the leading '{path[0]}'. Pass the full path"
+        )
     if _REMOTE.match(path) and not _TIME_OF_DAY.match(path):
         shown = re.sub(r"[^/]*@", "USER@", text, count=1)  # The part before @ can contain a password.
         raise BackupError(

@@ -80,7 +80,10 @@ class Spool(StorageWrapper):
     def _check_capacity(self, waiting: dict[str, int]) -> None:
         with self._lock:
             if waiting and sum(waiting.values()) >= self._limit:
-                problem = f"the upload queue is full (--spool-bytes={self._limit}), so the backup waits for uploads"
+                problem = (
+                    f"the upload queue is full (--spool-bytes={self._limit}), so the backup is paused until queued "
+                    "files are uploaded"
+                )
                 raise OSError(ENOSPC, problem, str(self.local.path))
 
     def reached(self, timestamp: int) -> None:

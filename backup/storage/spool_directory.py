@@ -64,7 +64,8 @@ class SpoolDirectory(DirectoryStorage):
         archive = f"{record.cluster:x}/{record.id}"
         if archive != self._archive and self.waiting():
             raise ArchiveMismatch(
-                f"{self} contains files that are queued for a different archive. Pass an empty directory to --spool"
+                f"{self} contains files that are queued for upload to a different archive. Pass an empty directory to "
+                "--spool"
             )
         self._save(self.writer, archive)
 

@@ -34,7 +34,7 @@ class QueryTimeout(BackupError):
     """A search has reached its time limit. ``resume_at`` is the revision at which the search can be continued."""
 
     def __init__(self, resume_at: Step) -> None:
-        super().__init__("the search of the archive has not finished yet. Try again to continue the search")
+        super().__init__("the search of the archive reached its time limit. Repeat the request to resume the search")
         self.resume_at = resume_at
 
 

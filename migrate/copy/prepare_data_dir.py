@@ -84,8 +84,8 @@ class Preparation:
         """
         if self.journal.state is State.PLANNED and self._has_member():
             raise MigrateError(
-                f"{self.options.data_dir} already contains the data of a member that is not a mirror of a source "
-                "cluster; choose an empty directory"
+                f"{self.options.data_dir} already contains the data of a regular member, not of a migration; choose "
+                "an empty directory"
             )
         self.journal.enter(State.COPYING, moved_in=None, source=list(self.options.endpoints))
         if self.options.first_contact_seconds is not None and not self.source.has_answered:
@@ -107,7 +107,10 @@ class Preparation:
     def _copy_from_the_source(self) -> None:
         self._connect(CONNECT_SECONDS)
         if not self.source.has_quorum:
-            text = "mirror: the source has no quorum; copying a surviving member, which may lack the last writes"
+            text = (
+                "mirror: the source has no quorum; copying the data of a surviving member, which may lack the latest "
+                "writes"
+            )
             self.troubles.log.warn(text, member=self.source.endpoint)
         if not (self.options.accept_v2_loss or self.source.is_kine or self._has_member()):
             refuse_v2_loss(self.source)
@@ -133,7 +136,8 @@ class Preparation:
             if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
                 raise
             self.troubles.log.warn(
-                "mirror: the source endpoints now belong to a different cluster, which becomes the new source",
+                "mirror: the source endpoints now belong to a different cluster; restarting the migration with that "
+                "cluster as the source",
                 problem=str(problem),
             )
             self._switch_source()

@@ -114,8 +114,8 @@ def require_complete_listing(source: ClusterClient) -> None:
         first = source.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True))
         if not first.kvs:
             raise MigrateError(
-                "the source runs a kine version that cannot list all keys. Run kine 0.17 or later on the same "
-                "database, and migrate from that newer kine server"
+                "the source runs a kine version that cannot list all keys. Start kine 0.17 or later on the source's "
+                "SQL database, and pass the URL of that newer kine server to --from"
             )
 
 

@@ -186,9 +186,10 @@ class CutoverCoordinator:
             if self._journal.state is State.DONE and "old_cluster" in self._journal.get("cutover", {}):
                 return self._completion_report()  # a promotion has already completed the migration
             if self._journal.state is not State.REVERSING:
+                is_done = self._journal.state is State.DONE
+                reason = "The migration is already complete" if is_done else "A cutover must finish first"
                 raise MigrateError(
-                    f"cannot complete the migration in the state '{self._journal.state.value}'. Completion is "
-                    "possible only once, after the cutover"
+                    f"cannot complete the migration in the state '{self._journal.state.value}'. {reason}"
                 )
             self._journal.decide(State.DONE, next_ready=None)
             if self.replication is not None:

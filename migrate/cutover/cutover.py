@@ -51,7 +51,7 @@ def timeout_error(problem: str, stall_reason: str, advice: str) -> MigrateError:
 def pause_exceeded(max_pause: float, stall_reason: str) -> MigrateError:
     """Return the error for a write pause that took too long."""
     exceeded = f"the write pause exceeded --max-pause ({max_pause:g} s)"
-    return timeout_error(exceeded, stall_reason, "retry under less load, or raise the limit")
+    return timeout_error(exceeded, stall_reason, "retry under less load, or raise --max-pause")
 
 
 class Cutover:
@@ -93,7 +93,7 @@ class Cutover:
             self._set_timeout(RETRY_SECONDS)
             spent = f" after {self._pause_ms()} ms" if self._began else ""
             self.replication.undo_cutover()
-            raise MigrateError(f"the cutover was undone{spent}: {describe_error(error)}") from error
+            raise MigrateError(f"the cutover failed and was undone{spent}: {describe_error(error)}") from error
         finally:
             self._set_timeout(RETRY_SECONDS)
         finish = self.replication.lock.finish
@@ -148,8 +148,8 @@ class Cutover:
         self.replication.follower.stop()
         if (now := self.source.revision()) != last or self.member.revision != last:
             raise MigrateError(
-                f"the source advanced from revision {last} to {now} although it was fenced, so some writes are not "
-                "blocked. Stop the clients that write to the source, or choose a stricter --fence"
+                f"the source advanced from revision {last} to {now} while writes should have been blocked. Stop the "
+                "clients that write to the source, or choose a --fence value that blocks their writes"
             )
         self.replication.fence.claim.check(self.member)
         self._check_deadline()
@@ -242,7 +242,9 @@ class Cutover:
         users and roles.
         """
         if not self.users.are_current():
-            raise MigrateError("the users or roles of the source have just changed; retry the cutover")
+            raise MigrateError(
+                "the users or roles of the source changed after they were last copied to the mirror; retry the cutover"
+            )
 
     def _drain(self) -> int:
         """Wait until the mirror has the source's last revision, and return that revision.

@@ -39,7 +39,7 @@ class OperationLock:
             self.go_on()
             if why := self._errors.why(SWITCH):
                 raise MigrateError(
-                    f"the previous cutover or rollback has not finished: {why}. Its last step is retried "
+                    f"the previous cutover or rollback has not finished: {why}. The unfinished step is retried "
                     "automatically; try again later"
                 )
             yield

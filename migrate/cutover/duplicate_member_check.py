@@ -61,8 +61,8 @@ class PrimaryLease:
         takes_writes = self.journal.state is State.REVERSING
         if takes_writes and self.lease and self.journal.get("home") != home and self._is_renewed():
             raise MigrateError(
-                f"the member {self.journal.get('claim')['name']} is already running as the primary on another copy of "
-                "this data directory. To use this directory, stop that member first"
+                f"the member {self.journal.get('claim')['name']} is already running and accepting writes, using "
+                "another copy of this data directory. To use this directory, stop that member first"
             )
         if self.journal.path.exists():
             with suppress(OSError):  # without this record, the next start observes the lease for a few seconds

@@ -114,14 +114,17 @@ class ActiveFence:
         record = self.journal.get("fence") or {}
         if record.get("kind") == "command":
             return (
-                f"fenced by the command {program_only(record['command'])}; only your --unfence-command removes this "
-                "fence"
+                f"fenced: the command {program_only(record['command'])} blocked writes, and only your "
+                "--unfence-command unblocks them"
             )
         if record.get("kind") != "auth":
-            return "not fenced, and accepts writes from clients"
-        undone = "To remove the fence, run 'pyetcd migrate rollback' or 'pyetcd migrate stop --complete --unfence'"
+            return "not fenced: clients can write to the old cluster"
+        undone = (
+            "To unblock writes, either return to the old cluster with 'pyetcd migrate rollback', or complete the "
+            "migration with 'pyetcd migrate stop --complete --unfence'"
+        )
         if "password" not in record:
-            return f"fenced: only the users root and {self.source.access.user} can write. {undone}"
+            return f"fenced: writes are blocked for all users except root and {self.source.access.user}. {undone}"
         path, endpoints = self.journal.folder / PASSWORD, ",".join(self.source.endpoints)
         return (
             f"fenced: the cutover enabled authentication to block client writes. The root password is in {path}. "

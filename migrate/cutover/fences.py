@@ -89,9 +89,9 @@ def make_fence(
     if kind == "none":
         if member is None:
             raise MigrateError(
-                "'--fence none' requires --forward-writes, because it can pause only the writes that the mirror "
-                "forwards. Choose a different --fence value, or restart 'pyetcd migrate start' with "
-                "--forward-writes"
+                "'--fence none' requires --forward-writes. '--fence none' does not block writes on the source, so "
+                "clients must send their writes through the mirror. Choose a different --fence value, or restart "
+                "'pyetcd migrate start' with --forward-writes"
             )
         return HoldFence(member)
     raise MigrateError(f"unknown fence {kind!r}: expected one of {', '.join(KINDS)}")
@@ -326,7 +326,8 @@ class HoldFence:
         while self.member.forwarded():
             if time.monotonic() > deadline:
                 raise MigrateError(
-                    f"the source did not respond to forwarded writes within {RESPONSE_TIMEOUT_SECONDS:g} seconds"
+                    f"the source did not respond within {RESPONSE_TIMEOUT_SECONDS:g} seconds to writes that the "
+                    "mirror forwarded. Check the health of the source, and retry the cutover"
                 )
             time.sleep(0.002)
 

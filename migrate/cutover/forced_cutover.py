@@ -70,10 +70,10 @@ def source_condition(source: ClusterClient, journal: Journal) -> Condition:
     if "" in problems:
         return Condition(
             False,
-            f"the source is still available at {source.endpoints[problems.index('')]}, so both clusters would accept "
-            "writes; cut over without --force, or stop the members of the source first",
+            f"the source is still available at {source.endpoints[problems.index('')]}, so the source and the new "
+            "member would both accept writes; cut over without --force, or stop the members of the source first",
         )
-    return Condition(True, f"the source is unavailable: {'; '.join(problems)}")
+    return Condition(True, f"the source is unavailable, as a forced cutover requires: {'; '.join(problems)}")
 
 
 def _endpoint_problem(source: ClusterClient, journal: Journal, endpoint: str) -> str:

@@ -65,7 +65,7 @@ def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence:
     except Exception as error:  # undo after any error, because clients may be waiting
         if replication.journal.state is State.FOLLOWING:
             replication.undo_cutover()
-        raise MigrateError(f"the cutover was undone: {describe_error(error)}") from error
+        raise MigrateError(f"the cutover failed and was undone: {describe_error(error)}") from error
     replication.log.info("mirror: cutover finished; this member is now the primary", revision=revision)
     return report
 

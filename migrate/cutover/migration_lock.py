@@ -83,7 +83,8 @@ class Claim:
             raise MigrateError(
                 lock_held_message(found)
                 if found
-                else "another migration held the migration lock, but has just released it; retry the cutover"
+                else "cannot acquire the migration lock, because another migration held the lock. The lock is now "
+                "free; retry the cutover"
             )
 
     def check(self, member: FencedMember) -> None:
@@ -133,7 +134,7 @@ class Claim:
         elif time.monotonic() < self._in_doubt_until:
             raise Unanswered(
                 "cannot release the migration lock yet. An earlier request to acquire the lock got no response, and "
-                "the source may still apply that request in the next few seconds"
+                "could still take the lock in the next few seconds"
             )
 
     def _value(self) -> bytes:
@@ -149,9 +150,9 @@ class Claim:
 def lock_held_message(claim: kvpb.KeyValue) -> str:
     """Return an error message that names the holder of the migration lock and explains how to remove the lock."""
     return (
-        f"the migration lock on the source is held by {_holder(claim.value)}. Only one migration of a cluster can cut "
-        "over. If the migration that holds the lock was abandoned, remove its lock with: etcdctl del "
-        f"{claim.key.decode()}"
+        f"the migration lock on the source is held by {_holder(claim.value)}. The lock prevents two migrations of the "
+        "same cluster from both cutting over. If the migration that holds the lock was abandoned, remove its lock "
+        f"with: etcdctl del {claim.key.decode()}"
     )
 
 

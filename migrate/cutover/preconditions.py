@@ -53,8 +53,8 @@ def cutover_preconditions(
         return [
             Condition(
                 False,
-                "a cutover is possible only while the mirror replicates from the source (state 'following'), but "
-                f"the state is '{state.value}'",
+                f"cannot cut over in the state '{state.value}'. The mirror must be replicating from the source (state "
+                "'following')",
             )
         ]
     lag = replication.follower.lag
@@ -83,8 +83,8 @@ def rollback_preconditions(state: State, replication: Replication | None, max_la
         return [
             Condition(
                 False,
-                "a rollback is possible only after the cutover and before the migration is completed (state "
-                f"'reversing'), but the state is '{state.value}'",
+                f"cannot roll back in the state '{state.value}'. A rollback is possible only after the cutover and "
+                "before you complete the migration",
             )
         ]
     behind = replication.reverse.lag

@@ -24,12 +24,12 @@ def mark_for_completion(view: ClusterView, exchanges: Sequence[MemberPair]) -> l
     etcd_members = [each.display_name for each in view.members if each.id not in new]
     if etcd_members:
         raise MigrateError(
-            f"cannot complete the migration, because etcd members remain: {', '.join(etcd_members)}. Run 'pyetcd "
-            "migrate replace start' and wait for it to finish"
+            "cannot complete the migration, because these members have not been replaced with pyetcd yet: "
+            f"{', '.join(etcd_members)}. Run 'pyetcd migrate replace start' and wait for it to finish"
         )
     if unresponsive := [each.display_name for each in view.members if not each.answers]:
         raise MigrateError(
-            f"cannot complete the migration while these members do not respond: {', '.join(unresponsive)}. Start "
+            f"cannot complete the migration, because these members do not respond: {', '.join(unresponsive)}. Start "
             "them, and try again"
         )
     return [replace(each, completes=True) for each in exchanges]

@@ -91,9 +91,7 @@ class Launcher:
         text = quote_command(words)
         if text not in self._printed:
             self._printed.add(text)
-            self._output(
-                f"run this command on {peer_host(place)}; the replacement then continues automatically:\n\n    {text}\n"
-            )
+            self._output(f"to continue, run this command on {peer_host(place)}:\n\n    {text}\n")
 
     def _launch(self, place: MemberAddress, words: Sequence[str]) -> None:
         command = ["/bin/sh", "-c", fill_template(self._run, place, words)] if self._run else list(words)

@@ -136,8 +136,9 @@ def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[Me
 def _reverse_pair(view: ClusterView, exchange: MemberPair) -> MemberPair:
     if not exchange.old.name:
         raise MigrateError(
-            "cannot reverse the replacement, because the state file does not record which old member "
-            f"{exchange.joins.name} replaced. Pass the name and URLs of each member to add with --new"
+            "cannot reverse the replacement, because the state file does not name the member that was replaced by "
+            f"{exchange.joins.name}. Pass one --new NAME=CLIENT_URL,PEER_URL for each member that should join the "
+            "cluster"
         )
     new = exchange.new_member(view)
     is_there = not exchange.has_left(view) and not exchange.stays

@@ -192,8 +192,8 @@ class Membership:
                 f"{member.display_name} {each.hash}" for member, each in zip(members, hashes, strict=True)
             )
             raise Diverged(
-                f"the members have different hashes at revision {revision} ({found}); no member is removed until the "
-                "hashes match"
+                f"the members have different hashes at revision {revision} ({found}); no member will be removed until "
+                "the hashes match"
             )
         return True
 

@@ -19,9 +19,9 @@ SECONDS_PER_MEMBER = 15  # to add, start, promote and remove; mostly etcd's wait
 BYTES_PER_SECOND = 20 << 20  # to send, write and open a snapshot on a small machine
 CLIENTS = (
     (
-        "client endpoints: if a new member runs on the same machine as an old member, it takes over the old member's "
-        "address. Before you start the replacement, add the client URLs of all other new members to your clients' "
-        "endpoint lists"
+        "client endpoints: before you start, add the client URLs of the new members to your clients' endpoint lists. "
+        "You can omit a new member that runs on the same machine as an old member, because the new member takes over "
+        "the old member's address"
     ),
     "load balancers: add any new client URLs as backends. The health check is still GET /health",
     "certificates: each new member needs a certificate for its host name, from a CA that clients and members trust",

@@ -34,8 +34,8 @@ LISTS_STALE_MEMBERS = "3.6"
 STALE_MEMBER_ADVICE = (
     "was already removed, but etcd 3.6 still lists it because of a stale record. Do not remove it a second time, "
     "because every etcd 3.6 member would crash and fail to restart. To repair the record, downgrade the cluster: run "
-    "'etcdctl downgrade enable 3.5', and restart each member with etcd 3.5.26 or a later 3.5 version. Then run the "
-    "replacement on the downgraded cluster"
+    "'etcdctl downgrade enable 3.5', and restart each member with etcd 3.5.26 or a later 3.5 version. Those versions "
+    "repair stale records. Then run 'pyetcd migrate replace start' on the downgraded cluster"
 )
 
 
@@ -84,7 +84,8 @@ def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Fi
             text += f". If it was already removed once, do not remove it: etcd {LISTS_STALE_MEMBERS} would crash"
     elif member.is_learner:
         text = (
-            f"is a learner, and etcd allows only one learner at a time; promote it, or run 'etcdctl member remove {id}'"
+            "is a learner. Each new member must join as a learner, and etcd allows only one learner at a time. "
+            f"Promote this member, or run 'etcdctl member remove {id}'"
         )
     else:
         role = "leader, " if member.id == view.leader else ""
@@ -123,8 +124,7 @@ def check_versions(view: ClusterView) -> Iterator[Finding]:
         yield Finding(
             "versions",
             OK,
-            "the new members will report the same version as the current members, which is "
-            f"{oldest_release(view.members)}",
+            f"the new members will emulate etcd {oldest_release(view.members)} to match the current members",
         )
 
 
@@ -177,7 +177,7 @@ def _quota(view: ClusterView) -> Iterator[Finding]:
     largest = max((each.size for each in view.members), default=0)
     if largest > 0.95 * quota:
         text = (
-            f"the largest database uses {size(largest)} of the storage quota of {size(quota)}; compact and "
+            f"a member's database uses {size(largest)}, and the storage quota is {size(quota)}; compact and "
             "defragment, or raise --quota-backend-bytes"
         )
         yield Finding("quota", BLOCKER, text)
@@ -227,7 +227,7 @@ def _new_member(membership: Membership, view: ClusterView, place: MemberAddress)
             what,
             OK,
             f"this member runs on another machine ({peer_host(place)}); pass --run to start the member automatically. "
-            "Otherwise, the replacement prints a command that you must run on that machine",
+            "Without --run, pyetcd prints the member's start command, and you must run that command on that machine",
         )
         return
     busy = [url for url in place.client_urls if _is_busy(url) and not membership.serves(view, url)]

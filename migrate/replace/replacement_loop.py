@@ -146,9 +146,9 @@ class Replacement:
         new, address, argv = exchange.new_member(view), exchange.joins, self._command_line(view, exchange)
         if new and new.name and not self._launcher.has_started(address, argv):
             raise MigrateError(
-                f"{address.name} does not respond. This command cannot restart the member, because the member's data "
-                "is not in this command's --data-dir. Either restart the member yourself, or remove it from the "
-                "cluster"
+                f"{address.name} does not respond. 'pyetcd migrate replace' cannot restart the member, because the "
+                "member's data is not under the directory that you passed to --data-dir. Either restart the member "
+                "yourself, or remove it from the cluster"
             )
         self._launcher.start(address, argv)
 
@@ -161,8 +161,9 @@ class Replacement:
         new, address = exchange.new_member(view), exchange.joins
         if new and new.answers and self._launcher.start_command_finished(address):
             raise MigrateError(
-                f"{address.name} was restarted but still reports version {new.version}; remove --compat-release from "
-                "its command line, and restart it"
+                f"{address.name} was restarted but still reports version {new.version} instead of 3.7. Remove "
+                "--compat-release, which makes pyetcd emulate an older etcd version, from the member's command line, "
+                "and restart the member"
             )
         self._launcher.start(address, self._command_line(view, exchange), restart_prefix(self._program.words))
 

@@ -87,7 +87,7 @@ class ReplaceRecord:
         if unknown := [each for each in named if normalize_endpoint(each) not in self.addresses]:
             raise MigrateError(
                 f"{unknown[0]} is not an address of the cluster that is being replaced ({', '.join(self.endpoints)}); "
-                "omit --from to resume that replacement, or choose another --data-dir"
+                "omit --from to continue with that cluster, or choose another --data-dir for a different cluster"
             )
         return self.endpoints
 
@@ -146,8 +146,8 @@ def resolve_pairs(record: ReplaceRecord, towards: str, view: ClusterView, new: S
     if known and same_direction and not record.is_over:
         names = ", ".join(each.name for each in known)
         raise MigrateError(
-            f"a replacement with the new members {names} is in progress; finish it or roll it back before you pass "
-            "different --new options"
+            f"the cluster's members are already being replaced with {names}; finish or roll back that operation "
+            "before you pass different --new options"
         )
     return pair_members(view, addresses)
 

@@ -171,12 +171,12 @@ STEPS = (
         _transfer_blocker,
         "transfer leadership from {old} to another member",
     ),
-    ReplaceStep(Action.REMOVE, _is_removed, _remove_blocker, "remove {old} from the cluster, which stops its process"),
+    ReplaceStep(Action.REMOVE, _is_removed, _remove_blocker, "remove {old} from the cluster (a removed member exits)"),
     ReplaceStep(
         Action.RESTART,
         _is_complete,
         _restart_blocker,
-        "restart {new} so that it reports its real version instead of emulating an older etcd version",
+        "restart {new} so that it stops emulating an older etcd version and reports version 3.7",
     ),
 )
 

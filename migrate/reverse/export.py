@@ -43,16 +43,17 @@ COMPACTION_SECONDS = 2.0
 SAVE_INTERVAL_SECONDS = 1.0
 NOT_EXPORTED = (
     "users and roles (they are not exported, because etcd's client API cannot copy password hashes)",
-    "the remaining TTLs of leases (the export renews each lease in the target for as long as the lease exists in the "
-    "source)",
-    "the atomicity of large transactions (the export splits a transaction that has more than 128 operations, and the "
-    "revision numbers of the two clusters differ from then on)",
-    "the revision history and each key's create revision, mod revision and version (they are lost once the revision "
-    "numbers of the two clusters differ)",
+    "the remaining TTLs of leases (they are not exported; instead, the export keeps each lease alive in the target "
+    "until the lease expires or is revoked in the source)",
+    "the atomicity of large transactions (the export splits a transaction that has more than 128 operations; after a "
+    "split, the two clusters have different revision numbers)",
+    "the revision history and each key's version, create revision and mod revision (all of these are preserved only "
+    "if the target was restored from a snapshot of the source, and only until the two clusters assign different "
+    "revision numbers)",
 )
 REMEDY = (
-    "Check the URL, or pass --overwrite to continue with the cluster that is now at that URL. --overwrite replaces "
-    "the keys in the target cluster"
+    "Check the URL, or pass --overwrite to continue with the cluster that is now at that URL. With --overwrite, the "
+    "export starts over and replaces the target's keys with the source's keys"
 )
 
 
@@ -194,8 +195,8 @@ class Export:
             if not self.overwrite:
                 raise
             self.log.warn(
-                "export: the source or the target is a different cluster than before; starting over because of "
-                "--overwrite",
+                "export: starting over because --overwrite is set and the source or target cluster has changed since "
+                "the last run",
                 problem=str(problem),
             )
             self.position, self.lockstep, self.target.identity = 0, False, AnyCluster()
@@ -325,7 +326,8 @@ class Export:
             if got != revision:
                 self.lockstep = False
                 self.log.warn(
-                    "export: the revision numbers of the source and the target have diverged",
+                    "export: the revision numbers of the source and the target have diverged; the export continues, "
+                    "but the target now has its own revision numbers",
                     source=revision,
                     target=got,
                 )

@@ -125,7 +125,9 @@ class ReverseReplicator:
         changes may be written again.
         """
         if self.unmended:
-            self._reconcile("the previous attempt to compare and repair the keys of the old cluster was interrupted")
+            self._reconcile(
+                "the previous attempt to make the old cluster's keys match this member's keys was interrupted"
+            )
         if not self.lockstep:
             return
         self.source.identity.owns(self.position)
@@ -225,8 +227,8 @@ class ReverseReplicator:
             self.unmended = self.unmended or foreign != 0
             self.foreign_writes += max(foreign, 0)
             self.log.warn(
-                "mirror: the revision numbers of the old cluster have diverged from those of this member, so a "
-                "rollback will have to copy the data again",
+                "mirror: the revision numbers of the old cluster and this member have diverged, so after a rollback, "
+                "this member must copy the old cluster's data again",
                 foreign_writes=self.foreign_writes,
             )
             self._save_position()
@@ -237,7 +239,11 @@ class ReverseReplicator:
         self._reconcile(FOREIGN)
 
     def _reconcile(self, reason: str) -> None:
-        self.log.warn("mirror: comparing all keys, and changing the old cluster to match this member", reason=reason)
+        self.log.warn(
+            "mirror: the old cluster may be out of sync; comparing all keys, and updating the old cluster's keys to "
+            "match this member",
+            reason=reason,
+        )
         self._leave_lockstep(0)
         self.unmended = True
         self._save_position()

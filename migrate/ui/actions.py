@@ -82,10 +82,10 @@ def validate_action(offered: Mapping[str, ActionSpec], name: str, given: Any) ->
 
     Raises MigrateError if the web UI does not offer the action.
     """
-    if name not in offered or not isinstance(given, dict):
-        raise MigrateError(
-            f"cannot run the action {name!r}: the action is unknown, or its arguments are not a JSON object"
-        )
+    if name not in offered:
+        raise MigrateError(f"cannot run the action {name!r}: the action is unknown")
+    if not isinstance(given, dict):
+        raise MigrateError(f"cannot run the action {name!r}: its arguments are not a JSON object")
     offer = offered[name]
     for field, value in given.items():
         kind = offer.may.get(field)
@@ -96,7 +96,7 @@ def validate_action(offered: Mapping[str, ActionSpec], name: str, given: Any) ->
             )
     if given.get("fence", "auth") not in FENCES:
         raise MigrateError(
-            "the web UI does not support this fence; choose one of these ways to block writes to the source: "
-            f"{', '.join(FENCES)}"
+            f"the web UI does not support the fence {given['fence']!r}; choose one of these ways to block writes to "
+            f"the source: {', '.join(FENCES)}"
         )
     return {"verb": offer.verb, **given, **offer.always}

@@ -29,7 +29,7 @@ GAUGES: dict[str, tuple[str, Callable[[dict[str, Any]], Any]]] = {
         "Replication lag of the old cluster after the cutover, in revisions.",
         lambda s: s.get("reverse", {}).get("lag_revisions"),
     ),
-    "leases": ("Number of the source's leases in the mirror.", lambda s: s.get("leases")),
+    "leases": ("Number of leases replicated from the source to the mirror.", lambda s: s.get("leases")),
     "copy_expected_bytes": (
         "Expected size of the initial copy, in bytes.",
         lambda s: s.get("copy", {}).get("total") or None,
@@ -85,7 +85,7 @@ def _counters(migration: Migration, status: dict[str, Any]) -> Iterator[Metric]:
     counted = {
         "transactions": ("Number of transactions replicated since startup.", status.get("transactions")),
         "copied_bytes": ("Number of bytes copied since startup.", migration.progress.carried),
-        "errors": ("Number of errors that the migration has handled.", migration.troubles.count),
+        "errors": ("Number of non-fatal migration errors since startup.", migration.troubles.count),
     }
     for name, (text, value) in counted.items():
         if value is not None:
@@ -113,7 +113,10 @@ def _differences(verify: dict[str, Any]) -> Iterator[Metric]:
 
 
 def stall_metrics(status: dict[str, Any]) -> Iterator[Metric]:
-    text = "Seconds for which a component has been stalled. There are no samples if nothing is stalled."
+    text = (
+        "Time that a background task of the migration has been stalled, in seconds. There are no samples if nothing "
+        "is stalled."
+    )
     family = GaugeMetricFamily("pyetcd_migrate_standstill_seconds", text, labels=["part"])
     for each in status.get("stands_still", ()):
         family.add_metric([each["what"]], max(time.time() - each["since"], 0.0))

@@ -74,13 +74,13 @@ def _reverse(reverse: Result) -> str:
     parts = [f"the old cluster is {count(reverse['lag_revisions'], 'revision')} behind"]
     if "last_error" not in reverse:
         parts.append(
-            "the old cluster has the same history as the new member, so its revision numbers are the same"
+            "the old cluster and the new member have the same history and revision numbers"
             if reverse["lockstep"]
-            else "the revision numbers of the old cluster and the new member have diverged, so a rollback will have "
-            "to copy the data again"
+            else "the revision numbers of the old cluster and the new member have diverged, so after a rollback, the "
+            "new member must copy the old cluster's data again"
         )
     if "foreign_writes" in reverse:
-        parts.append(f"other clients have made {count(reverse['foreign_writes'], 'write')} to the old cluster")
+        parts.append(f"clients have made {count(reverse['foreign_writes'], 'write')} directly to the old cluster")
     return "; ".join(parts)
 
 

@@ -132,7 +132,9 @@ class _Handler(PageHandler):
     def _act(self) -> None:
         size = self.headers.get("Content-Length", "")
         if not size.isdecimal() or int(size) > BODY_BYTES:
-            raise MigrateError(f"the request requires a Content-Length of at most {BODY_BYTES} bytes")
+            raise MigrateError(
+                f"the request must have a Content-Length header and a body of at most {BODY_BYTES} bytes"
+            )
         try:
             arguments = json.loads(self.rfile.read(int(size)))
         except ValueError:

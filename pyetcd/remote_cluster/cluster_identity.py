@@ -288,8 +288,8 @@ class ClusterIdentity:
                 raise self._wrong_cluster(
                     endpoint,
                     there,
-                    f"the cluster at this endpoint did not change the key {text} at revision {revision}, but the "
-                    "expected cluster did",
+                    f"the revision histories differ. The key {text} changed at revision {revision} in the expected "
+                    "cluster, but not at this endpoint",
                 )
             recognized = recognized or found is True
         return recognized
@@ -315,9 +315,9 @@ class ClusterIdentity:
 
     def _wrong_cluster(self, endpoint: str, there: rpc.ResponseHeader, found: str) -> WrongCluster:
         return WrongCluster(
-            f"{endpoint} does not belong to the cluster that {self.work} uses, because {found}. The endpoint reports "
-            f"cluster ID {there.cluster_id:x}, and the expected ID is {self.cluster_id or 0:x}. The cluster at "
-            f"{endpoint} was not modified. {self.advice()}"
+            f"{endpoint} does not belong to the cluster that {self.work} uses (the expected cluster): {found}. The "
+            f"endpoint reports cluster ID {there.cluster_id:x}, and the expected ID is {self.cluster_id or 0:x}. The "
+            f"cluster at {endpoint} was not modified. {self.advice()}"
         )
 
     # -- the saved identity ------------------------------------------------------------------------------------------
@@ -333,7 +333,9 @@ class ClusterIdentity:
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
         others = {key: last_changed(cluster, key) for key in list(self.known.standing) if key not in first}
         if any(has_change(cluster, *each) is False for each in self._latest_first()[:1]):
-            raise SourceLost(f"{cluster.endpoint} now belongs to a different cluster")
+            raise SourceLost(
+                f"{cluster.endpoint} now belongs to a different cluster than when its identity was last checked"
+            )
         with self._lock:
             standing = self.known.standing.items()
             written = {key: revision for key, revision in standing if revision > page.header.revision}

@@ -161,5 +161,5 @@ def test_compaction_at_the_last_archived_revision_leaves_no_gap_in_the_archive(t
         client.compact(last)
         archiver.start()
         archiver.wait_for(client.put(b"k", b"after"))
-        assert "starts a new timeline" not in archiver.log_text()
+        assert "new timeline" not in archiver.log_text()
         assert len(contents(archiver.archive)["restorable"]) == 1

@@ -18,7 +18,7 @@ RELAXED_LIMITS = {
     "rollback": ("--max-pause=60", "--max-lag=100000"),
 }
 """Limits that are high enough for a slow machine."""
-LEASES_ENDED, TRIES = b"although it was fenced", 5
+LEASES_ENDED, TRIES = b"while writes should have been blocked", 5
 """A cutover is undone if a lease expires during its last step. This happens on slow machines, so tests retry it."""
 
 

@@ -188,4 +188,4 @@ def test_plan_for_unreachable_source_tries_each_endpoint_once(tmp_path: Path) ->
     source = ClusterClient(["127.0.0.1:9", "127.0.0.1:10"])
     plan = make_plan(source, tmp_path, 0, "auth")
     assert [each.what for each in plan.findings] == ["member 127.0.0.1:9", "member 127.0.0.1:10", "source"]
-    assert not plan.possible and "check --from" in plan.text()
+    assert not plan.possible and "check the URLs in --from" in plan.text()

@@ -44,7 +44,7 @@ def test_unblocking_writes_restores_the_auth_settings_of_the_old_cluster(
     assert run_subcommand("verify", mirror.data_dir)["passed"]
     run_subcommand("cutover", mirror.data_dir)
     report = run_subcommand(way_back, mirror.data_dir, *(("--complete", "--unfence") if way_back == "stop" else ()))
-    assert report["old_cluster"] == "not fenced, and accepts writes from clients"
+    assert report["old_cluster"] == "not fenced: clients can write to the old cluster"
     Client(source.endpoint).put(b"k", b"2")
     assert etcdctl(source.endpoint, "user", "list").stdout == b""
     assert not (mirror.data_dir / "migrate" / "old-cluster-root-password").exists()

@@ -213,12 +213,12 @@ def test_cluster_restored_from_a_backup_of_the_source_is_rejected_as_a_different
     try:
         right.start()
         right.kill()
-        refused(wrong, backup.endpoint, "did not change the key")
+        refused(wrong, backup.endpoint, "in the expected cluster, but not at this endpoint")
         right.start()
         assert run_subcommand("verify", right.data_dir)["passed"]
         run_subcommand("cutover", right.data_dir, "--fence", "nospace")
         right.kill()
-        refused(wrong, backup.endpoint, "did not change the key")
+        refused(wrong, backup.endpoint, "in the expected cluster, but not at this endpoint")
         assert state_of(backup) == before
     finally:
         right.kill()
@@ -240,7 +240,7 @@ def test_overwrite_flag_allows_migration_to_continue_with_a_different_cluster(
         assert etcdctl(each.endpoint, "alarm", "disarm").returncode == 0
     run_subcommand("cutover", other.data_dir, "--fence", "corrupt")
     other.kill()
-    refused(right, source.endpoint, "replaces all of its keys with the keys of the new member")
+    refused(right, source.endpoint, "replaces all keys in the cluster at those URLs with the keys of the new member")
     back = Mirror([source.endpoint], tmp_path / "mirror", "--overwrite")
     back.start()
     try:

@@ -132,7 +132,7 @@ def test_failure_to_unblock_the_source_is_reported_at_exit_and_by_later_commands
     assert "an interrupted cutover or rollback at 20" in first["stderr"] and "no way back" in first["stderr"]
     assert gate.closed.exists()
     gate.key.touch()
-    assert "The fence has been removed" in status(mirror.data_dir)["stderr"]
+    assert "Writes to the source are no longer blocked" in status(mirror.data_dir)["stderr"]
     assert not gate.closed.exists()
     assert status(mirror.data_dir)["stderr"] == ""
 
@@ -158,7 +158,11 @@ def test_any_migrate_command_unblocks_writes_to_the_source_after_the_mirror_is_k
         arguments = [f"--from={source.endpoint}"] if name == "plan" else []
         main([name, f"--data-dir={mirror.data_dir}", *arguments])
         told = capsys.readouterr().err
-        assert source.endpoint in told and "rollback at 20" in told and "The fence has been removed" in told, (
+        assert (
+            source.endpoint in told
+            and "rollback at 20" in told
+            and "Writes to the source are no longer blocked" in told
+        ), (
             name,
             told,
         )
@@ -195,7 +199,7 @@ def test_crash_recovery_restores_write_permissions_and_needs_no_stored_password(
         network.cut()
         network.mend()
         told = status(mirror.data_dir)
-        assert "The fence has been removed" in told["stderr"] and "secret" not in json.dumps(told)
+        assert "Writes to the source are no longer blocked" in told["stderr"] and "secret" not in json.dumps(told)
         assert may_write(source, "ann")
         assert "secret" not in (mirror.data_dir / "migrate" / "state.json").read_text()
     finally:
@@ -225,7 +229,7 @@ def test_status_command_removes_a_leftover_fence_even_if_the_state_file_has_an_o
     assert main(["status", f"--data-dir={tmp_path}", "--json"]) == 0
     said = capsys.readouterr()
     assert "writes to the source http://127.0.0.1:1 may still be blocked" in said.err
-    assert "The fence has been removed" in said.err
+    assert "Writes to the source are no longer blocked" in said.err
     assert not closed.exists() and json.loads(said.out)["state"] == "following"
 
 

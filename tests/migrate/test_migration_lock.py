@@ -126,7 +126,7 @@ def test_migrated_member_refuses_to_start_from_a_copied_directory_while_the_orig
         assert until(lambda: lives(source))
         copy.launch()
         assert copy.process is not None and copy.process.wait(120) == 1
-        assert "the member default is already running as the primary" in copy.log.read_text()
+        assert "the member default is already running and accepting writes" in copy.log.read_text()
         revision = Client(first.endpoint).put(b"k", b"1")
         assert until(lambda: first.status()["reverse"]["position"] == revision)
         assert first.status()["reverse"]["lockstep"]

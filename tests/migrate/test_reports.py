@@ -36,7 +36,11 @@ RAW = re.compile(r"[{\[]|1700000000|6b6579")
 @pytest.mark.parametrize("terminal", [True, False])
 @pytest.mark.parametrize(
     ("status", "text"),
-    [(RUNNING, "other clients have made 2 writes"), (STOPPED, "following"), (STOPPED_EXPORT, "4")],
+    [
+        (RUNNING, "clients have made 2 writes directly to the old cluster"),
+        (STOPPED, "following"),
+        (STOPPED_EXPORT, "4"),
+    ],
 )
 def test_status_output_contains_no_raw_dicts_lists_timestamps_or_hex_keys(
     status: dict[str, Any], text: str, terminal: bool

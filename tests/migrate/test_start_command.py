@@ -85,7 +85,7 @@ def test_commands_in_a_terminal_find_the_data_directory_and_print_text_instead_o
             ("verify", 0, "1 compared, all equal"),
             ("status", 0, "following (replicating from the source)"),
             ("cutover --max-pause=60 --max-lag-seconds=60", 0, "Write pause"),
-            ("status", 0, "its revision numbers are the same"),
+            ("status", 0, "have the same history and revision numbers"),
             ("stop --complete", 0, "--listen-client-urls"),
             ("stop", 0, "have stopped"),
             ("status", 0, "not running"),

@@ -124,8 +124,7 @@ def test_failed_action_is_reported_in_the_event_stream(owner: Visitor) -> None:
         while "error" not in (picture := next_picture(stream))["action"]:
             pass
     blocker = (
-        "a cutover is possible only while the mirror replicates from the source (state 'following'), but the state is "
-        "'copying'"
+        "cannot cut over in the state 'copying'. The mirror must be replicating from the source (state 'following')"
     )
     assert picture["action"]["error"] == blocker
     assert picture["conditions"] == [{"met": False, "text": blocker}]

@@ -109,8 +109,8 @@ class BucketLock:
 
     def _wait_for_expiry(self, holder: Holder) -> None:
         self._notify(
-            f"{holder.process} holds the archive lock; waiting up to {holder.seconds:g} s to check whether that "
-            "process is still running"
+            f"{holder.process} holds the archive lock; waiting up to {holder.seconds:g} s for the lock to expire, in "
+            "case that process is no longer running"
         )
         for _ in range(RENEWALS):
             time.sleep(holder.seconds / RENEWALS)

@@ -36,7 +36,9 @@ _XML_ERROR = re.compile(r"(?:<\?xml|<Error>).*?<Code>(.*?)</Code>(?:.*?<Message>
 _QUERY = re.compile(r"(https?://[^\s?]+)\?\S+")
 _CAUSE = re.compile(r'\b(?:message: "([^"]+)"|(TimedOut|InvalidCertificate|BadScheme))')
 CAUSE_ADVICE = {
-    "BadScheme": "for an endpoint without TLS, set AWS_ALLOW_HTTP=true, or its AZURE_ or GOOGLE_ equivalent"
+    "BadScheme": (
+        "for an endpoint without TLS, set AWS_ALLOW_HTTP=true (or AZURE_ALLOW_HTTP=true or GOOGLE_ALLOW_HTTP=true)"
+    )
 }
 
 

@@ -19,17 +19,17 @@ _RULES = (
     (
         r"AWS_ENDPOINT(_URL(_S3|_STS)?)?|AZURE_(STORAGE_)?ENDPOINT|GOOGLE_BASE_URL",
         _URL,
-        "It must contain a URL such as https://HOST:PORT",
+        "The value must be a URL such as https://HOST:PORT",
     ),
     (
         r"AWS_(DEFAULT_)?REGION|AZURE_STORAGE_ACCOUNT_NAME",
         re.compile(r"[\w.-]*", re.ASCII),
-        "It must contain only letters, digits and hyphens",
+        "The value must contain only letters, digits and hyphens",
     ),
     (
         r"AWS_(ACCESS_KEY_ID|SECRET_ACCESS_KEY|(SESSION_)?TOKEN)|AZURE_STORAGE_(ACCOUNT_KEY|ACCESS_KEY|TOKEN)",
         re.compile(r"[ -~]*"),
-        "It must contain only printable ASCII characters, without a line break",
+        "The value must contain only printable ASCII characters, without a line break",
     ),
 )
 """Each rule has a pattern for variable names, a pattern for valid values, and the advice for an invalid value."""

@@ -56,7 +56,7 @@ class BaseMaker:
             raise OSError(ENOSPC, os.strerror(ENOSPC), str(target))
         if self._process.returncode:
             cause = problem.strip().rpartition("\n")[2] or "the child process was killed"
-            raise BackupError(f"failed to build a new base snapshot: {cause}")
+            raise BackupError(f"failed to build a new snapshot from the archived changes: {cause}")
         return int(printed)
 
     def stop(self) -> None:

@@ -255,8 +255,8 @@ def _add_check(group: CommandParser) -> None:
     _archive_flags(parser)
     _kubernetes_flags(
         parser,
-        "Path of a kube-apiserver binary. If you pass this option, the command starts that API server on the latest "
-        "revision of the backup and checks that the API server can list the Kubernetes objects.",
+        "Path of a kube-apiserver binary. If you pass this option, the command starts that API server with the "
+        "latest data in the backup and checks that the API server can list the Kubernetes objects.",
     )
 
 

@@ -46,7 +46,7 @@ def show_history(args: argparse.Namespace) -> int:
     if args.deleted and not args.json:
         print(
             f"To read the deleted keys, run 'pyetcd backup serve {shlex.quote(args.archive)}' with the options that "
-            "are shown next to the deletion.",
+            "follow 'before:' in the key's line above.",
             file=sys.stderr,
         )
     return 0

@@ -93,8 +93,8 @@ def _recover_objects(args: argparse.Namespace) -> int:
         )
     if not objects:
         raise BackupError(
-            f"no such object existed at revision {found.revision}. To find the time of a deletion, run "
-            "'pyetcd backup history --deleted'"
+            f"no Kubernetes object that matches your selection existed at revision {found.revision}. To find the time "
+            "of a deletion, run 'pyetcd backup history --deleted'"
         )
 
     def outcomes(api: KubernetesAPI) -> Iterable[RecoveryOutcome]:

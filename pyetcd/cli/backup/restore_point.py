@@ -46,8 +46,8 @@ def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevi
         return ResolvedRevision(args.revision, history)
     if args.timeline:
         raise BackupError(
-            "cannot use --timeline with --at, because the time already determines the timeline. Omit --timeline, or "
-            "use --revision instead of --at"
+            "cannot use --timeline with --at, because --timeline applies only to --revision. Omit --timeline, or use "
+            "--revision instead of --at"
         )
     current_time = now()
     latest = _latest(archive) if args.at == LATEST else None
@@ -87,8 +87,8 @@ def _latest(archive: Archive) -> ResolvedRevision:
 def describe_early_end(archive: Archive) -> str:
     """Return a message that explains why the archive's change files end before the last revision in its manifest."""
     return (
-        f"the backup had reached revision {archive.timeline.manifest.revisions[-1].last}, but the archive's change "
-        "files end before that revision. This is normal if the archive was copied while the backup was running"
+        f"the changes in the archive end before revision {archive.timeline.manifest.revisions[-1].last}, which the "
+        "backup process had already recorded. This is normal if the archive was copied while the backup was running"
     )
 
 

@@ -94,7 +94,7 @@ def _load_data(args: argparse.Namespace) -> tuple[int, MemoryState]:
         return with_archive(open_storage(args), lambda archive: _load(archive, args))
     if args.at != LATEST:
         raise BackupError(
-            f"{args.archive} is a snapshot file, not an archive, so it has only one point in time. To serve a "
+            f"cannot select a time or revision, because {args.archive} is a snapshot file, not an archive. To serve a "
             f"snapshot file, use --at {LATEST}"
         )
     with open_snapshot(Path(args.archive)) as path:

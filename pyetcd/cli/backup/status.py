@@ -72,9 +72,7 @@ class Status(Collector):
         recorder, session = self.recorder, self.recorder.session
         if session.base is None:
             done = human_bytes(session.progress.done)
-            return (
-                f"downloading the base snapshot ({done} so far); received changes up to revision {session.buffer.last}"
-            )
+            return f"downloading a full snapshot ({done} so far); received changes up to revision {session.buffer.last}"
         safe = f"safe until {format_time(self.safe_until)}" if self.safe_until else "no new restorable data yet"
         if recorder.safe_until - self.safe_until > UPLOAD_LAG_MILLISECONDS:
             safe += f", {human_bytes(self.waiting_bytes)} to upload"
@@ -92,17 +90,20 @@ class Status(Collector):
             ("revision", "Latest revision received from the source cluster.", recorder.session.buffer.last),
             (
                 "gaps",
-                "Number of gaps in the archive at startup, plus the gaps that have occurred since then.",
+                "Number of gaps (periods that cannot be restored by time) found in the archive at startup or since "
+                "then.",
                 recorder.gaps,
             ),
             ("spool_bytes", "Size of the files that are queued for upload, in bytes.", self.waiting_bytes),
             (
                 "standstills",
-                "Number of backup components that are currently stalled by an error.",
+                "Number of the backup's background tasks that are currently stalled by an error.",
                 len(recorder.errors.standing()),
             ),
         ):
             yield GaugeMetricFamily(f"pyetcd_backup_{name}", text, value)
         yield CounterMetricFamily(
-            "pyetcd_backup_written_bytes", "Total size of the change files written, in bytes.", recorder.writer.bytes
+            "pyetcd_backup_written_bytes",
+            "Total size of the changes written to the archive, in bytes. Snapshots are not included.",
+            recorder.writer.bytes,
         )

@@ -106,7 +106,8 @@ def _forced_cutover(given: argparse.Namespace, data_dir: Path) -> int:
         if not given.json:
             print(f"{reports.format_warnings(plan)}\n", flush=True)
 
-    dry_run, advice = given.dry_run or given.check, "The member accepts writes. Point your clients at the member."
+    dry_run = given.dry_run or given.check
+    advice = "The new member accepts writes. Point your clients at the new member."
     try:
         result = send_with_retry(data_dir, "cutover", force=True, dry_run=True)
     except RequestInterrupted:
@@ -114,8 +115,8 @@ def _forced_cutover(given: argparse.Namespace, data_dir: Path) -> int:
     except NotRunning:
         result = promote_stopped_mirror(data_dir, announce, dry_run=dry_run)
         advice = (
-            "Next, start the member. Add the member's usual server flags to this command: "
-            f"pyetcd --data-dir {shlex.quote(str(data_dir))}"
+            "Next, start the new member with the following command, plus your usual server flags: pyetcd --data-dir "
+            f"{shlex.quote(str(data_dir))}"
         )
     else:
         if not dry_run:

@@ -139,10 +139,12 @@ def remove_leftover_fence(data_dir: Path) -> None:
     try:
         journal = Journal(data_dir)  # Read the state again, now that the directory is locked.
         if closed := leftover_fence_message(journal):
-            print(f"Warning: {closed}. Removing the fence to unblock the source", file=sys.stderr, flush=True)
+            print(f"Warning: {closed}. Unblocking writes now", file=sys.stderr, flush=True)
             problem = unfence_source(journal, Logger(LogOutput(())))
             print(
-                f"Warning: failed to remove the fence: {problem}" if problem else "The fence has been removed",
+                f"Warning: failed to unblock writes: {problem}"
+                if problem
+                else "Writes to the source are no longer blocked",
                 file=sys.stderr,
             )
     finally:

@@ -201,7 +201,8 @@ def _add_cutover(group: CommandParser) -> None:
         "--max-lag-seconds",
         5.0,
         "SECONDS",
-        "Do not begin the cutover if the new pyetcd member is more than this many seconds behind the source cluster",
+        "Maximum replication lag, in seconds. The cutover does not begin if the new pyetcd member is further behind "
+        "the source cluster",
     )
     _limit(
         parser,
@@ -366,15 +367,15 @@ def _switch_limits(parser: argparse.ArgumentParser, operation: str, primary: str
         "--max-pause",
         10.0,
         "SECONDS",
-        f"If writes are blocked for longer than this many seconds, cancel the {operation} and let {primary} accept "
-        "writes again",
+        f"Maximum time that writes may be blocked, in seconds. After this time, the {operation} is canceled and "
+        f"{primary} accepts writes again",
     )
     _limit(
         parser,
         "--max-lag",
         1000,
         "REVISIONS",
-        f"Do not begin the {operation} if the replication lag exceeds this many revisions",
+        f"Maximum replication lag, in revisions. The {operation} does not begin if the lag is larger",
     )
 
 

@@ -85,7 +85,11 @@ def _source_condition(endpoints: list[str]) -> Condition:
             "server, and repeat this command. If you cannot stop it, run 'pyetcd migrate start' first, so that "
             "the migration can check whether the source has lost its quorum",
         )
-    return Condition(True, f"the source is unavailable: no server accepts connections at {', '.join(endpoints)}")
+    return Condition(
+        True,
+        "the source is unavailable, as a forced cutover requires: no server accepts connections at "
+        f"{', '.join(endpoints)}",
+    )
 
 
 def _is_listening(endpoint: str) -> bool:

@@ -29,9 +29,12 @@ if TYPE_CHECKING:
 
 FAILED = 1
 REPLACED_MESSAGE = "finished: all members have been replaced"
-ROLLED_BACK_MESSAGE = "finished: the cluster has only etcd members again"
+ROLLED_BACK_MESSAGE = "finished: the rollback is complete, and all members run etcd instead of pyetcd again"
 NEXT_STEP = "When you no longer need to roll back, run: pyetcd migrate replace complete --data-dir {}"
-COMPLETE = "the migration is complete: the cluster version will rise to 3.7 within a few seconds"
+COMPLETE = (
+    "the migration is complete: all members now report version 3.7, and the cluster version will change to 3.7 "
+    "automatically within a few seconds"
+)
 
 
 def replace_members(arguments: Sequence[str]) -> int:
@@ -244,13 +247,15 @@ def _prepare_completion(
     if record.exchanges and record.towards != towards:
         raise MigrateError(
             "cannot complete the migration after a rollback has started. To migrate to pyetcd again, run 'pyetcd "
-            "migrate replace start'. When all members have been replaced, repeat this command"
+            "migrate replace start'. When all members have been replaced, run 'pyetcd migrate replace complete' again"
         )
     if "{command}" not in (settings["run"] or "{command}") and not given.run:
         raise MigrateError(
             "cannot change the flags of the members, because your earlier --run command has no {command} "
-            "placeholder. Remove --compat-release from each member's configuration yourself. Then pass a --run "
-            "command that restarts a member, such as 'ssh {host} systemctl restart {name}'"
+            "placeholder. To complete the migration, edit each member's configuration yourself and remove "
+            "--compat-release, the flag that makes pyetcd emulate an older etcd version. Then run this command again "
+            "with a --run command that only restarts a member and needs no {command}, such as 'ssh {host} systemctl "
+            "restart {name}'"
         )
     view = membership.poll()
     exchanges = mark_for_completion(view, resolve_pairs(record, towards, view, given.new))

@@ -25,8 +25,8 @@ def restart(command: Sequence[str]) -> int:
     path = next((arg.removeprefix(FLAG) for arg in command if arg.startswith(FLAG)), "")
     if not os.path.isdir(path):
         print(
-            f"Error: cannot restart the member: {FLAG}{path} is not a directory; run this command on the member's "
-            "machine",
+            f"Error: cannot restart the member: {FLAG}{path} is not a directory on this machine; run this command on "
+            "the machine that has the member's data",
             file=sys.stderr,
         )
         return FAILED

@@ -71,5 +71,7 @@ class FinalTask:
         Raises MigrateError if the function failed or has not finished.
         """
         if not self._result.done():
-            raise MigrateError("the member stopped before the command had finished; run the same command again")
+            raise MigrateError(
+                "the new pyetcd member stopped before the copy or cutover had finished; run the same command again"
+            )
         return self._result.result()

@@ -6,6 +6,7 @@ import argparse
 import gc
 import json
 import os
+import shlex
 import shutil
 import sys
 import threading
@@ -121,8 +122,8 @@ class Start:
             self._restart()
         if closed := leftover_fence_message(self._journal):
             self._log.error(
-                f"mirror: {closed}. Run 'pyetcd migrate status' on this data directory. That command first unblocks "
-                "writes to the source, and then prints the status"
+                f"mirror: {closed}. To unblock writes, run: pyetcd migrate status --data-dir "
+                f"{shlex.quote(str(self._choices.data_dir))}"
             )
         if self._options.once and status == 0:
             status = self._report_copy()
@@ -131,7 +132,7 @@ class Start:
         end_process(status)
 
     def _restart(self) -> None:
-        self._log.info("mirror: restarting to load the new copy")
+        self._log.info("mirror: restarting to load the new copy of the source's data")
         pass_on_lock(self._lock_fd)
         verb, *words = with_credentials(self._given.words, self._options.access)
         chosen = [] if self._given.data_dir else [f"--data-dir={self._choices.data_dir}"]

@@ -110,7 +110,7 @@ def exit_on_interrupt(message: str) -> Iterator[None]:
 def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, serves: str, *, forwards: bool) -> str:
     """Return the text to print once the member serves clients: a summary and the commands to run next."""
     if state is State.REVERSING:
-        headline = f"This member is the primary at {serves}. It replicates its writes to the old cluster."
+        headline = f"This member accepts reads and writes at {serves}, and replicates the writes to the old cluster."
         steps = [("stop --complete", "Complete the migration."), ("rollback", "Or return to the old cluster.")]
     else:
         writes = "forwards writes to the source" if forwards else "rejects writes until the cutover"
@@ -125,7 +125,7 @@ def describe_mirror(summary: dict[str, Any], state: State, data_dir: Path, serve
     return paragraphs(
         headline,
         format_summary(summary),
-        f"Leave this command running. Next, run these commands in another terminal in this directory:\n{commands}",
+        f"Leave this command running. Next, open another terminal in the same directory and run:\n{commands}",
     )
 
 
@@ -136,6 +136,7 @@ def describe_copy(summary: dict[str, Any], start_command: str) -> str:
         format_summary(summary),
         ""
         if summary["has_quorum"]
-        else "Warning: the source has no quorum. The surviving member that was copied may lack the last writes.",
+        else "Warning: the source has no quorum. The data was copied from a surviving member and may lack the latest "
+        "writes.",
         f"Next, start a server on the copy:\n{indented(start_command)}",
     )

@@ -83,7 +83,7 @@ def test_etcd_prefix_is_detected_unless_several_clusters_share_the_archive():
         (b"k8s:enc:aescbc:v1:key:data", "--encryption-provider-config"),
         (b"k8s:enc:kms:v2:data", "kms provider"),
         (b"\xd9\xd9\xf7", "not a Kubernetes object"),
-        (as_protobuf("example.com/v1", "Route", (1, b""), (2, "spec")), "does not know the fields of Route"),
+        (as_protobuf("example.com/v1", "Route", (1, b""), (2, "spec")), "has no schema for Route"),
     ],
 )
 def test_object_that_cannot_be_decoded_is_reported_with_the_reason(value, reason):

@@ -62,7 +62,7 @@ def test_next_backup_run_uploads_the_remaining_spooled_files_in_order(
 
 
 def test_spooled_files_are_never_uploaded_to_another_archive(spool: Spool) -> None:
-    with pytest.raises(ArchiveMismatch, match="queued for a different archive"):
+    with pytest.raises(ArchiveMismatch, match="queued for upload to a different archive"):
         spool.local.assign_to(ArchiveMetadata(1, "second", ""))
 
 

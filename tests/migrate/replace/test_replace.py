@@ -61,7 +61,7 @@ def test_rollback_of_partial_replacement_restores_original_members(tmp_path: Pat
     with Cluster("ooo", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         process = replacing.launch("start", *replacing.flags)
         assert process.stdout is not None
-        while "which stops its process" not in process.stdout.readline():
+        while "a removed member exits" not in process.stdout.readline():
             pass
         while "to a voting member" not in process.stdout.readline():
             pass
@@ -83,7 +83,9 @@ def test_client_urls_of_the_old_member_still_work_after_replacement_and_after_ro
         eventually(lambda: etcdctl(local, "put", "key", "there").returncode == 0)
         replacing.run("rollback", program("o"))
         assert etcdctl(local, "get", "key", "--print-value-only").stdout == b"there\n"
-        assert "finished: the cluster has only etcd members again" in replacing.run("rollback")
+        assert "finished: the rollback is complete, and all members run etcd instead of pyetcd again" in replacing.run(
+            "rollback"
+        )
         assert "after a rollback has started" in replacing.run("complete", status=1)
 
 
@@ -106,11 +108,11 @@ def test_completing_a_replacement_raises_the_cluster_version_from_3_6_to_3_7(tmp
     with Cluster("666", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         process = replacing.launch("start", *replacing.flags)
         assert process.stdout is not None
-        while "which stops its process" not in process.stdout.readline():
+        while "a removed member exits" not in process.stdout.readline():
             pass
         replacing.run("stop")
         assert process.poll() == 0
-        assert "etcd members remain: " in replacing.run("complete", status=1)
+        assert "have not been replaced with pyetcd yet: " in replacing.run("complete", status=1)
         replacing.run("start")
         assert cluster_version(replacing.new[0]) == "3.6.0"
         with Load(replacing.new) as load:

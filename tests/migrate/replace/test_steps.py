@@ -164,5 +164,5 @@ def test_finalizing_a_replacement_fails_while_etcd_members_remain_or_a_member_is
         mark_for_completion(fake.view, fake.exchanges)
     fake = _over()
     fake.change(fake.view.members[0].id, answers=False)
-    with pytest.raises(MigrateError, match="while these members do not respond"):
+    with pytest.raises(MigrateError, match="because these members do not respond"):
         mark_for_completion(fake.view, fake.exchanges)

@@ -93,12 +93,13 @@ def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> boo
 def _compare(archive: Archive, hashes: list[RecordedHash], findings: Findings) -> None:
     if not hashes:
         findings.print_result(
-            "-", "skipped the hash comparison: the archive does not contain a hash from the cluster yet"
+            "-", "skipped the hash comparison: the archive does not contain a HashKV result from the cluster yet"
         )
         return
     chosen = hashes[:: -len(hashes) // MAX_HASHES]  # Evenly spaced, starting with the newest hash.
     findings.report_step(
-        f"{len(chosen)} restored revisions match the hashes that the cluster reported", _check_hashes(archive, chosen)
+        f"the hashes of {len(chosen)} restored revisions match the hashes that the cluster reported",
+        _check_hashes(archive, chosen),
     )
 
 
