@@ -187,11 +187,9 @@ class ObjectRecovery:
             for owner in (_owner_id(archived, each) for each in archived.owners)
             if not self._is_recovered(owner) and self._api.get(owner) is None
         ]
-        return (
-            (f"the recovered object omits the ownerReferences to these deleted owners: {', '.join(lost)}")
-            if lost
-            else ""
-        )
+        if not lost:
+            return ""
+        return f"the recovered object omits the ownerReferences to these deleted owners: {', '.join(lost)}"
 
     def _is_recovered(self, object_id: ObjectID) -> bool:
         archived = self._by_name.get(object_id[1:]) or self._by_name.get((object_id.kind, "", object_id.name))
