@@ -24,7 +24,8 @@ TESTS = (
     "tests/testing/test_recorded_cases.py",  # Twisted, hpack and grpcio, with the responses that etcd gave
     "tests/testing/test_in_process_server.py",  # cryptography and bcrypt
     "tests/testing/test_seed_data.py",  # PyYAML
-    "tests/testing/test_plugin.py::test_plugin_does_not_override_an_option_of_a_late_loaded_conftest",  # pytest
+    # pytest
+    "tests/testing/test_plugin.py::test_plugin_does_not_override_an_option_defined_by_a_conftest_in_a_subdirectory",
     "tests/testing/test_plugin.py::test_plugin_does_not_override_an_etcd_endpoint_option_that_the_project_defines",
     "tests/client/test_repeated_with.py",
     "tests/state/auth/test_passwords.py",

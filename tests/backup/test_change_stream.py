@@ -108,7 +108,7 @@ def wait_for(is_true: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_backup_discards_replayed_watch_events_if_a_compaction_may_have_removed_some(
+def test_backup_discards_past_watch_events_that_a_compaction_may_have_made_incomplete(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))
@@ -117,9 +117,10 @@ def test_backup_discards_replayed_watch_events_if_a_compaction_may_have_removed_
     assert isinstance(watching.ending, WatchCompacted) and watching.buffer.last == 2
 
 
-def test_backup_keeps_replayed_watch_events_if_their_revisions_are_not_compacted(
+def test_backup_keeps_the_past_events_from_its_watch_if_no_compaction_affected_them(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
+    """A compaction can remove some events of a revision, so the backup checks for compactions first."""
     watching = watch(Source(2, Call(answer(event(2)), answer(event(3), event(4)))))
     wait_for(lambda: watching.buffer.last == 4)
 

@@ -84,9 +84,10 @@ def change_clock(recording: Recording, moment: int) -> Archive:
     return Archive(recording.storage)
 
 
-def test_restore_by_time_fails_only_in_the_gap_left_by_correcting_the_clock(
+def test_restore_by_time_works_before_and_after_a_period_with_a_wrong_system_clock(
     recording: Recording,
 ) -> None:
+    """The clock jumps ahead by one day and is then corrected. A restore to a time in between fails."""
     recording.source.now += DAY
     recording.buffer.leases({}, (), are_all=True)
     recording.second()
@@ -99,7 +100,7 @@ def test_restore_by_time_fails_only_in_the_gap_left_by_correcting_the_clock(
     assert [gap.kind for gap in find_gaps(archive.timeline)] == [GapKind.CLOCK]
 
 
-def test_restore_is_refused_for_a_time_that_the_system_clock_showed_twice(recording: Recording) -> None:
+def test_restore_rejects_a_time_that_is_ambiguous_because_the_clock_was_set_back(recording: Recording) -> None:
     archive = change_clock(recording, NOON + 2000)
     with pytest.raises(NotRestorable, match="ambiguous"):
         revision_at(archive, NOON + 4000)

@@ -201,7 +201,7 @@ def test_gap_caused_by_a_deleted_archive_file_is_not_reported_as_a_compaction(
     assert [gap.kind for gap in find_gaps(sample.open().timeline)] == [kind]
 
 
-def test_archive_copy_is_restorable_if_its_metadata_is_newer_than_its_data_files(
+def test_archive_copy_is_restorable_even_if_its_metadata_is_newer_than_its_data_files(
     tmp_path: Path,
 ) -> None:
     recording = Recording(Source(), tmp_path / "archive")

@@ -107,7 +107,7 @@ def test_history_with_the_deleted_option_lists_each_deletion_and_the_revision_be
     assert main(["backup", "history", str(archive), "--deleted", "--since=2027-01-15T08:00:04Z"]) == 1
 
 
-def test_history_with_the_since_flag_shows_a_diff_for_the_first_change(
+def test_key_history_shows_a_diff_for_the_first_change_after_the_requested_start_time(
     archive: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert '- "image": "one",' in history(archive, capsys, "app", "--since=2027-01-15T08:00:02Z")

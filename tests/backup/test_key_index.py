@@ -78,7 +78,9 @@ def test_corrupt_key_index_is_ignored_by_readers_but_makes_backup_check_fail(
     assert main(["backup", "check", str(recording.storage)]) == 1
 
 
-def test_corrupt_block_is_detected_when_it_is_read_through_an_index(recording: Recording, tmp_path: Path) -> None:
+def test_corrupt_archive_file_is_detected_when_it_is_read_through_the_key_index(
+    recording: Recording, tmp_path: Path
+) -> None:
     indexing.add_indexes(recording.storage, key_rows)
     file = sorted((tmp_path / "archive").glob("changes_*"))[1]
     file.write_bytes(file.read_bytes()[:-1] + b"?")

@@ -67,7 +67,7 @@ def test_history_of_a_kubernetes_object_shows_the_field_that_changed(accident: A
     }
 
 
-def test_check_command_lists_the_archived_kubernetes_objects_when_given_the_kube_apiserver_option(
+def test_backup_check_can_start_kube_apiserver_to_list_the_archived_objects(
     accident: Accident,
 ) -> None:
     done = backup("check", accident.archive, f"--kube-apiserver={from_conda('kube-apiserver')}")

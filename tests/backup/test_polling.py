@@ -16,9 +16,10 @@ from pyetcd.pb import rpc_pb2 as rpc
     ("answered", "revision", "safe"),
     [(1100, 9, RevisionTimestamp(1000, 9)), (9000, 9, RevisionTimestamp(0, 5)), (9000, 5, RevisionTimestamp(1000, 5))],
 )
-def test_slow_poll_response_advances_the_restorable_time_only_if_the_revision_is_unchanged(
+def test_backup_does_not_timestamp_a_new_revision_that_the_source_reports_too_slowly(
     answered: int, revision: int, safe: RevisionTimestamp
 ) -> None:
+    """The revision may have been written long after the request, so its timestamp would be too early."""
     source, draft = Mock(), ChangeBuffer(1, 5, RevisionTimestamp(0, 5))
     source.range.return_value = rpc.RangeResponse(header=rpc.ResponseHeader(revision=revision))
     source.status.return_value = rpc.StatusResponse()

@@ -67,7 +67,7 @@ def test_users_added_during_backup_are_restored(source: EtcdProcess, tmp_path: P
         assert [key for key, _ in reader.rows(Bucket.AUTH_USERS)] == [b"ann"]
 
 
-def test_backup_starts_a_new_timeline_when_the_source_cluster_is_restored_from_an_older_backup(
+def test_backup_keeps_both_histories_when_the_source_is_restored_from_an_older_snapshot(
     source: EtcdProcess, tmp_path: Path
 ) -> None:
     client = Client(source.endpoint)
@@ -99,7 +99,9 @@ def test_backup_starts_a_new_timeline_when_the_source_cluster_is_restored_from_a
 
 
 @pytest.mark.all
-def test_different_cluster_at_same_address_is_not_backed_up(source: EtcdProcess, tmp_path: Path) -> None:
+def test_backup_rejects_another_cluster_that_takes_over_the_address_of_the_source(
+    source: EtcdProcess, tmp_path: Path
+) -> None:
     with (
         EtcdProcess(str(require_tool("etcd"))) as other,
         closing(Proxy(source.endpoint)) as proxy,

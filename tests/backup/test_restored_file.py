@@ -46,7 +46,7 @@ def test_restore_output_suggests_the_bump_revision_option(archive: Path, capsys:
     assert "--bump-revision 1000000000 --mark-compacted" in capsys.readouterr().out
 
 
-def test_restore_warns_if_the_bumped_revision_is_lower_than_the_latest_archived_revision(
+def test_restore_warns_if_the_revision_bump_does_not_reach_the_latest_archived_revision(
     archive: Path, capsys: Output
 ) -> None:
     assert read_revision_range(restore(archive, "--revision=5", "--bump-revision=2", "--mark-compacted")) == (7, 7)
@@ -69,7 +69,7 @@ def test_etcd_starts_at_the_bumped_revision_after_a_restore(archive: Path, tmp_p
         assert client.put(b"k", b"new") == 1006
 
 
-def test_restore_keeps_the_bumped_revision_of_an_archived_snapshot(archive: Path, tmp_path: Path) -> None:
+def test_restore_keeps_the_revision_of_a_snapshot_that_an_earlier_restore_bumped(archive: Path, tmp_path: Path) -> None:
     """The bump adds no keys to the restored file."""
     bumped = Recording(Source(), tmp_path / "bumped")
     bumped.storage.remove(BaseSnapshot(1, 1, 0, 2, NOON).name)

@@ -94,7 +94,7 @@ def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monke
     assert begin_of_the_archive(YEAR + 80, 50) == 20
 
 
-def test_retention_ignores_a_forward_clock_jump_for_one_retention_period() -> None:
+def test_retention_waits_one_retention_period_before_it_trusts_a_forward_clock_jump() -> None:
     horizon = RetentionCutoff(60)
     assert horizon.at(1000, 0) == 940
     assert [horizon.at(9000 + steady, steady) for steady in (10, 60, 61)] == [950, 1000, 9001]
@@ -134,7 +134,7 @@ def test_backup_adds_a_snapshot_to_the_archive_after_many_changes(
     assert [restored_keys(archive, revision) for revision in (5, 30)] == recording.source.states[5:31:25]
 
 
-def test_lease_grants_and_expiries_survive_retention_cleanup(recording: Recording) -> None:
+def test_restore_has_the_correct_leases_after_retention_deletes_old_archive_files(recording: Recording) -> None:
     for granted, ended in (({1: 10, 2: 20}, []), ({}, []), ({}, []), ({3: 30}, [1])):
         recording.buffer.leases(granted, ended)
         recording.second((b"k", b"v"))

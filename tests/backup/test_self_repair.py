@@ -67,7 +67,7 @@ def test_backup_takes_a_new_snapshot_when_an_archive_file_is_corrupt_or_deleted(
     assert values_in(restore(archiver.archive, "--at=latest")) == {b"k": b"first", b"new": b"1"}
 
 
-def test_latest_restorable_time_is_zero_while_the_archive_cannot_be_opened(archiver: BackupProcess) -> None:
+def test_metric_for_the_latest_restorable_time_is_zero_if_the_archive_cannot_be_opened(archiver: BackupProcess) -> None:
     assert until(lambda: archiver.metric("safe_until_timestamp_seconds"))
     (archiver.archive / "archive.json").unlink()
     assert until(lambda: not archiver.metric("safe_until_timestamp_seconds") and archiver.metric("standstills"))

@@ -27,7 +27,7 @@ def archive(tmp_path: Path) -> Path:
     return tmp_path / "archive"
 
 
-def test_backup_serve_command_accepts_writes_without_changing_the_archive(archive: Path) -> None:
+def test_server_started_from_an_archive_accepts_writes_without_changing_the_archive(archive: Path) -> None:
     before = {path.name: path.read_bytes() for path in archive.iterdir()}
     url = f"http://127.0.0.1:{free_port()}"
     argv = [*PYETCD, "backup", "serve", str(archive), "--revision=3", f"--listen-client-urls={url}"]

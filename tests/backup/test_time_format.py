@@ -111,7 +111,7 @@ def test_formatted_time_round_trips_in_the_hour_that_daylight_saving_repeats() -
     assert [parse_time(format_time(each), PRESENT) for each in both] == both
 
 
-def test_parser_picks_the_latest_past_occurrence_of_a_time_repeated_by_daylight_saving() -> None:
+def test_time_that_daylight_saving_repeats_is_parsed_as_its_most_recent_occurrence() -> None:
     first = 1_792_888_200_000
     assert [parse_time("02:30", first + each) for each in (60_000, 7_200_000)] == [first, first + 3_600_000]
 

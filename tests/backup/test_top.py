@@ -67,7 +67,7 @@ def test_top_fails_when_cluster_is_unreachable(capsys: pytest.CaptureFixture[str
 
 
 @pytest.mark.all
-def test_metrics_of_the_top_command_resume_after_the_cluster_restarts() -> None:
+def test_pyetcd_top_updates_its_metrics_again_after_the_cluster_restarts() -> None:
     port = free_port()
     with EtcdProcess(str(require_tool("etcd"))) as etcd:
         argv = [*PYETCD, "top", etcd.url, "--every=1", f"--metrics=:{port}"]

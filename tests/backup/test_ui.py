@@ -128,7 +128,7 @@ def test_web_ui_reports_when_the_selected_time_is_in_a_gap_of_the_archive(browse
     browser.save_screenshots("gap", tmp_path)
 
 
-def test_ui_displays_untrusted_and_secret_data_safely(browser: Browser) -> None:
+def test_ui_does_not_render_stored_html_or_show_secrets_by_default(browser: Browser) -> None:
     """The UI escapes keys and values. A secret stays hidden until the user reveals it."""
     browser.click("#path button")
     press(browser, 'odd <b>&amp;"\\n\\x1b[31m')
@@ -197,7 +197,7 @@ def test_web_ui_interprets_typed_times_in_the_time_zone_of_the_browser(browser: 
     browser.wait("document.getElementById('clock').innerText === '2027-01-15 03:00:15 UTC-05:00'")
 
 
-def test_downloading_a_secret_requires_the_explicit_secrets_parameter(url: str) -> None:
+def test_secret_is_downloaded_only_if_the_request_explicitly_asks_for_secrets(url: str) -> None:
     secret = {"key": urlsafe_b64encode(b"/registry/secrets/shop/token").decode(), "step": "5"}
     status, text = ask(url, "/download", **secret)
     assert status == 409 and "hush" not in text

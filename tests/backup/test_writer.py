@@ -86,7 +86,7 @@ def test_small_change_files_are_merged(recording: Recording) -> None:
 
 
 @pytest.mark.all
-def test_large_change_files_are_merged_only_once(recording: Recording) -> None:
+def test_merging_small_archive_files_again_leaves_large_merged_files_unchanged(recording: Recording) -> None:
     random = Random(1)
     for _ in range(40):
         recording.second((b"a", random.randbytes(700_000)))
@@ -98,9 +98,8 @@ def test_large_change_files_are_merged_only_once(recording: Recording) -> None:
 
 
 @pytest.mark.parametrize("last", [3, 4, 5, 6])
-def test_overlapping_change_file_from_a_previous_backup_process_does_not_affect_a_restore(
-    recording: Recording, last: int
-) -> None:
+def test_restore_applies_each_revision_once_if_two_archive_files_contain_it(recording: Recording, last: int) -> None:
+    """The second file comes from a previous backup process."""
     source, replaced = recording.source, drafts.ChangeBuffer(1, 2, recording.buffer.opening)
     for number in range(3):
         source.write([(b"b", b"%d" % number)])
@@ -117,7 +116,7 @@ def test_overlapping_change_file_from_a_previous_backup_process_does_not_affect_
     assert not find_gaps(archive.timeline)
 
 
-def test_restore_includes_a_lease_that_was_granted_just_after_the_backup_wrote_a_change_file(
+def test_restore_includes_a_lease_that_was_granted_between_two_writes_to_the_archive(
     recording: Recording,
 ) -> None:
     recording.second((b"a", b"1"))

@@ -51,11 +51,11 @@ def test_aging_benchmark_fails_if_resource_usage_or_latency_drifts_more_than_ten
 
 
 @pytest.mark.parametrize("factor", [0.92, 1.08])
-def test_aging_benchmark_passes_if_resource_usage_and_latency_drift_less_than_ten_percent(factor: float) -> None:
+def test_cluster_soak_test_passes_if_every_measurement_changes_by_less_than_ten_percent(factor: float) -> None:
     assert failures(run_with(10, FULL_RUN, **dict.fromkeys(NAMES, factor))) == []
 
 
-def test_baseline_excludes_the_warm_up_at_the_start_of_the_run() -> None:
+def test_cluster_soak_test_ignores_the_warm_up_period_when_it_measures_growth() -> None:
     """The baseline covers the period from 10% to 20% of the run."""
     assert failures(run_with(1, memory=0.5)) == []
     assert failures(run_with(2, memory=0.5)) == ["Memory (MiB) changed by +100.0%, from 100.0 to 200.0"]
@@ -73,7 +73,7 @@ def test_p99_latency_is_computed_from_all_writes_and_not_from_the_p99_of_each_ba
     assert p99([slow, *[step()] * 98]) == pytest.approx(1000, rel=0.01)
 
 
-def test_aging_benchmark_fails_if_a_data_check_reports_a_problem_such_as_a_lost_write() -> None:
+def test_cluster_soak_test_fails_if_a_data_check_reports_a_problem_such_as_a_lost_write() -> None:
     run = run_with()
     run["steps"][7]["problems"].append("a write was lost")
     run["problems"].append("the hashes differ")
@@ -96,7 +96,7 @@ def docs(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_publishing_a_full_length_run_updates_the_docs_even_if_the_run_missed_a_goal(docs: Path) -> None:
+def test_complete_cluster_soak_test_updates_the_docs_even_if_memory_grew_too_much(docs: Path) -> None:
     publish(run_with(10, memory=1.5), docs / "plot.svg", docs)
     page = (docs / PAGE).read_text()
     assert "| Memory (MiB) | 200 | 300 | +50.0% | **No** |" in page and f"](../{IMAGE})" in page
@@ -104,7 +104,9 @@ def test_publishing_a_full_length_run_updates_the_docs_even_if_the_run_missed_a_
 
 
 @pytest.mark.parametrize(("writes", "steps"), [(200_000, 200), (FULL_RUN, 45), (FULL_RUN, 0)])
-def test_short_or_interrupted_run_is_plotted_but_leaves_the_docs_unchanged(docs: Path, writes: int, steps: int) -> None:
+def test_short_or_interrupted_cluster_soak_test_writes_a_plot_but_does_not_update_the_docs(
+    docs: Path, writes: int, steps: int
+) -> None:
     run = run_with(writes=writes)
     del run["steps"][steps:]
     publish(run, docs / "plot.svg", docs)

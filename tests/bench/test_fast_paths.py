@@ -299,7 +299,7 @@ FAST_PATHS = [
 
 @pytest.mark.parametrize("variant", [0, 1], ids=["fast", "plain"])
 @pytest.mark.parametrize("fast_path", FAST_PATHS, ids=lambda each: each.__name__)
-def test_benchmark_each_fast_path_against_its_plain_implementation(
+def test_benchmark_each_optimized_function_against_its_unoptimized_equivalent(
     benchmark: Any, fast_path: Callable[[], tuple[Implementation, Implementation]], variant: int
 ) -> None:
     benchmark.group = fast_path.__name__
@@ -318,7 +318,7 @@ def rocks(tmp_path: Path) -> Iterator[RocksBackend]:
 
 
 @pytest.mark.parametrize("held", [VALUE, None], ids=["fast", "plain"])
-def test_benchmark_deleting_2000_database_rows_with_and_without_passing_the_old_value(
+def test_benchmark_deleting_2000_rows_when_the_old_values_are_known_or_unknown(
     benchmark: Any, rocks: RocksBackend, held: bytes | None
 ) -> None:
     benchmark.group = "delete_2000_rows_with_known_values"

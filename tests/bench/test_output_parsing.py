@@ -80,7 +80,7 @@ def test_cpu_time_includes_descendant_processes() -> None:
     process.communicate(b"\n")
 
 
-def test_waiting_for_a_process_to_become_idle_ends_early_if_it_is_already_idle() -> None:
+def test_benchmark_does_not_wait_until_the_timeout_for_a_process_that_is_already_idle() -> None:
     process = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
     started_at = time.monotonic()
     measure.settle(process.pid, limit=600)

@@ -81,7 +81,7 @@ STEPS = (
 
 
 @pytest.mark.parametrize("program", ["etcd", "pyetcd"])
-def test_directory_is_consistent_after_each_authentication_change(
+def test_data_directory_passes_the_consistency_check_after_each_auth_change(
     program: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The steps never create the ``root`` role, because a user can be granted that role without it."""

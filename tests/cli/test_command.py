@@ -74,7 +74,7 @@ def test_version_option_imports_no_large_libraries() -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_repeated_signal_triggers_one_shutdown_and_sets_the_exit_status(number: signal.Signals) -> None:
+def test_process_shuts_down_once_and_exits_by_the_signal_if_a_stop_signal_is_repeated(number: signal.Signals) -> None:
     script = """
         import os, signal, sys
         from pyetcd.server.process.signals import end_by_signal, go_name, on_stop_signals

@@ -81,7 +81,9 @@ def test_examples_in_the_top_level_help_are_valid_command_lines() -> None:
 
 
 @pytest.mark.parametrize("line", ["--help", "help"])
-def test_top_level_help_lists_commands_before_all_server_flags(line: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_top_level_help_lists_the_commands_and_then_the_server_flags(
+    line: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     status, out, _ = run(line, capsys)
     commands, _, flags = out.partition("\nServer flags:\n")
     assert status == 0
@@ -150,7 +152,7 @@ def test_usage_error_ends_with_a_suggestion(
         ("conformance hunt --server x", "--known-violations --known --know --kno --kn", "known", "file"),
     ],
 )
-def test_old_option_names_and_abbreviations_work_like_the_current_option_name(
+def test_renamed_option_also_accepts_its_old_name_and_abbreviations_of_the_old_name(
     command: str, spellings: str, attribute: str, value: object
 ) -> None:
     for option in spellings.split():
@@ -158,7 +160,7 @@ def test_old_option_names_and_abbreviations_work_like_the_current_option_name(
             assert getattr(ROOT.parse_args([*command.split(), *arguments]), attribute) == value
 
 
-def test_backup_page_command_is_an_alias_of_backup_ui() -> None:
+def test_backup_command_accepts_page_as_an_alias_of_the_ui_subcommand() -> None:
     assert ROOT.parse_args(["backup", "page", "a"]).run is ROOT.parse_args(["backup", "ui", "a"]).run
 
 

@@ -191,7 +191,7 @@ def test_restore_detects_a_corrupt_database_page_even_if_the_snapshot_has_no_che
 
 
 @pytest.mark.parametrize("raw", [b"short", b"17 bytes of noise", to_key(pack(2, 0)) + b"x"])
-def test_status_command_rejects_a_snapshot_with_a_database_row_whose_key_is_not_a_valid_revision(
+def test_snapshot_status_fails_if_the_key_bucket_contains_a_malformed_revision(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], raw: bytes
 ) -> None:
     data: dict[str, list[Row]] = {bucket: [] for bucket in Bucket}

@@ -96,7 +96,7 @@ def test_torn_last_record_is_skipped_without_repairing_the_wal(tmp_path: Path) -
     assert keys_in(tmp_path / "snapshot.db") == b"ab"
 
 
-def test_saving_a_member_with_a_separate_wal_directory_requires_the_wal_dir_option(tmp_path: Path) -> None:
+def test_snapshot_save_requires_the_wal_dir_option_if_the_wal_is_stored_separately(tmp_path: Path) -> None:
     data = crashed_member(tmp_path / "data", wal_dir=str(tmp_path / "wal"))
     assert save(data, tmp_path / "snapshot.db") == FAILED
     assert save(data, tmp_path / "snapshot.db", f"--wal-dir={tmp_path / 'wal'}") == 0
@@ -208,9 +208,10 @@ def test_snapshot_saved_from_a_single_node_data_directory_restores_the_same_stat
 
 
 @pytest.mark.all
-def test_etcd_has_the_last_acknowledged_write_after_restoring_a_snapshot_of_a_killed_leader(
+def test_snapshot_from_the_data_directory_of_a_killed_leader_contains_the_last_write(
     tmp_path: Path, upstream: Server
 ) -> None:
+    """The write was acknowledged just before the crash. Upstream etcd serves the restored snapshot."""
     require_raft_extension()
     with Cluster("ppp", tmp_path) as cluster:
         leader = cluster.members[cluster.leader()]

@@ -44,7 +44,9 @@ def on_a_terminal(words: list[str], folder: Path) -> tuple[int, str]:
 
 
 @pytest.mark.parametrize(("words", "status", "text"), LAST_LINES, ids=[each[0] for each in LAST_LINES])
-def test_last_line_on_terminal_explains_the_error(words: str, status: int, text: str, tmp_path: Path) -> None:
+def test_last_line_on_the_terminal_explains_why_startup_failed(
+    words: str, status: int, text: str, tmp_path: Path
+) -> None:
     found, output = on_a_terminal(words.split(), tmp_path)
     assert found == status
     assert text in output.splitlines()[-1]
@@ -59,6 +61,6 @@ def test_address_in_use_error_says_which_flag_to_change(tmp_path: Path) -> None:
     assert "--listen-client-urls" in output.splitlines()[-1]
 
 
-def test_unexpected_argument_is_reported_only_as_a_json_log_when_stderr_is_not_a_terminal(tmp_path: Path) -> None:
+def test_error_for_an_unexpected_argument_is_all_json_if_stderr_is_not_a_terminal(tmp_path: Path) -> None:
     done = subprocess.run([*command_under_test(), "start"], cwd=tmp_path, capture_output=True, text=True)
     assert all(line.startswith("{") for line in done.stderr.splitlines())

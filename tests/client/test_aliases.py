@@ -37,7 +37,7 @@ def test_exported_alias_refers_to_the_original_class(alias: str, original: str) 
     assert kind.__name__ == original
 
 
-def test_both_names_of_the_learner_error_refer_to_the_same_class() -> None:
+def test_old_name_of_the_not_supported_for_learner_error_refers_to_the_same_class() -> None:
     assert errors.NotSupportedForLearner is errors.LearnerRefuses
 
 
@@ -100,5 +100,6 @@ def test_async_client_supports_the_convenience_methods_for_keys_and_leases(serve
         ("testing.existing", "ExistingEtcd"),
     ],
 )
-def test_renamed_module_can_be_imported_under_its_earlier_name_in_a_new_process(module, name):
+def test_renamed_client_and_testing_modules_can_be_imported_under_their_old_names(module, name):
+    """Each import runs in a new process, so no earlier import can affect the result."""
     subprocess.run([sys.executable, "-c", f"from pyetcd.{module} import {name}"], check=True)

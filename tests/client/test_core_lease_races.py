@@ -133,7 +133,7 @@ def test_lease_unknown_to_server_is_lost_immediately() -> None:
     assert member.asked == ["LeaseGrant", "LeaseKeepAlive"]
 
 
-def test_lock_is_reported_lost_if_the_client_closes_while_the_acquiring_transaction_is_in_flight() -> None:
+def test_lock_is_reported_as_lost_if_the_client_closes_during_the_lock_request() -> None:
     def close(name: str) -> None:
         if name == "Txn" and member.work:
             member.closed = True

@@ -38,7 +38,7 @@ def test_lease_expires_without_renewal(client: Client) -> None:
     assert not lease.lost.is_set()  # ``lost`` is set only for a lease that is kept alive
 
 
-def test_put_requests_its_lease_from_the_server_if_the_lease_is_not_granted_yet(client: Client) -> None:
+def test_lease_is_granted_automatically_when_a_put_first_uses_it(client: Client) -> None:
     for give in (partial(client.put, "a", "1"), lambda lease: client.txn().then(put("a", "1", lease=lease)).commit()):
         lease = client.lease(60)
         give(lease=lease)
@@ -146,7 +146,7 @@ def test_lock_is_mutually_exclusive_with_etcdctl_lock(
     pool.shutdown()
 
 
-def test_transaction_that_requires_a_held_lock_does_not_succeed_after_the_lock_is_lost(client: Client) -> None:
+def test_transaction_guarded_by_a_lock_fails_its_comparison_after_the_lock_is_lost(client: Client) -> None:
     with client.lock("jobs") as lock:
         assert client.txn().when(lock.held()).then(put("result", "1")).commit()
         client.delete_all("jobs/")
@@ -189,7 +189,7 @@ def test_local_copy_of_a_prefix_reflects_puts_and_deletes(client: Client) -> Non
         assert reported.empty()
 
 
-def test_mapping_reloads_its_keys_if_the_server_has_compacted_the_changes_that_it_missed(own_etcd: EtcdProcess) -> None:
+def test_prefix_cache_reloads_all_keys_if_missed_changes_were_compacted(own_etcd: EtcdProcess) -> None:
     with Client(own_etcd.endpoint, timeout=TIMEOUT) as client:
         client.put("app/a", "1")
         client.put("app/b", "1")
@@ -277,10 +277,10 @@ def test_async_client_supports_leases_locks_elections_and_services(etcd: EtcdPro
     asyncio.run(story())
 
 
-def test_put_accepts_an_async_lease_only_inside_the_with_block_of_the_lease(
+def test_async_client_rejects_a_put_whose_lease_has_not_started_or_has_ended(
     etcd: EtcdProcess,
 ) -> None:
-    """The lease object can be entered again after the block ends."""
+    """An ``async with`` block starts and ends the lease. The lease object can be entered again after the block ends."""
 
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="awaited leases/") as client:
@@ -318,7 +318,8 @@ def test_ctrl_c_removes_waiting_process_from_lock_queue(own_etcd: EtcdProcess) -
         assert line.wait_for(lambda: len(line) == 1, TIMEOUT)
 
 
-def test_live_mappings_and_service_registrations_can_be_reopened(client: Client) -> None:
+def test_prefix_cache_and_service_registration_can_each_be_reopened_after_closing(client: Client) -> None:
+    """``client.mapping()`` returns the prefix cache, and ``client.register()`` returns the registration."""
     client.put("app/a", "1")
     config, registration = client.mapping("app/"), client.register("web", "10.0.0.1:80")
     with client.services("web") as web:
@@ -331,7 +332,9 @@ def test_live_mappings_and_service_registrations_can_be_reopened(client: Client)
             assert config["a"] == number  # the last contents remain readable
 
 
-def test_async_client_mapping_and_service_registration_can_be_reopened_after_closing(etcd: EtcdProcess) -> None:
+def test_async_prefix_cache_and_service_registration_can_each_be_reopened_after_closing(etcd: EtcdProcess) -> None:
+    """``client.mapping()`` returns the prefix cache, and ``client.register()`` returns the registration."""
+
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix="awaited again/") as client:
             config, registration = client.mapping("app/"), client.register("web", "10.0.0.1:80")
@@ -350,7 +353,7 @@ def test_async_client_mapping_and_service_registration_can_be_reopened_after_clo
 
 @pytest.mark.all
 @pytest.mark.parametrize("foreign", ["no JSON", "[]", "{}", '{"Addr": 5}', "\xff"])
-def test_service_list_ignores_invalid_entries(client: Client, foreign: str) -> None:
+def test_service_discovery_ignores_values_that_are_not_valid_registrations(client: Client, foreign: str) -> None:
     client.put("web/config", foreign)
     with client.register("web", "10.0.0.1:80"), client.services("web") as web:
         assert list(web) == ["10.0.0.1:80"]

@@ -97,7 +97,8 @@ def test_closing_lock_cancels_waiting_threads(client: Client) -> None:
     assert lock.acquire(timeout=TIMEOUT)
 
 
-def test_lock_closed_inside_a_with_block_cannot_be_acquired_until_the_block_ends(client: Client) -> None:
+def test_lock_object_cannot_be_reacquired_inside_the_block_that_closed_it(client: Client) -> None:
+    """``close()`` releases the lock, but the object stays in use until its ``with`` block ends."""
     lock = client.lock("jobs")
     with lock:
         lock.close()
@@ -135,7 +136,7 @@ def test_closing_lock_that_was_never_acquired_warns() -> None:
             lock.held()
 
 
-def test_shared_lock_object_admits_one_task_at_a_time(client: Client, etcd: EtcdProcess) -> None:
+def test_tasks_that_use_the_same_lock_object_hold_the_lock_one_at_a_time(client: Client, etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix=client._space.names.prefix) as own:
             lock = own.lock("jobs")
@@ -155,7 +156,7 @@ def test_shared_lock_object_admits_one_task_at_a_time(client: Client, etcd: Etcd
     asyncio.run(story())
 
 
-def test_entering_an_async_lock_after_awaiting_it_does_not_acquire_it_again(client: Client, etcd: EtcdProcess) -> None:
+def test_async_context_manager_reuses_a_lock_that_await_has_already_acquired(client: Client, etcd: EtcdProcess) -> None:
     async def story() -> None:
         async with AsyncClient(etcd.endpoint, prefix=client._space.names.prefix) as own:
             lock = await own.lock("jobs")
@@ -263,7 +264,7 @@ async def just_done(body: Body) -> None:
         (just_done, type(None)),
     ],
 )
-def test_lost_async_lock_raises_an_error_unless_the_block_already_finished(
+def test_losing_an_async_lock_raises_an_error_unless_the_protected_code_has_finished(
     work: Callable[[Body], object], kind: type
 ) -> None:
     async def story() -> None:

@@ -19,7 +19,8 @@ def server() -> Iterator[Etcd]:
         yield running
 
 
-def test_leaving_an_inner_with_block_does_not_close_a_mapping_or_a_service_registration(server: Etcd) -> None:
+def test_prefix_cache_and_service_registration_stay_open_until_the_outermost_block_ends(server: Etcd) -> None:
+    """``client.mapping()`` returns the prefix cache. Both objects are used in two nested ``with`` blocks."""
     client = server.client()
     with client.mapping("app/") as config, client.register("web", "10.0.0.1:80") as registration:
         with config as inner, registration:
@@ -39,10 +40,10 @@ def test_with_statement_on_a_closed_watch_succeeds_but_yields_no_changes(server:
         assert list(again) == []
 
 
-def test_second_async_with_block_does_not_change_whether_a_mapping_or_watch_is_open(
+def test_reentering_an_async_context_neither_closes_a_prefix_cache_nor_reopens_a_watch(
     server: Etcd,
 ) -> None:
-    """The open mapping stays open, and the closed watch stays closed."""
+    """``client.mapping()`` returns the prefix cache. The open mapping stays open, and the closed watch stays closed."""
 
     async def scenario() -> None:
         async with server.async_client() as client, client.mapping("app/") as config:

@@ -31,7 +31,7 @@ async def waiting(client: AsyncClient) -> None:
 
 
 @pytest.mark.all
-def test_mypy_rejects_use_of_lease_that_is_not_granted(tmp_path: Path) -> None:
+def test_mypy_rejects_a_put_with_an_async_lease_that_was_not_awaited(tmp_path: Path) -> None:
     pytest.importorskip("mypy")
     program = tmp_path / "program.py"
     program.write_text(PROGRAM)

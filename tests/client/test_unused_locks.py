@@ -42,7 +42,7 @@ def issued() -> Iterator[Warnings]:
 
 
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
-def test_unacquired_lock_causes_one_warning_at_the_next_write(
+def test_client_warns_once_if_a_program_creates_a_lock_and_writes_without_acquiring_it(
     server: Etcd, issued: Warnings, write: Callable[[Client], object]
 ) -> None:
     """The warning points to the code of the user."""
@@ -59,14 +59,12 @@ def test_unacquired_lock_causes_one_warning_at_the_next_write(
     assert len(issued) == 1
 
 
-def test_client_warns_when_an_election_campaign_object_is_discarded_without_being_used(
-    server: Etcd, issued: Warnings
-) -> None:
+def test_client_warns_if_a_campaign_is_created_but_never_started(server: Etcd, issued: Warnings) -> None:
     server.client().campaign("scheduler", "node-1")
     assert len(issued) == 1
 
 
-def test_put_is_not_sent_if_the_warning_about_an_unacquired_lock_is_turned_into_an_error(server: Etcd) -> None:
+def test_put_is_not_sent_if_the_lock_not_acquired_warning_is_configured_as_an_error(server: Etcd) -> None:
     client = server.client()
     lock = client.lock("jobs")
     with warnings.catch_warnings(), pytest.raises(LockNotAcquiredWarning):
@@ -75,7 +73,7 @@ def test_put_is_not_sent_if_the_warning_about_an_unacquired_lock_is_turned_into_
     assert client.get("a") is None and not lock.locked()
 
 
-def test_no_warning_is_issued_after_an_attempt_to_acquire_the_lock(server: Etcd, issued: Warnings) -> None:
+def test_client_does_not_warn_about_a_lock_that_the_program_tried_to_acquire(server: Etcd, issued: Warnings) -> None:
     client = server.client()
     first, second, refused = client.lock("a"), client.lock("b"), client.lock("a")
     with first, second:
@@ -85,9 +83,10 @@ def test_no_warning_is_issued_after_an_attempt_to_acquire_the_lock(server: Etcd,
     assert not issued
 
 
-def test_recently_created_lock_causes_no_warning_when_another_thread_writes(
+def test_write_from_another_thread_warns_of_an_unacquired_lock_only_after_a_grace_period(
     server: Etcd, issued: Warnings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The thread that created the lock may be about to acquire the lock."""
     client = server.client()
     lock = client.lock("jobs")
     with ThreadPoolExecutor(1) as pool:
@@ -98,9 +97,9 @@ def test_recently_created_lock_causes_no_warning_when_another_thread_writes(
     assert not lock.locked()
 
 
-def test_unacquired_async_lock_causes_a_warning_on_a_write_or_on_garbage_collection(
-    server: Etcd, issued: Warnings
-) -> None:
+def test_async_client_warns_if_a_lock_or_campaign_is_created_but_never_acquired(server: Etcd, issued: Warnings) -> None:
+    """The client issues the warning at the next put or when the object is garbage collected."""
+
     async def scenario() -> None:
         async with server.async_client() as client:
             lock = client.lock("jobs")
@@ -114,9 +113,10 @@ def test_unacquired_async_lock_causes_a_warning_on_a_write_or_on_garbage_collect
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_checking_whether_an_unacquired_lock_was_lost_returns_false_and_warns(
+def test_client_warns_if_a_program_checks_for_the_loss_of_a_lock_it_never_acquired(
     kind: type[Client | AsyncClient], issued: Warnings
 ) -> None:
+    """The check reports that the lock is not lost."""
     lock = kind("127.0.0.1:1").lock("jobs")
     assert not lock.lost.is_set()
     assert len(issued) == 1

@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.clusters.cluster import Cluster, eventually
 
 
-def test_member_takes_over_the_client_url_of_a_removed_member_until_the_removed_member_rejoins(tmp_path: Path) -> None:
+def test_member_serves_the_client_url_of_a_removed_member_until_a_replacement_is_added(tmp_path: Path) -> None:
     cluster = Cluster("ppp", tmp_path)
     old, heir = cluster.members["a"], cluster.members["b"]
     heir.flags += (f"--inherited-client-urls=http://{old.endpoint}", f"--inherited-from={cluster.peer_url('a')}")

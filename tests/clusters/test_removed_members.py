@@ -19,7 +19,7 @@ def names(cluster: Cluster, asked: str) -> list[str]:
 
 
 @pytest.mark.all  # requires an earlier etcd version
-def test_removed_member_still_listed_in_an_etcd_3_5_directory_is_not_a_voter(tmp_path: Path) -> None:
+def test_removed_member_that_remains_in_an_etcd_3_5_database_is_not_a_voter(tmp_path: Path) -> None:
     """With an extra voter, the remaining member could not elect itself."""
     with Cluster("5", tmp_path) as cluster:
         cluster.ask("a", "put", "key", "value")
@@ -35,7 +35,7 @@ def test_removed_member_still_listed_in_an_etcd_3_5_directory_is_not_a_voter(tmp
 
 
 @pytest.mark.all  # requires an earlier etcd version
-def test_new_member_ignores_a_removed_member_left_in_the_snapshot_from_the_leader(
+def test_new_member_ignores_a_removed_member_that_the_snapshot_still_lists(
     tmp_path: Path,
 ) -> None:
     """etcd 3.6 lists such members but does not count them. A new member would count them after a restart."""

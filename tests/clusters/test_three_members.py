@@ -52,7 +52,7 @@ def test_leader_crash_loses_no_writes(tmp_path: Path) -> None:
             assert eventually(cluster.in_step)
 
 
-def test_leader_crash_triggers_election_before_election_timeout(tmp_path: Path) -> None:
+def test_followers_replace_a_crashed_leader_without_waiting_for_the_election_timeout(tmp_path: Path) -> None:
     """Refused connections reveal the crash. A paused leader gives no such signal."""
     with Cluster("ppp", tmp_path, ["--election-timeout=40000", "--heartbeat-interval=1000"]) as cluster:
         leader = cluster.leader()

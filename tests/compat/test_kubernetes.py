@@ -58,7 +58,7 @@ def test_error_log_reader_returns_each_line_only_once(tmp_path: Path) -> None:
     assert section.kinds() == ["a.go late"]
 
 
-def test_go_test_and_subtest_results_are_parsed() -> None:
+def test_results_of_tests_and_subtests_are_parsed_from_go_output() -> None:
     text = "=== RUN   TestA\n--- PASS: TestA (0.10s)\n    --- FAIL: TestB/part_1 (1.00s)\nok\n"
     assert list(storage_suite.outcomes(text)) == [("TestA", "pass"), ("TestB/part_1", "fail")]
 

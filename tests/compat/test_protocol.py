@@ -61,7 +61,7 @@ def test_client_program_can_request_a_server_restart(tmp_path: Path) -> None:
     assert (found.of("kv"), len(restarts)) == (("restarted",), 1)
 
 
-def test_runner_reports_a_program_that_fails_or_hangs_or_is_skipped(tmp_path: Path) -> None:
+def test_client_program_that_fails_hangs_or_is_skipped_is_reported_with_the_reason(tmp_path: Path) -> None:
     assert run_script(tmp_path, "print('kv: 1'); raise SystemExit('broken')").failure == "exit status 1 | broken"
     assert run_script(
         tmp_path, "import time; print('kv: 1', flush=True); time.sleep(60)", seconds=1
@@ -93,7 +93,8 @@ def verdicts(official: Transcript, ours: Transcript) -> dict[str, Verdict]:
     return {cell.feature: cell.verdict for cell in compare_transcripts(Program(""), official, ours)}
 
 
-def test_verdict_of_each_feature_depends_on_its_output_from_both_servers() -> None:
+def test_client_feature_passes_only_if_its_output_is_the_same_on_both_servers() -> None:
+    """A feature that is missing or broken on both servers is reported as not run."""
     same, different, not_run = Verdict.SAME, Verdict.DIFFERENT, Verdict.NOT_RUN
     assert verdicts(lines("kv: 1", "watch: 2"), lines("kv: 1", "watch: 2")) == {"kv": same, "watch": same}
     assert verdicts(lines("kv: 1", "watch: 2"), lines("kv: 1")) == {"kv": same, "watch": different}
@@ -104,7 +105,7 @@ def test_verdict_of_each_feature_depends_on_its_output_from_both_servers() -> No
     assert verdicts(lines("kv: 1"), Transcript((), "the server did not start"))["kv"] is different
 
 
-def test_exit_code_reflects_the_comparison_results() -> None:
+def test_report_exit_code_is_0_if_servers_match_1_if_they_differ_and_2_if_nothing_ran() -> None:
     """The test also checks that the HTML report escapes client output."""
 
     def report(official: Transcript, ours: Transcript) -> Report:
@@ -120,7 +121,7 @@ def test_exit_code_reflects_the_comparison_results() -> None:
     assert '"verdict": "different"' in write_json(report(lines("kv: 1"), lines("kv: 2")))
 
 
-def test_client_is_not_run_when_reference_server_cannot_start() -> None:
+def test_client_program_is_reported_as_not_run_if_upstream_etcd_cannot_start() -> None:
     ends = f"{sys.executable} -c 'raise SystemExit(3)'"
     row = run_client(Program("print('kv: 1')"), Commands(ends, ends, Path()))
     assert not row.ran and "exited with 3" in row.cells[0].note

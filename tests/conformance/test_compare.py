@@ -52,7 +52,7 @@ def test_comparison_reports_the_name_of_each_differing_field(
     assert found == (where or ["header.cluster_id", "header.revision"])
 
 
-def test_comparison_reports_a_difference_when_equal_messages_are_encoded_as_different_bytes() -> None:
+def test_comparison_reports_responses_that_differ_only_in_their_protobuf_encoding() -> None:
     response = rpc_pb2.RangeResponse(header=HEADER, count=3)
     other = (
         rpc_pb2.RangeResponse(count=3).SerializeToString() + rpc_pb2.RangeResponse(header=HEADER).SerializeToString()
@@ -102,7 +102,8 @@ def test_ids_and_revisions_that_differ_from_the_recording_are_translated_before_
     assert request == rpc_pb2.RangeRequest(revision=104, max_mod_revision=-1)
 
 
-def test_comparison_maps_a_server_chosen_lease_id_to_the_recorded_id_in_lock_keys_and_id_fields() -> None:
+def test_comparison_accepts_a_lease_id_that_the_server_chose_differently_from_etcd() -> None:
+    """The lease ID appears in lock keys and in ID fields."""
     numbers = NumberMapping(variables={"L": Variable(recorded=0x1234567890, actual=0x9876543210)})
     here = lock_pb2.LockResponse(key=b"name/1234567890")
     there = lock_pb2.LockResponse(key=b"name/9876543210")

@@ -52,7 +52,7 @@ def test_every_generated_step_parses(group: str, members: int) -> None:
                     parse(step.request, rpc_for(step.method).request, variables)
 
 
-def test_same_seed_generates_same_script() -> None:
+def test_same_seed_generates_the_same_sequence_of_requests() -> None:
     first, second = ([ScriptGenerator(Random(3), list(GROUPS)).next() for _ in range(50)] for _ in range(2))
     assert first == second
 

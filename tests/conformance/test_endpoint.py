@@ -99,7 +99,7 @@ def test_an_interrupted_run_leaves_the_server_as_it_was(
 @pytest.mark.parametrize(
     "emptying", [0, 1, 2], ids=["before the first case", "after the first case", "before the second case"]
 )
-def test_run_undoes_its_changes_to_the_server_if_ctrl_c_interrupts_the_cleanup(
+def test_conformance_run_reverts_its_changes_even_if_ctrl_c_interrupts_the_cleanup(
     emptying: int, server: EtcdProcess, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def interrupted(channel: Any, path: str, *more: Any, **named: Any) -> Any:

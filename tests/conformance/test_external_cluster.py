@@ -81,7 +81,7 @@ def test_differential_test_leaves_existing_clusters_unchanged(
     assert three.read_state() == before
 
 
-def test_stress_test_on_all_members_leaves_the_cluster_unchanged(
+def test_stress_command_cleans_up_after_running_against_all_members(
     three: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = three.read_state()
@@ -241,7 +241,7 @@ def test_requests_that_could_damage_an_existing_cluster_are_not_sent(target: Rem
                 session.before(parse_step(line), "a")
 
 
-def test_printed_recovery_command_disables_auth_after_run_is_killed(alone: ExternalCluster) -> None:
+def test_killed_conformance_run_has_printed_a_working_command_to_disable_auth(alone: ExternalCluster) -> None:
     """The run prints this command before it enables authentication."""
     arguments = [*command_under_test(), "conformance", "run", "--endpoint", alone.url, *only("auth")]
     with subprocess.Popen(arguments, stderr=subprocess.PIPE, text=True) as running:
@@ -260,7 +260,7 @@ def is_auth_enabled(cluster: ExternalCluster) -> bool:
         return call_rpc(channel, "Auth/AuthStatus", rpc.AuthStatusRequest(), rpc.AuthStatusResponse).enabled
 
 
-def test_every_rpc_has_a_safety_classification() -> None:
+def test_every_rpc_has_a_rule_for_whether_it_is_safe_to_send_to_an_external_cluster() -> None:
     """A new RPC fails this test until the table says which servers may receive it."""
     assert [name for name in RPCS if (TABLE.get(name) or TABLE[name.split(".")[0]]) is unclassified] == []
 
@@ -274,10 +274,13 @@ def with_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExternalClust
         yield cluster
 
 
-def test_cases_that_could_lock_out_clients_are_skipped_when_using_a_root_certificate(
+def test_cases_that_enable_auth_are_skipped_with_the_client_certificate_of_the_root_user(
     with_tls: ExternalCluster, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """When a case enables authentication, requests that should be denied would succeed with a root certificate."""
+    """These cases could lock out other clients.
+
+    When a case enables authentication, requests that should be denied would succeed with a root certificate.
+    """
     before = with_tls.read_state()
     run = [
         "run",

@@ -115,9 +115,12 @@ def test_error_message_says_which_fault_injection_option_is_invalid(
     assert said in capsys.readouterr().err
 
 
-def test_only_pid_1_trusts_the_environment_variable_that_lists_private_linux_namespaces(
+def test_fault_injection_assumes_private_namespaces_only_if_it_runs_as_pid_1(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    """An environment variable lists the private Linux namespaces, but any process can inherit the variable."""
     monkeypatch.setenv(MARK, "mounts network")
     monkeypatch.setattr(os, "getpid", lambda: 2)
     assert not has_private_namespace("network") and not has_private_namespace("mounts")
+    monkeypatch.setattr(os, "getpid", lambda: 1)
+    assert has_private_namespace("network") and has_private_namespace("mounts")

@@ -60,7 +60,7 @@ def test_key_deletion_is_a_violation_only_before_the_lease_ttl_has_elapsed(
     assert violated(call(Action.RENEW, 3.0, True), call(action, start, False)) == expected
 
 
-def test_ttl_is_measured_from_the_renewal_request_and_not_from_its_slow_response() -> None:
+def test_checker_measures_the_ttl_from_the_renewal_request_and_not_from_the_response() -> None:
     assert violated(call(Action.RENEW, 3.0, True, end=9.0), call(Action.READ, 7.0, False)) == []
 
 
@@ -101,7 +101,8 @@ def test_successful_renewal_after_revoke_is_a_violation_unless_the_member_could_
     assert violated(revoke, call(Action.RENEW, start, True, term=term, revision=revision)) == expected
 
 
-def test_checker_allows_a_former_leader_to_renew_leases_for_longer_if_the_election_timeout_is_longer() -> None:
+def test_checker_gives_a_former_leader_more_time_if_the_election_timeout_is_longer() -> None:
+    """During this grace period, the former leader may still renew a revoked lease."""
     calls = [GRANT, ATTACH, call(Action.REVOKE, 1.0, True, term=3, revision=3), call(Action.RENEW, 7.0, True)]
     assert [len(violations(LeaseHistory(calls, election_seconds=seconds))) for seconds in (1, 3)] == [1, 0]
 
@@ -115,7 +116,7 @@ def test_checker_accepts_a_successful_renewal_just_after_a_revoke_if_the_lease_h
 
 
 @pytest.mark.parametrize(("member", "end", "expected"), [("a", 6.1, 0), ("b", 6.1, 1), ("a", 2.0, 1)])
-def test_renewal_of_a_revoked_lease_is_tolerated_only_from_a_member_that_just_resumed_from_a_pause(
+def test_checker_allows_only_a_recently_paused_member_to_renew_a_revoked_lease(
     member: str, end: float, expected: int
 ) -> None:
     calls = (call(Action.REVOKE, 1.0, True, term=3, revision=3), call(Action.RENEW, 6.0, True, end=6.2))
@@ -133,7 +134,7 @@ def test_renewal_of_a_revoked_lease_is_tolerated_only_from_a_member_that_just_re
         pytest.param(Action.TIME_TO_LIVE, 1.0, 2, 3, [], id="time to live during a leader change"),
     ],
 )
-def test_reporting_an_existing_lease_as_missing_is_a_violation_unless_the_leader_may_have_changed(
+def test_checker_rejects_not_found_for_a_live_lease_unless_the_leader_may_have_changed(
     action: Action, start: float, term: int, later_term: int, expected: list[str]
 ) -> None:
     later = call(Action.READ, start + 1, True, term=later_term)

@@ -27,7 +27,7 @@ with open(sys.argv[1], "wb") as file:
 """A fake server that syncs a file for each line of input."""
 
 
-def test_disk_stall_fault_is_rejected_without_private_linux_namespaces() -> None:
+def test_disk_stall_injection_is_refused_outside_a_private_pid_namespace() -> None:
     with pytest.raises(UnsupportedHost, match="namespaces are not available"):
         check_stalls()
     with pytest.raises(AssertionError, match="private PID namespace"), stalled_syncs(0):

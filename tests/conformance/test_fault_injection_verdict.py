@@ -76,7 +76,7 @@ def test_fault_schedule_tries_each_fault_with_and_without_load() -> None:
         (lambda plan: False, "--members 3 --load always --only kill --only mute --only pause"),
     ],
 )
-def test_minimized_reproduction_command_keeps_only_the_flags_that_are_needed_to_cause_the_violation(
+def test_minimizing_a_failed_run_keeps_only_the_flags_needed_to_reproduce_the_violation(
     shows: Callable[[Plan], bool], flags: str
 ) -> None:
     assert minimize_plan(PLAN, shows).command() == f"pyetcd conformance hunt --server 'my etcd' {flags}"
@@ -129,7 +129,7 @@ def test_disabling_the_lease_workload_marks_lease_guarantees_as_unchecked() -> N
     assert (states["durable"], states["lease_ttl"], states["mutual_exclusion"]) == ("held", *["not checked"] * 2)
 
 
-def test_reproduction_command_includes_the_strict_leases_flag() -> None:
+def test_command_to_reproduce_a_run_keeps_the_strict_leases_flag_of_that_run() -> None:
     assert "--strict-leases" in replace(SMALL, strict_leases=True).command()
 
 

@@ -48,7 +48,7 @@ def test_history_accepted_by_the_log_based_checker_is_accepted_by_the_exhaustive
         assert check(mixed, State(1)).good
 
 
-def test_acknowledged_write_missing_from_log_is_detected() -> None:
+def test_checker_detects_an_acknowledged_write_that_is_missing_from_the_event_history() -> None:
     history = [Operation(0, 0, 1, "put", b"a", b"1", 0, (2,)), Operation(0, 2, 3, "put", b"a", b"2", 0, (3,))]
     log = log_of(history)
     del log[3]

@@ -54,7 +54,7 @@ def test_random_requests_match_etcd_on_three_members(tmp_path: Path, capsys: pyt
         pytest.param("txn/shapes lock/lock_waiting election/election traps/07*", marks=pytest.mark.all),
     ],
 )
-def test_responses_match_etcd_when_each_request_of_a_case_goes_to_a_random_member(
+def test_responses_match_etcd_when_each_request_goes_to_a_random_member(
     names: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """These are some of the single-node cases. ``make duel`` runs all of them."""

@@ -31,7 +31,7 @@ def test_totals_do_not_count_skipped_cases_as_run(report: Report) -> None:
     assert "Cases that ran (1)" in write_html(report)
 
 
-def test_text_report_explains_skip_reasons_in_different_words_than_the_json_report(
+def test_skip_reasons_are_fixed_identifiers_in_json_and_explanations_in_the_text_report(
     report: Report,
 ) -> None:
     first, second = json.loads(write_json(report))["cases"]
@@ -61,9 +61,10 @@ def test_progress_bar_is_erased_before_a_message_is_printed(
     ("header", "tls", "same"),
     [("Grpc-Metadata-Trailer", True, True), ("Grpc-Metadata-Trailer", False, False), ("Server", True, False)],
 )
-def test_extra_grpc_metadata_header_from_the_json_gateway_is_a_difference_only_without_tls(
+def test_comparison_ignores_an_extra_grpc_metadata_http_header_only_over_tls(
     header: str, tls: bool, same: bool
 ) -> None:
+    """The header is part of a response from the JSON gateway. Other extra headers are reported."""
     bodies = (b"200 OK\n\n{}", f"200 OK\n{header}: x\n\n{{}}".encode())
     recorded, actual = (Outcome((ResponseMessage(body, len(body)),), None) for body in bodies)
     assert compare(recorded, actual, None, NumberMapping(), False, tls=tls).same is same

@@ -33,7 +33,7 @@ def test_etcd_matches_its_recorded_responses(capsys: pytest.CaptureFixture[str])
 
 
 @pytest.mark.all  # This tests upstream etcd. test_endpoint.py tests pyetcd in the same way.
-def test_cases_pass_on_a_reused_etcd_whose_revisions_differ_from_the_recordings(
+def test_conformance_cases_pass_on_an_etcd_server_that_is_not_reset_between_cases(
     official: EtcdProcess, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """One member runs many cases, so its revisions, terms and log indexes differ from the recordings."""

@@ -23,7 +23,7 @@ def test_minimization_keeps_exactly_the_steps_needed_to_reproduce_the_difference
     assert shrink(script, differs, 5000) == [[line] for line in wanted]
 
 
-def test_shrinking_removes_the_steps_after_the_step_on_which_the_servers_differ() -> None:
+def test_minimization_removes_all_steps_after_the_first_difference_between_servers() -> None:
     replays = []
 
     def differs(blocks: Blocks) -> int | None:
@@ -46,7 +46,7 @@ def test_minimization_stops_at_attempt_limit() -> None:
     assert calls == 7
 
 
-def test_splitting_a_case_for_minimization_keeps_each_variable_definition_with_its_request() -> None:
+def test_minimization_keeps_a_request_together_with_the_line_that_captures_its_result() -> None:
     assert split(["Lease.LeaseGrant", "  capture L = ID", "KV.Put"]) == [
         ["Lease.LeaseGrant", "  capture L = ID"],
         ["KV.Put"],

@@ -15,7 +15,7 @@ def test_variables_are_expanded() -> None:
     assert expand('lease: $l key: "a/${l:x}" name: "$l"', {"l": 255}) == 'lease: 255 key: "a/ff" name: "$l"'
 
 
-def test_negative_numbers_are_formatted_as_twos_complement_hex() -> None:
+def test_negative_variable_in_a_hex_placeholder_expands_to_its_twos_complement() -> None:
     assert expand('"${l:x}"', {"l": -1}) == '"ffffffffffffffff"'
 
 
@@ -34,7 +34,8 @@ def test_error_for_an_unknown_field_names_the_type_that_was_being_parsed() -> No
         parse("kee: 5", rpc_pb2.PutRequest)
 
 
-def test_recorded_cluster_id_and_member_id_are_formatted_as_one_variable() -> None:
+def test_text_format_replaces_the_usual_cluster_and_member_ids_with_one_placeholder() -> None:
+    """The placeholder ``$ids`` stands for the two IDs of the server that the cases were recorded on."""
     header = rpc_pb2.ResponseHeader(cluster_id=CLUSTER_ID, member_id=MEMBER_ID, revision=7, raft_term=2)
     assert format_message(rpc_pb2.PutResponse(header=header)) == "header { $ids revision: 7 raft_term: 2 }"
 
@@ -61,6 +62,6 @@ def test_formatted_message_parses_back_to_the_same_message(message: rpc_pb2.Rang
     assert parse(format_message(message).replace("\n", " "), rpc_pb2.RangeResponse) == message
 
 
-def test_rpc_table_covers_every_service() -> None:
+def test_conformance_suite_knows_the_rpcs_of_every_etcd_service() -> None:
     services = {name.split(".")[0] for name in RPCS}
     assert services == {"KV", "Watch", "Lease", "Cluster", "Maintenance", "Auth", "Lock", "Election", "Health"}

@@ -49,7 +49,7 @@ def watch_response(revision: int, *keys: bytes, created: bool = False) -> bytes:
     return rpc_pb2.WatchResponse(header={"revision": revision}, created=created, events=events).SerializeToString()
 
 
-def test_progress_notification_that_arrives_before_the_watch_is_created_is_ignored() -> None:
+def test_stress_client_ignores_watch_progress_that_precedes_the_created_response() -> None:
     """Upstream etcd delays the events of a new watch, but not the progress notifications of its stream."""
     watched = WatchHistory("everything", LOAD.prefix, LOAD.end, 5, prev_kv=False)
     responses = [
@@ -69,7 +69,7 @@ def test_progress_notification_that_arrives_before_the_watch_is_created_is_ignor
     assert check_watch(watched, log, 7) == {}
 
 
-def test_events_after_a_premature_progress_notification_are_reported_as_late_and_not_as_lost(
+def test_events_sent_after_their_progress_notification_are_reported_as_late_not_lost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("pyetcd.conformance.stress.workload.OWED_SECONDS", float("inf"))
@@ -97,7 +97,7 @@ def test_watch_checker_ignores_an_event_that_is_newer_than_the_last_revision_bei
     assert list(check_watch(watched, {}, MARK + 1)) == ["reliable"]
 
 
-def test_event_log_reader_keeps_reading_after_a_premature_progress_notification() -> None:
+def test_stress_client_reads_all_events_even_if_a_progress_notification_overtakes_them() -> None:
     keys = [LOAD.prefix + b"%d" % number for number in (5, 6, 7)]
     first = [watch_response(MARK), watch_response(5, keys[0]), watch_response(MARK)]
     second = [

@@ -6,7 +6,8 @@ from pyetcd.conformance.case_format.parse import parse_step
 from pyetcd.conformance.targets.external import server
 
 
-def test_command_to_disable_auth_is_printed_again_whenever_the_root_password_has_changed(monkeypatch):
+def test_conformance_run_prints_a_new_undo_command_when_the_root_password_changes(monkeypatch):
+    """The undo command disables authentication and contains the root password."""
     monkeypatch.setattr(server, "replace", Mock())
     external = server.ExternalServer(Mock(url="http://127.0.0.1:2379", credentials=Mock(ca=None)))
 

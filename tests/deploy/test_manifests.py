@@ -136,7 +136,7 @@ def test_kubeadm_static_pod_passes_its_probes(programs: Path, tmp_path: Path, ta
         assert pod.execute("etcdctl", "--endpoints=https://127.0.0.1:2379", *tls, "put", "a", "b").stdout == "OK\n"
 
 
-def test_member_is_healthy_with_the_typical_settings_of_operators_and_helm_charts(
+def test_member_is_healthy_with_typical_settings_of_kubernetes_operators_and_helm_charts(
     programs: Path,
 ) -> None:
     """They start the server by its absolute path and mix flags with variables. Kubernetes adds service links."""

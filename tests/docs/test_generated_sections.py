@@ -30,7 +30,7 @@ def test_regenerating_a_page_replaces_only_the_marked_section(program: str, tmp_
     assert found and before.startswith(head) and before.endswith(tail)
 
 
-def test_regenerating_a_page_without_markers_fails_and_leaves_the_page_unchanged(tmp_path: Path) -> None:
+def test_docs_generator_fails_and_changes_nothing_if_a_page_has_no_section_markers(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
     page.write_text("by hand")
     with pytest.raises(ValueError, match=r"make bench.* is missing"):
@@ -38,5 +38,5 @@ def test_regenerating_a_page_without_markers_fails_and_leaves_the_page_unchanged
     assert page.read_text() == "by hand"
 
 
-def test_formatting_a_benchmark_table_for_the_docs_removes_the_performance_goals() -> None:
+def test_benchmark_table_in_the_docs_shows_the_results_without_their_target_values() -> None:
     assert table.without_goals("| **0.41** ≤ 0.6 ✓ | 1.0 / 2.0, **2.00** ≤ 1.1 ✗ |") == "| 0.41 | 1.0 / 2.0 |"

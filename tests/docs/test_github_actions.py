@@ -29,7 +29,7 @@ def steps(job: str) -> list[dict[str, Any]]:
     return commands[1:]
 
 
-def test_python_job_provides_the_etcd_fixture(tmp_path: Path) -> None:
+def test_pytest_step_of_the_github_actions_example_can_use_the_etcd_fixture(tmp_path: Path) -> None:
     (step,) = steps("python")
     (tmp_path / "test_job.py").write_text("def test_it(etcd):\n    etcd.client().put('a', '1')\n")
     command = [sys.executable, "-m", step["run"], "-p", "no:cacheprovider"]

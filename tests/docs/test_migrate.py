@@ -37,7 +37,7 @@ WRITE_AND_READ = (
 
 
 @pytest.mark.all
-def test_server_accepts_writes_after_the_guide_commands_copy_a_cluster_once(tmp_path: Path) -> None:
+def test_one_time_copy_from_the_migration_guide_produces_a_server_that_accepts_writes(tmp_path: Path) -> None:
     require_tool("etcd")
     script = (
         MIRROR_URLS + commands(PAGE, "Copy a cluster once") + "pyetcd --data-dir migrated.etcd &\n" + WRITE_AND_READ

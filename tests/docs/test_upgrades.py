@@ -9,7 +9,7 @@ from tests.docs.shell import START_WITH_KEY, STOP, run_on_free_ports
 from tests.upstream_tools import require_tool
 
 
-def test_upgraded_node_is_consistent_and_keeps_its_keys(tmp_path: Path) -> None:
+def test_upgraded_node_passes_the_data_directory_check_and_keeps_its_keys(tmp_path: Path) -> None:
     require_tool("etcdctl")
     snapshot, *restart = blocks("guides/upgrades.md", "sh", "Upgrade a single node")
     script = START_WITH_KEY + snapshot + STOP + "".join(restart) + "etcdctl get greeting\n"

@@ -79,7 +79,7 @@ def channel(server: Server) -> Iterator[grpc.Channel]:
         yield channel
 
 
-def test_requests_that_read_corrupt_table_fail(channel: grpc.Channel) -> None:
+def test_requests_fail_if_they_read_a_corrupt_sst_file(channel: grpc.Channel) -> None:
     old = rpc.RangeRequest(key=b"k", revision=3)
     refused(channel, KV + "Range", old)
     refused(channel, MAINTENANCE + "HashKV", rpc.HashKVRequest())
@@ -89,7 +89,7 @@ def test_requests_that_read_corrupt_table_fail(channel: grpc.Channel) -> None:
     assert error.value.details() == DAMAGED
 
 
-def test_transaction_that_reads_corrupt_table_changes_nothing(channel: grpc.Channel) -> None:
+def test_transaction_that_reads_a_corrupt_sst_file_changes_nothing(channel: grpc.Channel) -> None:
     put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"never", value=b"v"))
     old = rpc.RequestOp(request_range=rpc.RangeRequest(key=b"k", revision=3))
     refused(channel, KV + "Txn", rpc.TxnRequest(success=[put, old]))
@@ -97,7 +97,7 @@ def test_transaction_that_reads_corrupt_table_changes_nothing(channel: grpc.Chan
     assert (found.count, found.header.revision) == (0, KEYS + 1)
 
 
-def test_corrupt_table_cancels_a_watch_for_past_events_but_not_a_watch_for_new_events(
+def test_corrupt_sst_file_cancels_a_watch_for_past_events_but_not_a_watch_for_new_events(
     channel: grpc.Channel,
 ) -> None:
     past = rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"k", start_revision=2, watch_id=7))
@@ -114,7 +114,7 @@ def test_corrupt_table_cancels_a_watch_for_past_events_but_not_a_watch_for_new_e
     answers.cancel()
 
 
-def test_server_still_serves_writes_and_the_latest_value_if_a_rocksdb_table_is_corrupt(
+def test_writes_and_reads_of_current_values_still_succeed_if_an_sst_file_is_corrupt(
     channel: grpc.Channel,
 ) -> None:
     found = rpc.RangeResponse.FromString(call(channel, KV + "Range", rpc.RangeRequest(key=b"k")))
@@ -122,7 +122,7 @@ def test_server_still_serves_writes_and_the_latest_value_if_a_rocksdb_table_is_c
     call(channel, KV + "Put", rpc.PutRequest(key=b"new", value=b"v"))
 
 
-def test_corrupt_rocksdb_file_fails_a_compact_request_only_if_physical_is_true(
+def test_only_a_physical_compaction_returns_an_error_if_an_sst_file_is_corrupt(
     channel: grpc.Channel,
 ) -> None:
     call(channel, KV + "Compact", rpc.CompactionRequest(revision=KEYS - 1))
@@ -132,7 +132,7 @@ def test_corrupt_rocksdb_file_fails_a_compact_request_only_if_physical_is_true(
     call(channel, KV + "Put", rpc.PutRequest(key=b"new", value=b"w"))
 
 
-def test_server_with_a_corrupt_table_logs_the_corruption_and_fails_to_restart(server: Server) -> None:
+def test_server_with_a_corrupt_sst_file_logs_the_corruption_and_fails_to_restart(server: Server) -> None:
     server.stop()
     text = server.log.read_text()
     assert "the database on disk is corrupt; restore this member from a snapshot" in text and ".sst offset" in text

@@ -76,7 +76,7 @@ def test_pprof_is_disabled_by_default(tmp_path: Path) -> None:
         plain.stop()
 
 
-def test_http2_header_log_matches_go_format(server: Server) -> None:
+def test_godebug_variable_makes_the_server_log_http2_headers_as_etcd_does(server: Server) -> None:
     require_tool("etcdctl")
     assert etcdctl(server.endpoint, "get", "a").returncode == 0
     line = f'http2: decoded hpack field header field ":authority" = "{server.endpoint}"\n'

@@ -19,7 +19,9 @@ ZERO = (
 
 
 @pytest.mark.parametrize("command", [UPSTREAM_ETCD, command_under_test()], ids=["official", "ours"])
-def test_server_handles_requests_when_all_limit_flags_are_set_to_zero(command: tuple[str, ...], tmp_path: Path) -> None:
+def test_server_handles_requests_when_size_count_and_interval_flags_are_zero(
+    command: tuple[str, ...], tmp_path: Path
+) -> None:
     require_tool("etcdctl"), require_tool("etcd")
     with Server(command, tmp_path, [f"--{name}=0" for name in ZERO]) as server:
         assert etcdctl(server.endpoint, "put", "a", "b").stdout == b"OK\n"

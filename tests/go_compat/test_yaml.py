@@ -35,7 +35,7 @@ def test_yaml_is_parsed_as_in_etcd(data: bytes, value: Any) -> None:
 
 
 @pytest.mark.parametrize("word", ["12:30", "2020-01-01", "2001-12-14t21:59:43.10-05:00", "_1", "1.2.3", "0x", "1e"])
-def test_scalar_that_is_not_a_go_number_stays_a_string(word: str) -> None:
+def test_yaml_scalar_stays_a_string_if_golang_would_not_parse_it_as_a_number(word: str) -> None:
     assert parse_yaml(f"a: {word}\n".encode()) == {"a": word}
 
 

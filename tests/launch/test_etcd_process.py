@@ -21,7 +21,7 @@ def call(etcd: EtcdProcess, path: str, body: str) -> str:
     return answer
 
 
-def test_data_survives_crash_and_is_removed_on_close() -> None:
+def test_etcd_process_keeps_its_data_after_a_crash_and_deletes_the_data_when_closed() -> None:
     with EtcdProcess() as etcd:
         call(etcd, "/v3/kv/put", '{"key": "Zm9v", "value": "YmFy"}')
         assert etcd.kill() == -9

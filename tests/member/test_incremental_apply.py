@@ -201,7 +201,8 @@ def test_store_stays_consistent_when_compaction_and_hashing_overlap_a_large_dele
     store.check()
 
 
-def test_member_finishes_a_large_entry_before_it_applies_the_next_mirrored_revision() -> None:
+def test_member_finishes_a_large_delete_before_it_applies_a_write_from_a_migration() -> None:
+    """During a migration, the member copies each revision of the source cluster as one Raft entry."""
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
     revision = busy.member.store.revision + 2
@@ -216,7 +217,8 @@ def test_member_finishes_a_large_entry_before_it_applies_the_next_mirrored_revis
     assert (result[0].body, busy.count(), busy.member.store.revision) == (b"", 1, revision)
 
 
-def test_large_mirrored_revision_is_applied_incrementally_and_atomically() -> None:
+def test_readers_never_see_part_of_a_large_revision_that_a_migration_is_copying() -> None:
+    """The member applies the revision over several event loop iterations."""
     busy = Busy()
     revision = busy.member.store.revision + 1
     request = mirror.MirrorRequest(revision=revision, ended_leases=[5])
@@ -262,7 +264,7 @@ def test_slow_batch_of_entries_is_applied_over_several_event_loop_iterations() -
     assert len(set(done)) > 3 and [result[0].revision - revision for result in results] == list(range(1, 21))
 
 
-def test_snapshot_from_the_leader_aborts_a_partly_applied_entry() -> None:
+def test_member_stops_applying_a_large_entry_when_a_snapshot_replaces_its_database() -> None:
     """Otherwise the rest of the entry would change the new database while the snapshot is still being logged."""
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])
@@ -286,7 +288,7 @@ def test_member_accepts_requests_again_when_an_installed_snapshot_clears_its_app
     assert busy.member.availability.refusal is None
 
 
-def test_single_node_delays_a_lease_renewal_until_the_pending_grant_is_applied() -> None:
+def test_lease_renewal_on_a_single_node_waits_until_the_lease_grant_is_applied() -> None:
     """The renewal must not report that the lease is missing."""
     busy = Busy()
     busy.begin("delete_range", LONG["delete_range"])

@@ -36,7 +36,8 @@ def fail_over_fast(cluster: SteppedCluster) -> Node:
 # -- promotion and stepping down --------------------------------------------------------------------------------------
 
 
-def test_new_leader_takes_over_lease_expiry_once_even_if_its_first_entry_commits_slowly() -> None:
+def test_new_leader_starts_expiring_leases_only_after_its_first_entry_commits() -> None:
+    """The leader takes over the leases exactly once, although the commit is slow."""
     cluster = SteppedCluster(elect=False)
     leader, promotions = cluster.first, list[int]()
     leader.member.leadership.on_promoted = lambda: promotions.append(leader.member.applier.term)
@@ -61,7 +62,7 @@ def test_leader_stops_renewing_leases_as_soon_as_it_sees_a_higher_term() -> None
     assert ttls(old.renew(LEASE)) == []
 
 
-def test_former_leader_with_a_stalled_disk_does_not_revoke_a_lease_that_is_still_renewed() -> None:
+def test_stalled_former_leader_does_not_revoke_a_lease_that_the_new_leader_renews() -> None:
     """The stalled leader steps down, and the client renews the lease on the new leader."""
     cluster = SteppedCluster()
     cluster.grant(LEASE, 5)
@@ -77,7 +78,7 @@ def test_former_leader_with_a_stalled_disk_does_not_revoke_a_lease_that_is_still
         assert ttls(call) == [5]
 
 
-def test_former_leader_does_not_forward_its_own_lease_revocations_to_the_new_leader() -> None:
+def test_former_leader_does_not_forward_revocations_of_expired_leases_to_the_new_leader() -> None:
     """The former leader still forwards client writes."""
     cluster = SteppedCluster()
     cluster.grant(LEASE, 60)
@@ -108,7 +109,7 @@ def test_a_leader_change_fails_unanswered_reads_on_every_member() -> None:
     assert [type(error) for error in errors] == [LeaderChanged] * 3
 
 
-def test_linearizable_read_succeeds_when_its_read_index_arrives_together_with_a_snapshot() -> None:
+def test_linearizable_read_succeeds_if_a_snapshot_arrives_with_the_read_index_response() -> None:
     cluster = SteppedCluster()
     follower, errors = cluster.third, list[Any]()
     follower.member.linearizable(errors.append)
@@ -133,7 +134,7 @@ def test_leader_with_a_quorum_renews_leases_immediately() -> None:
         cluster.run(TICK)
 
 
-def test_a_leader_without_leases_sends_only_its_regular_heartbeats() -> None:
+def test_leader_sends_one_heartbeat_per_follower_per_tick_if_no_client_holds_a_lease() -> None:
     cluster = SteppedCluster()
     cluster.sent.clear()
     cluster.run(10 * TICK)
@@ -163,7 +164,7 @@ def test_a_paused_leader_does_not_renew_a_lease_that_its_successor_revoked(ticks
 
 
 @pytest.mark.parametrize("is_fast", [False, True], ids=["election-timeout", "fast-failover"])
-def test_lease_renewed_by_an_isolated_leader_does_not_expire_early(is_fast: bool) -> None:
+def test_new_leader_honors_the_full_ttl_of_a_renewal_by_the_isolated_former_leader(is_fast: bool) -> None:
     cluster = SteppedCluster()
     cluster.grant(LEASE, 3)
     cluster.isolated = {1}
@@ -179,7 +180,8 @@ def test_lease_renewed_by_an_isolated_leader_does_not_expire_early(is_fast: bool
     assert cluster.time >= renewed_at + 3
 
 
-def test_new_leader_extends_leases_by_two_election_timeouts_after_a_fast_failover() -> None:
+def test_new_leader_extends_leases_by_two_election_timeouts_after_an_early_election() -> None:
+    """The election starts before the election timeout because the old leader refuses connections."""
     cluster = SteppedCluster()
     cluster.grant(LEASE, 3)
     isolated_at = cluster.time
@@ -215,7 +217,8 @@ def test_leases_are_renewed_and_expire_normally_under_high_network_latency() -> 
     assert cluster.first.member.is_leader and not has_lease(cluster.first)
 
 
-def test_a_lease_does_not_expire_while_its_renewal_waits_for_a_quorum() -> None:
+def test_lease_does_not_expire_while_a_renewal_waits_for_the_leader_to_confirm_its_role() -> None:
+    """The leader answers a renewal only if a quorum has responded to recent heartbeats."""
     cluster = SteppedCluster()
     cluster.grant(LEASE, 2)
     cluster.run(1)
@@ -254,7 +257,7 @@ def remaining_at_next_leader(cluster: SteppedCluster) -> int:
     return ttls(call)[0]
 
 
-def test_renewal_restores_the_full_ttl_while_a_lease_checkpoint_is_uncommitted() -> None:
+def test_renewal_restores_the_full_ttl_even_if_a_lease_checkpoint_is_not_committed_yet() -> None:
     cluster = SteppedCluster()
     leader = cluster.first
     leader.member.lessor.checkpoint_interval = 5.0

@@ -64,7 +64,8 @@ def test_write_is_not_acknowledged_before_its_entry_is_on_disk(world: World) -> 
     assert isinstance(result[0], ApplyResult)
 
 
-def test_member_flushes_a_response_without_waiting_for_the_next_event_loop_iteration(world: World) -> None:
+def test_member_sends_a_put_response_as_soon_as_the_wal_write_completes(world: World) -> None:
+    """The member does not wait for the next event loop iteration."""
     left: list[int] = []
     result = world.put(b"k")
     world.member.flush_answers = lambda: left.append(len(result))
@@ -150,7 +151,9 @@ def test_each_change_is_published_to_watchers_once_with_its_revision(world: Worl
     assert world.hub.heard == [(2, 1), (3, 1), (4, 2)]
 
 
-def test_only_accepted_membership_changes_reach_the_raft_engine(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rejected_membership_change_is_not_applied_to_the_raft_configuration(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
     heard: list[ConfChange] = []
     monkeypatch.setattr(SoloEngine, "apply_conf_change", lambda engine, change: heard.append(change))
     learner = membership_changes.addition(MemberInfo(77, ("http://l:1",), is_learner=True))
@@ -162,7 +165,7 @@ def test_only_accepted_membership_changes_reach_the_raft_engine(world: World, mo
     assert [(change.type, change.node_id) for change in heard] == [(ConfChangeType.ADD_LEARNER_NODE, 77)]
 
 
-def test_unknown_request_in_the_raft_log_crashes_the_member(world: World) -> None:
+def test_member_reports_a_fatal_error_if_the_raft_log_contains_an_unknown_request(world: World) -> None:
     request = rpc.DowngradeVersionTestRequest()
     world.member.propose("downgrade_version_test", request.SerializeToString(), request, lambda _: None)
     world.settle()
@@ -186,7 +189,7 @@ def test_member_rejects_new_writes_after_a_database_failure(world: World, monkey
     assert world.member.store.get(b"a") is not None and world.member.store.get(b"b") is None
 
 
-def test_database_failure_crashes_a_member_of_a_multi_node_cluster(
+def test_member_of_a_multi_node_cluster_reports_a_fatal_error_if_a_database_commit_fails(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A member that kept running could remain the leader and reject every write permanently."""

@@ -55,7 +55,7 @@ def test_proposals_time_out_on_schedule_even_if_they_are_requeued_out_of_order()
     assert member.pending.requests == []
 
 
-def test_dropped_and_lost_proposals_do_not_delay_a_shutdown() -> None:
+def test_proposals_that_failed_in_a_leader_change_do_not_delay_a_shutdown() -> None:
     member = Leaderless()
     member.pending.requests.append(member.sent(LeaderProposal))
     member.pending.drop_leader_proposals()

@@ -62,14 +62,16 @@ def cells() -> list[tuple[Phase, Event, Phase]]:
 
 
 @pytest.mark.parametrize(("before", "event", "after"), cells())
-def test_each_lifecycle_event_moves_the_member_to_the_expected_state(before: Phase, event: Event, after: Phase) -> None:
+def test_member_follows_its_transition_table_for_every_lifecycle_phase_and_event(
+    before: Phase, event: Event, after: Phase
+) -> None:
     availability = bring(Availability(ignore), before)
     happen(availability, event)
     assert availability.phase is after
 
 
 @pytest.mark.parametrize("phase", Phase)
-def test_each_lifecycle_phase_accepts_only_the_expected_reads_and_writes(phase: Phase) -> None:
+def test_member_accepts_or_rejects_reads_and_writes_based_on_its_lifecycle_phase(phase: Phase) -> None:
     world = World()
     world.elect()
     world.member.availability = bring(Availability(ignore), phase)
@@ -81,7 +83,7 @@ def test_each_lifecycle_phase_accepts_only_the_expected_reads_and_writes(phase: 
     assert type(reads[0]) is (unread or type(None))
 
 
-def test_member_enters_the_electing_phase_when_it_no_longer_knows_a_leader() -> None:
+def test_member_reports_an_election_in_progress_when_the_leader_becomes_unknown() -> None:
     """The member does not have to be the leader itself."""
     world = World()
     world.elect()

@@ -75,7 +75,8 @@ def test_member_sends_a_queued_proposal_after_a_timeout_if_the_previous_proposal
     assert batches(cluster, kind, to) == [1, 1]
 
 
-def test_lost_proposal_does_not_delay_new_proposals_once_a_later_proposal_has_succeeded(cluster):
+def test_lost_proposal_does_not_delay_later_proposals(cluster):
+    """The proposals after the lost proposal all succeed."""
     cluster.lost, cluster.delay = {raft_pb2.MsgProp}, 0.0
     put(cluster.second)
     cluster.run(TICK)

@@ -23,9 +23,10 @@ OWN, MEMBERS, NOW = 1, (1, 2, 3), 100.0
         (None, 93.0, 0, {}, Timeout),
     ],
 )
-def test_type_of_timeout_error_depends_on_recent_leader_changes_and_on_peer_connectivity(
+def test_timeout_error_blames_a_recent_leader_change_or_a_lost_peer_connection(
     elected: float | None, began: float, leader: int, active_for: dict[int, float], expected: type
 ) -> None:
+    """The error is a plain timeout if neither cause applies."""
     lateness = TimeoutErrors(OWN, election_timeout=1.0)
     if elected is not None:
         lateness.elected(elected)

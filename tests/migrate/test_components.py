@@ -60,9 +60,10 @@ def play(store: Store, transactions: list[list[tuple[bytes, bytes | None, int]]]
 
 
 @given(history)
-def test_applying_source_events_gives_the_same_rows_and_revision_and_hash_as_the_source(
+def test_replaying_source_events_produces_a_store_identical_to_the_source(
     transactions: list[list[tuple[bytes, bytes | None, int]]],
 ) -> None:
+    """The stored key versions, the revision and the hash are compared."""
     there, here = Store(MemoryBackend()), Store(MemoryBackend())
     for revision, events in play(there, transactions):
         changes, different = replay_revision(here, revision, events)
@@ -77,7 +78,7 @@ def test_applying_source_events_gives_the_same_rows_and_revision_and_hash_as_the
     here.check()
 
 
-def test_mirror_detects_a_skipped_transaction_when_a_later_transaction_changes_the_same_key() -> None:
+def test_missed_transaction_is_detected_at_the_next_write_to_the_same_key() -> None:
     there, here = Store(MemoryBackend()), Store(MemoryBackend())
     told = play(there, [[(b"a", b"1", 0)], [(b"a", b"2", 0), (b"b", b"1", 0)], [(b"c", b"1", 0)], [(b"b", b"2", 0)]])
     found = [replay_revision(here, revision, events)[1] for revision, events in told if revision != 3]
@@ -167,7 +168,7 @@ def test_several_changes_to_one_key_are_merged_into_one_operation_that_has_the_f
 
 
 @given(st.lists(st.integers(1, 300), max_size=12))
-def test_merging_transactions_keeps_their_order_and_never_splits_a_transaction(sizes: list[int]) -> None:
+def test_batching_keeps_transactions_in_order_and_never_splits_one_across_batches(sizes: list[int]) -> None:
     changes = [(n + 2, [(False, b"\x0a\x01k")] * size) for n, size in enumerate(sizes)]
     groups = list(merge_transactions(changes))
     assert sum(len(each) for _, each in groups) == sum(sizes)
@@ -176,14 +177,14 @@ def test_merging_transactions_keeps_their_order_and_never_splits_a_transaction(s
     assert not changes or groups[-1][0] == changes[-1][0]
 
 
-def test_operations_are_split_by_count_and_size_limits() -> None:
+def test_operations_are_split_into_transactions_that_fit_the_count_and_size_limits() -> None:
     operations = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"k%d" % n)) for n in range(300)]
     assert [len(part) for part in split_operations(operations)] == [128, 128, 44]
     large = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"k%d" % n, value=b"x" * 600_000)) for n in range(3)]
     assert [len(part) for part in split_operations(large)] == [1, 1, 1]
 
 
-def test_plan_for_unreachable_source_tries_each_endpoint_once(tmp_path: Path) -> None:
+def test_plan_command_reports_each_endpoint_once_if_the_source_is_unreachable(tmp_path: Path) -> None:
     """An unreachable member is not asked for leases, because those requests would block for minutes."""
     source = ClusterClient(["127.0.0.1:9", "127.0.0.1:10"])
     plan = make_plan(source, tmp_path, 0, "auth")

@@ -38,7 +38,7 @@ def test_stop_returns_only_after_the_migration_process_has_exited(tmp_path: Path
         assert process.poll() == 0
 
 
-def test_stop_waits_for_process_exit_when_file_descriptors_are_above_1023(tmp_path):
+def test_migrate_stop_waits_for_process_exit_even_if_descriptor_numbers_exceed_1023(tmp_path):
     with ExitStack() as cleanup:
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (max(limits[0], 2048), limits[1]))

@@ -96,10 +96,11 @@ def test_cutover_checks_preconditions_and_is_reverted_on_failure(
     assert mirror.status()["state"] == "following"
 
 
-def test_migration_that_uses_an_alarm_to_block_source_writes_survives_a_crash_and_completes(
-    source: Server, mirror: Mirror
-) -> None:
-    """Reverse replication resumes after a kill. After completion, the directory starts as an ordinary member."""
+def test_migration_can_be_completed_after_a_crash_that_follows_the_cutover(source: Server, mirror: Mirror) -> None:
+    """The cutover raises a CORRUPT alarm to make the source read-only.
+
+    Reverse replication resumes after a kill. After completion, the directory starts as an ordinary member.
+    """
     assert run_subcommand("verify", mirror.data_dir)["passed"]
     report = run_subcommand("cutover", mirror.data_dir, "--fence", "corrupt")
     here, there = Client(mirror.endpoint), Client(source.endpoint)
@@ -149,7 +150,7 @@ def test_compactions_after_the_cutover_are_replicated_to_the_old_cluster(source:
 
 
 @pytest.mark.all
-def test_external_write_to_old_cluster_is_detected_and_repaired(source: Server, mirror: Mirror) -> None:
+def test_direct_write_to_the_old_cluster_after_cutover_is_detected_and_undone(source: Server, mirror: Mirror) -> None:
     """After such a write the values are repaired, but the revision numbers stay different."""
     assert run_subcommand("verify", mirror.data_dir)["passed"]
     run_subcommand("cutover", mirror.data_dir, "--fence", "nospace")

@@ -41,7 +41,7 @@ def reading(own: int, others: int, **open_streams: int) -> dict[str, Counters]:
     return {"a": Counters("a", Counter(open_streams), Counter(), Counter({CLIENT_VERSION: own, "3.5": others}))}
 
 
-def test_client_detection_ignores_short_lived_streams_and_the_traffic_of_the_migration() -> None:
+def test_short_streams_and_migration_traffic_are_not_reported_as_clients_of_the_source() -> None:
     found = count_requests([reading(1, 7, Watch=1), reading(90, 7, Watch=1, LeaseKeepAlive=1)], own_watches=1)
     assert (found["direct_requests"], found["direct_streams"], found["client_versions"]) == ({}, {}, {"3.5": 7})
 
@@ -51,7 +51,7 @@ def test_count_of_source_clients_includes_new_requests_and_long_lived_streams() 
     assert (found["direct_requests"], found["direct_streams"]) == ({"3.5": 2}, {"Watch": 2})
 
 
-def test_request_metrics_are_ignored_if_the_source_is_behind_a_proxy() -> None:
+def test_search_for_source_clients_ignores_request_metrics_if_the_source_is_behind_a_proxy() -> None:
     found = count_requests([reading(0, 7), reading(0, 9)], own_watches=0)
     assert (found["observed_members"], found["direct_requests"]) == (0, {})
 
@@ -110,9 +110,7 @@ def lock_holder(endpoint: str, name: str) -> Iterator[None]:
 
 @pytest.mark.all
 @pytest.mark.parametrize("source", ["etcd", "etcd-3.5"], indirect=True)
-def test_cutover_dry_run_warns_until_the_client_that_holds_a_lock_has_switched_to_the_mirror(
-    source: Server, tmp_path: Path
-) -> None:
+def test_cutover_dry_run_warns_about_lock_holders_still_connected_to_the_source(source: Server, tmp_path: Path) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror", "--forward-writes")
     mirror.start()
     try:

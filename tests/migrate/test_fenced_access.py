@@ -19,9 +19,8 @@ def source(source: Server) -> Server:
     return source
 
 
-def test_root_password_created_during_cutover_is_stored_only_in_an_owner_readable_file(
-    source: Server, mirror: Mirror
-) -> None:
+def test_generated_root_password_is_stored_only_in_a_file_private_to_its_owner(source: Server, mirror: Mirror) -> None:
+    """The cutover creates this password when it enables auth to block writes to the source."""
     file = mirror.data_dir / "migrate" / "old-cluster-root-password"
     assert run_subcommand("verify", mirror.data_dir)["passed"]
     reports = [run_subcommand("cutover", mirror.data_dir)]

@@ -37,7 +37,7 @@ def test_forced_cutover_requires_a_finished_initial_copy_and_no_earlier_cutover(
     assert not state_condition(state, has_copy=False).met
 
 
-def test_mirror_counts_as_synced_only_after_it_reaches_a_revision_the_source_reported() -> None:
+def test_last_sync_time_advances_only_when_the_mirror_reaches_a_polled_source_revision() -> None:
     member: Any = SimpleNamespace(revision=5)
     health = Health(member, member, member)
     for now, (source_revision, member.revision, synced_at) in enumerate(
@@ -52,7 +52,7 @@ def force(mirror: Mirror, *flags: str, check: bool = True) -> dict[str, Any]:
 
 
 @pytest.mark.all
-def test_forced_cutover_succeeds_only_after_the_source_has_become_unreachable(source: Server, mirror: Mirror) -> None:
+def test_forced_cutover_is_allowed_only_if_the_source_is_unreachable(source: Server, mirror: Mirror) -> None:
     old = Client(source.endpoint)
     lease = old.grant(600)
     revision = old.put(b"lock", b"held", lease)

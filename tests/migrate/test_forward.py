@@ -61,10 +61,13 @@ def test_forwarded_writes_never_fail_during_cutover_and_rollback(source: Server,
 
 
 @pytest.mark.all
-def test_cutover_that_blocks_the_source_with_auth_rejects_and_loses_no_forwarded_writes(
+def test_forwarded_writes_all_succeed_and_none_are_lost_during_a_cutover(
     mirror: Mirror,
 ) -> None:
-    """The fence does not block the forwarded writes, because the migration logs in as root."""
+    """The cutover enables auth on the source to block other writes.
+
+    The fence does not block the forwarded writes, because the migration logs in as root.
+    """
     writers = [Writer(f"w{n}", mirror.endpoint, seed=n, ttl=600) for n in range(3)]
     for writer in writers:
         writer.start()
@@ -179,7 +182,9 @@ def some_have_ended(answer: rpc.RangeResponse) -> bool:
     return answer.count < answer.header.revision - 1
 
 
-def test_writes_are_not_rejected_while_the_mirror_starts(source: Server, tmp_path: Path) -> None:
+def test_first_write_to_a_starting_mirror_succeeds_if_write_forwarding_is_enabled(
+    source: Server, tmp_path: Path
+) -> None:
     """The mirror opens its ports shortly before the migration knows where to send writes."""
     mirror = Mirror([source.endpoint], tmp_path / "mirror", "--forward-writes")
     try:

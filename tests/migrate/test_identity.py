@@ -225,7 +225,7 @@ def test_cluster_restored_from_a_backup_of_the_source_is_rejected_as_a_different
         backup.kill()
 
 
-def test_overwrite_flag_allows_migration_to_continue_with_a_different_cluster(
+def test_overwrite_flag_lets_a_migration_resume_with_a_different_source_cluster(
     source: Server, twin: Server, tmp_path: Path
 ) -> None:
     """Before a cutover, the mirror copies that cluster. After a cutover, the mirror overwrites that cluster."""
@@ -254,7 +254,7 @@ def test_overwrite_flag_allows_migration_to_continue_with_a_different_cluster(
 
 
 @pytest.mark.all
-def test_source_cannot_be_verified_once_all_keys_have_changed_and_history_is_compacted(
+def test_mirror_cannot_confirm_source_identity_after_all_keys_are_rewritten_and_compacted(
     source: Server, tmp_path: Path
 ) -> None:
     """The source first compacts everything that the mirror knows except for one old key among many newer keys."""
@@ -284,7 +284,7 @@ def test_source_cannot_be_verified_once_all_keys_have_changed_and_history_is_com
 
 
 @pytest.mark.all
-def test_old_cluster_is_still_recognized_after_other_clients_write_to_it(
+def test_migration_still_recognizes_the_old_cluster_after_other_clients_write_to_it(
     source: Server, twin: Server, tmp_path: Path
 ) -> None:
     """Other clients write to the old cluster, which also compacts. The migration is killed and restarted."""

@@ -137,7 +137,7 @@ def test_failure_to_unblock_the_source_is_reported_at_exit_and_by_later_commands
     assert status(mirror.data_dir)["stderr"] == ""
 
 
-def test_any_migrate_command_unblocks_writes_to_the_source_after_the_mirror_is_killed_in_a_cutover(
+def test_next_migrate_command_makes_the_source_writable_after_a_crash_during_cutover(
     mirror: Mirror,
     source: Server,
     gate: Gate,
@@ -218,9 +218,10 @@ def may_write(source: Server, name: str) -> bool:
     return True
 
 
-def test_status_command_removes_a_leftover_fence_even_if_the_state_file_has_an_older_format(
+def test_migrate_status_unblocks_the_source_after_an_interrupted_cutover_by_an_old_version(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    """The state file of the interrupted cutover has an older format."""
     closed, journal = tmp_path / "closed", tmp_path / "migrate" / "state.json"
     closed.touch()
     journal.parent.mkdir()
@@ -234,7 +235,7 @@ def test_status_command_removes_a_leftover_fence_even_if_the_state_file_has_an_o
 
 
 @pytest.mark.all
-def test_stop_command_works_while_the_mirror_restarts_after_copying_the_source_again(
+def test_migrate_stop_works_while_the_mirror_restarts_to_load_a_new_copy_of_the_source(
     source: Server, tmp_path: Path
 ) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror")
@@ -254,7 +255,7 @@ def test_stop_command_works_while_the_mirror_restarts_after_copying_the_source_a
         mirror.kill()
 
 
-def test_stop_command_ends_the_migration_process_during_the_initial_copy(tmp_path: Path) -> None:
+def test_migrate_stop_terminates_the_migration_process_during_the_initial_copy(tmp_path: Path) -> None:
     mirror = Mirror(["127.0.0.1:1"], tmp_path)
     mirror.launch()
     assert until(lambda: b"waiting for the source" in mirror.log.read_bytes())

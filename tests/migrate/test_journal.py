@@ -62,9 +62,10 @@ def test_state_in_memory_matches_state_file_after_disk_error(
     assert sorted(path.name for path in journal.folder.iterdir() if path.name != "fenced") == ["state.json"]
 
 
-def test_disk_error_keeps_the_old_state_unless_the_state_file_was_already_replaced(
+def test_migration_state_in_memory_matches_the_state_file_after_a_disk_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The state changes only if the error occurs after the new file was renamed into place."""
     journal = Journal(tmp_path)
     journal.note(state="cutting over")
     with monkeypatch.context() as patched:
@@ -77,7 +78,7 @@ def test_disk_error_keeps_the_old_state_unless_the_state_file_was_already_replac
     assert journal.state is Journal(tmp_path).state is State.REVERSING
 
 
-def test_forwarder_passes_an_unexpected_error_to_the_caller_that_asked_for_the_revision() -> None:
+def test_unexpected_error_while_reading_the_source_revision_is_passed_to_the_caller() -> None:
     def fail() -> int:
         raise ValueError("nobody foresaw this")
 

@@ -116,9 +116,10 @@ def test_one_time_copy_keeps_revisions_and_ttls_and_leaves_kine_unchanged(
         copy.kill()
 
 
-def test_cutover_from_kine_with_a_fence_command_succeeds_after_the_mirror_was_restarted(
+def test_cutover_from_kine_succeeds_after_the_migration_process_was_killed_and_restarted(
     kine: Kine, tmp_path: Path
 ) -> None:
+    """The cutover runs the user's --fence-command to block writes to Kine."""
     mirror, marker = Mirror([kine.endpoint], tmp_path / "mirror"), tmp_path / "stopped"
     try:
         mirror.start()

@@ -89,7 +89,7 @@ def life(tmp_path_factory: pytest.TempPathFactory) -> Iterator[MigrationLifecycl
 
 
 @pytest.mark.parametrize(("state", "event", "after"), cells())
-def test_each_event_in_each_migration_state_leads_to_the_state_in_the_rules_table(
+def test_each_event_causes_the_expected_transition_in_each_migration_state(
     life: MigrationLifecycle, bystanders: Bystanders, state: str, event: str, after: str
 ) -> None:
     try:
@@ -115,6 +115,6 @@ def test_transition_table_covers_all_states_and_events() -> None:
     assert all(len(line) == len(states) + 1 and set(line[1:]) <= {*RULES, *CANNOT} for line in lines)
 
 
-def test_default_test_run_covers_every_migration_state_and_event() -> None:
+def test_transition_tests_that_run_by_default_cover_every_migration_state_and_event() -> None:
     states, played, _ = zip(*(cell.values for cell in cells() if not cell.marks), strict=True)
     assert (set(states), set(played)) == (set(RULES), set(EVENTS))

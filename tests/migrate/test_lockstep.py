@@ -94,7 +94,7 @@ def history_of(transactions: list[list[tuple[bytes, bool]]]) -> tuple[History, d
 
 
 @given(st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40), st.randoms(use_true_random=False))
-def test_pipelined_transactions_reproduce_the_original_history_in_any_arrival_order(
+def test_pipelined_transactions_reproduce_the_history_even_if_they_arrive_out_of_order(
     transactions: list[list[tuple[bytes, bool]]], order: random.Random
 ) -> None:
     history, held = history_of(transactions)
@@ -115,7 +115,7 @@ class Recognised(AnyCluster):
 
 
 @given(st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40))
-def test_each_replicated_transaction_is_rejected_if_it_reaches_the_wrong_cluster(
+def test_cluster_other_than_the_intended_target_rejects_every_replicated_transaction(
     transactions: list[list[tuple[bytes, bool]]],
 ) -> None:
     """The connection can switch to a copy between two transactions, so the copy must reject each one on its own."""
@@ -130,7 +130,8 @@ def test_each_replicated_transaction_is_rejected_if_it_reaches_the_wrong_cluster
         del waiting[: len(window)]
 
 
-def test_cluster_identity_check_does_not_prevent_pipelining_of_deletes() -> None:
+def test_deletes_are_still_pipelined_when_each_transaction_has_an_extra_comparison() -> None:
+    """The extra comparison checks that the transaction reached the intended cluster."""
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)] + [[(KEYS[n], True)] for n in range(4)])
     deletes = [make_step(revision, changes) for revision, changes in history[4:]]
     assert len(next_window(deletes, MAX_IN_FLIGHT, [Recognised().condition()])) == 4
@@ -160,7 +161,7 @@ class Lost(grpc.RpcError):
         return "connection lost"
 
 
-def test_pipeline_raises_an_error_instead_of_retrying_if_the_response_to_one_transaction_is_lost() -> None:
+def test_reverse_replication_fails_instead_of_retrying_if_a_transaction_response_is_lost() -> None:
     """The transaction with the lost response may still be applied, which must not happen after its own retry."""
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)])
 

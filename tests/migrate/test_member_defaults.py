@@ -60,13 +60,13 @@ class TestDataDirectory:
         assert choose(source="192.0.2.9:2379,192.0.2.1:2379").data_dir == "migrated-2.etcd"
         assert choose(source="192.0.2.9:2379").data_dir == "migrated-3.etcd"
 
-    def test_one_time_copy_does_not_reuse_the_data_directory_of_a_continuous_migration(self) -> None:
+    def test_one_time_copy_does_not_reuse_the_data_directory_of_a_mirror(self) -> None:
         migration("migrated.etcd")
         assert choose(once=True).data_dir == "migrated-2.etcd"
         migration("migrated-2.etcd", "copying", once=True)
         assert choose(once=True).data_dir == "migrated-2.etcd"
 
-    def test_directory_of_a_migration_that_never_reached_its_source_is_reused(self) -> None:
+    def test_new_migration_reuses_the_directory_of_a_migration_that_never_connected(self) -> None:
         migration("migrated.etcd", "copying", cluster=None)
         assert choose(source="192.0.2.9:2379").data_dir == "migrated.etcd"
 
@@ -93,7 +93,7 @@ def test_member_uses_and_advertises_the_next_free_pair_of_ports_if_the_default_p
     assert config.initial_cluster == "new=http://127.0.0.1:5380"
 
 
-def test_migration_does_not_take_the_ports_of_a_local_source_even_if_the_source_is_down(taken: set[int]) -> None:
+def test_migration_avoids_the_ports_of_a_source_on_localhost_even_if_they_are_free(taken: set[int]) -> None:
     assert choose(source="localhost:2379").ports == {"client": 4379, "peer": 4380}
 
 
@@ -103,7 +103,7 @@ def test_resumed_migration_keeps_its_ports(taken: set[int]) -> None:
     assert choose().ports == {"client": 5379, "peer": 5380}
 
 
-def test_peer_listen_url_from_the_user_is_kept_and_is_also_advertised(
+def test_explicit_peer_listen_url_is_not_overridden_and_is_also_advertised(
     taken: set[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("ETCD_LISTEN_PEER_URLS", "http://127.0.0.1:2379")
@@ -121,7 +121,7 @@ def test_port_is_not_considered_free_while_another_socket_is_bound_to_it_or_list
         assert not member_defaults._is_free(port)
 
 
-def test_command_prefers_the_running_migration_if_no_data_directory_is_given() -> None:
+def test_migrate_commands_default_to_the_running_migration_if_several_migrations_exist() -> None:
     with pytest.raises(MigrateError, match="no migration found"):
         find_migration()
     migration("complete", "done")

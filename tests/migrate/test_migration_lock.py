@@ -92,9 +92,10 @@ def test_stale_migration_lock_can_be_removed_with_suggested_command(
 
 @pytest.mark.all
 @pytest.mark.parametrize("unfence", [True, False])
-def test_completing_a_migration_releases_its_lock_unless_the_old_cluster_stays_read_only(
+def test_completed_migration_keeps_its_lock_key_only_in_an_old_cluster_that_is_read_only(
     source: Server, rivals: tuple[Mirror, Mirror], unfence: bool
 ) -> None:
+    """The migration lock allows only one migration of a cluster to cut over."""
     first, _ = rivals
     run_subcommand("cutover", first.data_dir, *OPEN)
     assert claims(first) == claims(source) == 1
@@ -112,7 +113,7 @@ def test_failed_cutover_releases_migration_lock(source: Server, rivals: tuple[Mi
 
 
 @pytest.mark.all
-def test_migrated_member_refuses_to_start_from_a_copied_directory_while_the_original_runs(
+def test_copy_of_a_migrated_member_refuses_to_start_while_the_original_member_is_running(
     source: Server, tmp_path: Path
 ) -> None:
     first, copy = (Mirror([source.endpoint], tmp_path / name) for name in ("first", "copy"))

@@ -136,7 +136,7 @@ def test_failed_preconditions_are_checked_again_only_if_every_failure_is_tempora
     )
 
 
-def test_cutover_waits_briefly_if_another_migration_appears_to_hold_the_lock() -> None:
+def test_migration_lock_held_by_another_process_is_a_temporary_obstacle_to_cutover() -> None:
     """The source deletes the previous process's lock before the deletion reaches the mirror."""
     health = SimpleNamespace(here=[], there=[], claimed="another migration holds the lock")
     follower = SimpleNamespace(lag=SimpleNamespace(revisions=0, seconds=0.0))

@@ -52,12 +52,12 @@ def test_status_output_contains_no_raw_dicts_lists_timestamps_or_hex_keys(
 @pytest.mark.parametrize(
     ("fields", "shown"), [({"name": "saving the state file"}, "saving the state file"), ({}, "the journal")]
 )
-def test_status_shows_a_stalled_task_by_its_display_name_if_it_has_one(fields, shown):
+def test_status_prefers_the_readable_name_of_a_stalled_task_to_its_internal_name(fields, shown):
     status = RUNNING | {"stands_still": [{"what": "the journal", "why": "disk full", "since": AT, **fields}]}
     assert f"{shown}, since" in reports.format_status(status, terminal=True)
 
 
-def test_piped_status_output_prints_simple_fields_as_name_and_value_lines() -> None:
+def test_piped_status_output_prints_each_scalar_field_on_its_own_line_with_its_name() -> None:
     assert {"state: reversing", "leases: 1200"} <= set(reports.format_status(RUNNING, terminal=False).splitlines())
 
 

@@ -63,7 +63,9 @@ def test_password_on_command_line_is_redacted_everywhere(source: Server, tmp_pat
 
 
 @pytest.mark.all
-def test_error_for_a_failed_fence_command_omits_the_arguments_of_the_command(source: Server, tmp_path: Path) -> None:
+def test_error_omits_the_arguments_of_a_failed_user_command_that_blocks_source_writes(
+    source: Server, tmp_path: Path
+) -> None:
     mirror = Mirror([source.endpoint], tmp_path / "mirror", f"--user=root:{SECRET}", "--enable-pprof")
     mirror.start()
     try:
@@ -88,7 +90,7 @@ class Told:
 
 
 @pytest.mark.all
-def test_mirror_keeps_the_source_password_when_it_restarts_after_copying_the_source_again(
+def test_mirror_keeps_the_source_password_when_it_restarts_to_load_a_new_copy_of_the_data(
     source: Server, tmp_path: Path
 ) -> None:
     """The process restarts itself, and no user is present to enter the password again."""
@@ -115,7 +117,9 @@ def test_mirror_keeps_the_source_password_when_it_restarts_after_copying_the_sou
         mirror.kill()
 
 
-def test_error_suggests_etcdctl_password_if_there_is_no_terminal_to_prompt_on(source: Server, tmp_path: Path) -> None:
+def test_error_suggests_the_password_environment_variable_if_there_is_no_terminal(
+    source: Server, tmp_path: Path
+) -> None:
     refused = run_subcommand("plan", tmp_path / "mirror", f"--from={source.endpoint}", "--user=root", check=False)
     assert refused["exit_status"] == 1 and "ETCDCTL_PASSWORD" in refused["stderr"]
 

@@ -72,9 +72,8 @@ def running_on_a_terminal(folder: Path, words: list[str], until_text: bytes) -> 
 
 
 @pytest.mark.all
-def test_commands_in_a_terminal_find_the_data_directory_and_print_text_instead_of_json(
-    source: Server, tmp_path: Path
-) -> None:
+def test_migrate_commands_print_text_instead_of_json_in_a_terminal(source: Server, tmp_path: Path) -> None:
+    """The commands also find the data directory without the --data-dir flag."""
     Client(source.endpoint).put(b"k", b"v")
     words = ["migrate", f"--from={source.url}", *urls()]
     with running_on_a_terminal(tmp_path, words, b"Make the mirror the primary") as output:

@@ -35,7 +35,8 @@ def status(endpoint: str) -> rpc.StatusResponse:
         return source.status()
 
 
-def test_commands_that_only_read_the_source_add_no_raft_entries_to_it(source: Server, tmp_path: Path) -> None:
+def test_read_only_commands_do_not_append_to_the_raft_log_of_the_source(source: Server, tmp_path: Path) -> None:
+    """After an auth change, verification appends one entry."""
     Client(source.endpoint).put(b"a", b"1")
     assert until(lambda: status(source.endpoint).storageVersion)  # The server has written its own first entries.
     index, mirror = status(source.endpoint).raftIndex, Mirror([source.endpoint], tmp_path / "mirror")

@@ -77,9 +77,8 @@ def test_users_and_passwords_are_replicated(source: Server, tmp_path: Path) -> N
         mirror.kill()
 
 
-def test_plan_for_a_source_with_auth_passes_only_with_root_credentials_and_creates_no_directory(
-    source: Server, tmp_path: Path
-) -> None:
+def test_plan_command_requires_root_credentials_if_the_source_has_auth_enabled(source: Server, tmp_path: Path) -> None:
+    """The command does not create the data directory."""
     blind = run_subcommand("plan", tmp_path / "mirror", f"--from={source.endpoint}", check=False)
     assert blind["exit_status"] == 1 and not blind["possible"]
     seeing = run_subcommand("plan", tmp_path / "mirror", f"--from={source.endpoint}", "--user=root:secret")

@@ -54,7 +54,7 @@ def test_verification_counts_every_difference_once_for_any_page_size(
 
 
 @given(st.binary(max_size=300), st.binary(max_size=20))
-def test_verification_strips_a_response_header_of_any_size_before_it_compares_responses(
+def test_verification_strips_the_etcd_response_header_and_keeps_the_rest_of_the_message(
     rest: bytes, name: bytes
 ) -> None:
     header = rpc.ResponseHeader(cluster_id=1 << 63, member_id=len(name), revision=7)
@@ -66,7 +66,7 @@ def test_verification_strips_a_response_header_of_any_size_before_it_compares_re
 @pytest.mark.parametrize(
     "text", ['{"passed": tr', '["passed"]', '{"passed": true}', '{"progress": {"speed": 1}}', "{}"]
 )
-def test_last_verification_result_is_ignored_and_reported_if_its_file_is_corrupt(tmp_path: Path, text: str) -> None:
+def test_corrupt_verification_result_file_is_ignored_and_an_error_is_reported(tmp_path: Path, text: str) -> None:
     journal, troubles = Journal(tmp_path), ErrorTracker(Logger(LogOutput([])))
     write_atomically(journal.folder / "verify.json", text)
     leases = cast(Leases, SimpleNamespace(source=None, member=None))

@@ -38,7 +38,7 @@ def test_nesting_beyond_the_limit_is_rejected(levels: int) -> None:
         parse_txn(rpc.TxnRequest, nested(levels))
 
 
-def test_malformed_transaction_with_more_operations_than_the_limit_fails_with_a_decode_error() -> None:
+def test_malformed_transaction_raises_decode_error_even_if_it_also_has_too_many_operations() -> None:
     with pytest.raises(DecodeError):
         parse_txn(rpc.TxnRequest, b"\x12\x00" * (2 * MAX_OPS) + b"\xff")
 

@@ -53,7 +53,7 @@ def run(implementation: str, script: str) -> str:
 
 
 @both_orders
-def test_python_etcd3_can_use_an_embedded_test_server_with_pure_python_protobuf(order: int) -> None:
+def test_etcd3_library_works_with_the_embedded_server_if_both_use_pure_python_protobuf(order: int) -> None:
     run("python", "".join(["import etcd3\n", "import pyetcd.testing\n"][::order]) + USE_ETCD3)
 
 

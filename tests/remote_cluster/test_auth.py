@@ -64,9 +64,10 @@ def test_polling_the_auth_status_detects_changes_without_adding_raft_entries(ser
 
 
 @pytest.mark.parametrize("server", PROGRAMS[:2], indirect=True)
-def test_polling_without_metrics_adds_no_raft_entry_if_the_source_is_idle(
+def test_polling_auth_status_of_an_idle_cluster_adds_no_raft_entry_even_without_metrics(
     server: Server,
 ) -> None:
+    """The client port of the server does not serve /metrics."""
     server.flags += (f"--listen-client-http-urls=http://127.0.0.1:{next(free_ports)}",)
     server.start()
     with closing(ClusterClient([server.endpoint])) as source:
@@ -79,7 +80,7 @@ def test_polling_without_metrics_adds_no_raft_entry_if_the_source_is_idle(
 
 
 @pytest.mark.all
-def test_enabled_auth_is_detected_when_a_client_certificate_identifies_the_user(tmp_path: Path) -> None:
+def test_client_that_authenticates_with_a_certificate_detects_that_auth_is_enabled(tmp_path: Path) -> None:
     secured = SecuredSource(tmp_path, "secret")
     own = secured.authority.issue("root", "root")
     access = Access(ca=str(secured.files["cacert"]), certificate=own.cert, key=own.key)

@@ -22,11 +22,11 @@ def test_tls_file_paths_come_from_environment_variables_unless_a_flag_overrides_
     assert access("--cacert=other.crt").ca == "other.crt"
 
 
-def test_connection_settings_from_the_environment_do_not_apply_to_the_export_target() -> None:
+def test_connection_environment_variables_do_not_apply_to_the_destination_cluster() -> None:
     assert access("--to-tls-server-name=etcd", prefix="to-") == Access(server_name="etcd", option_prefix="to-")
 
 
-def test_restarted_process_uses_the_saved_password_only_if_the_password_file_is_gone(
+def test_password_is_passed_to_a_restarted_process_only_if_the_password_file_is_gone(
     tmp_path: Path,
 ) -> None:
     file = tmp_path / "password"

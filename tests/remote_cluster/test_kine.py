@@ -7,8 +7,11 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster import kine
 
 
-def test_paging_past_the_compact_rev_key_uses_the_internal_name_of_that_key() -> None:
-    """Kine stores this key under a different name than the name that it returns."""
+def test_range_request_for_the_next_page_uses_the_stored_name_of_the_kine_compaction_key() -> None:
+    """The previous page ended at compact_rev_key, the key in which Kine records its last compaction.
+
+    Kine stores this key under a different name than the name that it returns.
+    """
     request = rpc.RangeRequest(key=kine.COMPACT_KEY + b"\0", range_end=b"\0", limit=1, serializable=True)
     expected = rpc.RangeRequest(key=kine.STORED_COMPACT_KEY + b"\0", range_end=kine.END_OF_KEYS, limit=2)
     assert kine.adapt_range(request) == expected

@@ -35,7 +35,9 @@ def troubles(lines: Lines) -> ErrorTracker:
 
 
 @pytest.mark.parametrize("problem", [OSError(errno.ENOSPC, "full"), ValueError("nobody foresaw this"), KeyError()])
-def test_failed_step_is_reported_and_retried(troubles: ErrorTracker, lines: Lines, problem: Exception) -> None:
+def test_supervised_thread_reports_an_exception_and_calls_its_function_again(
+    troubles: ErrorTracker, lines: Lines, problem: Exception
+) -> None:
     problems = [problem] * 3
     met: list[Exception] = []
     steps: list[int] = []
@@ -79,7 +81,7 @@ def test_error_in_failure_handler_does_not_stop_retries(troubles: ErrorTracker) 
     assert len(tries) == 3 and troubles.standing() == []
 
 
-def test_failed_action_is_retried_in_the_background_until_its_first_success(troubles: ErrorTracker) -> None:
+def test_function_that_raises_an_error_is_retried_in_the_background_until_it_succeeds(troubles: ErrorTracker) -> None:
     full = [True]
     done: list[int] = []
 

@@ -219,7 +219,7 @@ def test_forbidden_import_is_detected(module: str, source: str) -> None:
         ("pyetcd.compat.clients.etcd3", "from ..runner import run\nfrom pyetcd.pb import rpc_pb2"),
     ],
 )
-def test_allowed_import_is_accepted(module: str, source: str) -> None:
+def test_layering_check_accepts_imports_that_follow_the_rules(module: str, source: str) -> None:
     assert not any(violates_layering(edge) for edge in find_import_edges(source, module))
 
 

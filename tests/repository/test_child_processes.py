@@ -10,13 +10,14 @@ PACKAGES = ("pyetcd", "backup", "migrate", "conformance", "compat")
 UNSAFE_COMMAND = re.compile(r"""(sys\.executable|python\d*\}?"\)?|python),\s*"-[a-zA-OQ-Z]*[mc]\"""")
 
 
-def test_every_python_child_process_is_started_with_the_safe_path_flag():
+def test_python_child_processes_do_not_import_from_the_current_directory():
+    """Every Python command in the source must have the -P option."""
     paths = [path for package in PACKAGES for end in ("*.py", "*.toml") for path in (ROOT / package).rglob(end)]
     unsafe = [str(path) for path in paths if UNSAFE_COMMAND.search(path.read_text(encoding="utf-8"))]
     assert not unsafe, "these files start Python without -P. Pass -P, or use python_module()."
 
 
-def test_python_command_is_flagged_only_if_it_lacks_the_safe_path_flag():
+def test_source_scan_reports_a_python_command_only_if_it_lacks_the_dash_p_option():
     assert UNSAFE_COMMAND.search('[sys.executable, "-m", "venv"]')
     assert UNSAFE_COMMAND.search('["{python}", "-uc", "pass"]')
     assert not UNSAFE_COMMAND.search('["{python}", "-P", "-m", "venv"]')

@@ -40,7 +40,7 @@ def _classes(module: str) -> Iterator[type[Any]]:
             yield found
 
 
-def test_compiled_module_list_includes_core_modules(compiled: set[str]) -> None:
+def test_list_of_modules_to_compile_includes_the_mvcc_store_and_the_http2_connection(compiled: set[str]) -> None:
     assert {"pyetcd.state.mvcc.store", "pyetcd.transport.http2.connection", "pyetcd.version"} <= compiled
 
 
@@ -70,8 +70,11 @@ def test_compiled_functions_do_not_reuse_an_exception_variable_for_another_excep
     assert wrong == []
 
 
-def test_generators_compiled_by_mypyc_do_not_use_finally_or_with_blocks(compiled: set[str]) -> None:
-    """An abandoned compiled generator never runs its ``finally``. A Reader is exempt because it closes when freed."""
+def test_generators_compiled_by_mypyc_do_not_yield_inside_cleanup_blocks(compiled: set[str]) -> None:
+    """A cleanup block is a ``with`` statement or a ``try`` statement that has a ``finally`` clause.
+
+    An abandoned compiled generator never runs its ``finally``. A Reader is exempt because it closes when freed.
+    """
     wrong = [
         f"{module}.{function.name}"
         for module, function in _functions(compiled)
@@ -83,7 +86,7 @@ def test_generators_compiled_by_mypyc_do_not_use_finally_or_with_blocks(compiled
     assert wrong == []
 
 
-def test_generator_expressions_compiled_by_mypyc_are_consumed_immediately(compiled: set[str]) -> None:
+def test_compiled_modules_do_not_rely_on_lazy_evaluation_of_generator_expressions(compiled: set[str]) -> None:
     """mypyc turns a generator expression into a list, so incremental work runs in one event loop iteration.
 
     This can stall a leader that sends a million keys for six seconds. Use ``yield``, map() or filter() instead.

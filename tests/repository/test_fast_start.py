@@ -25,14 +25,14 @@ def outcome(words: list[str], directory: Path, *, ordinary: bool) -> tuple[int, 
 
 @quick
 @pytest.mark.parametrize("words", ["--version", "--nonsense", "check nothing", "snapshot status nothing", "migrate"])
-def test_fork_server_gives_the_same_output_and_exit_status_as_a_normal_start(words: str, tmp_path: Path) -> None:
+def test_fast_launcher_gives_the_same_output_and_exit_status_as_a_normal_start(words: str, tmp_path: Path) -> None:
     quick, ordinary = (outcome(words.split(), tmp_path, ordinary=ordinary) for ordinary in (False, True))
     assert quick == ordinary
     assert any(quick[1:])
 
 
 @quick
-def test_fork_server_starts_a_child_process_with_the_given_directory_and_environment(tmp_path: Path) -> None:
+def test_fast_launcher_starts_pyetcd_as_a_child_with_the_given_directory_and_environment(tmp_path: Path) -> None:
     urls = [f"--{name}=unix://{name}" for name in ("listen-client-urls", "advertise-client-urls")]
     words = [PROGRAM, "--data-dir=here", *urls, "--listen-peer-urls=http://127.0.0.1:0"]
     log = tmp_path / "log"

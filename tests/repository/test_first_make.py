@@ -54,7 +54,7 @@ def test_make_fails_if_the_explicitly_selected_python_is_too_old(tmp_path: Path)
 
 
 @pytest.mark.parametrize(("python", "advice"), [(OLD_PYTHON, "make clean"), ('[ "$1" = -c ]', "python3-venv")])
-def test_make_fails_with_advice_and_does_not_delete_the_venv_if_the_existing_venv_is_unusable(
+def test_makefile_keeps_an_unusable_venv_and_fails_with_instructions_to_fix_it(
     python: str, advice: str, tmp_path: Path
 ) -> None:
     (environment := tmp_path / ".venv").mkdir()

@@ -77,7 +77,7 @@ def test_entry_point_passes_the_flags_unchanged_if_the_volume_is_writable(volume
 
 
 @pytest.mark.parametrize("default", DEFAULTS)
-def test_environment_variable_overrides_only_the_matching_default_flag(volume, default):
+def test_environment_variable_removes_only_its_own_flag_from_the_default_image_command(volume, default):
     variable = "ETCD_" + default.partition("=")[0].removeprefix("--").replace("-", "_").upper()
     done = start(volume, *DEFAULTS, "--name=one", **{variable: "value"})
     assert done.stdout.splitlines() == [*(flag for flag in DEFAULTS if flag != default), "--name=one"]
@@ -99,7 +99,7 @@ def test_entry_point_adds_the_default_flags_only_if_it_runs_the_server(volume, c
     assert start(volume, *DEFAULTS, *command).stdout.splitlines() == expected
 
 
-def test_entry_point_uses_the_default_data_directory_if_etcd_data_dir_is_empty(volume):
+def test_entry_point_uses_the_default_data_directory_if_the_environment_variable_is_empty(volume):
     """An empty ETCD_DATA_DIR variable does not override the default flag."""
     assert start(volume, *DEFAULTS, "etcd", ETCD_DATA_DIR="").stdout.splitlines() == ["etcd", *DEFAULTS]
 
@@ -193,7 +193,9 @@ def test_every_installed_subcommand_works_when_run_from_a_source_checkout(instal
     assert tested == set(SUB_COMMANDS)
 
 
-def test_variables_from_a_compose_file_override_the_defaults(installed, tmp_path):
+def test_server_uses_environment_variables_instead_of_the_default_flags_of_the_image(installed, tmp_path):
+    """A Docker Compose file typically configures the server this way."""
+
     class Container(EtcdProcess):
         def arguments(self):
             return ["sh", str(ROOT / "tools" / "image.sh"), *DEFAULTS]

@@ -63,7 +63,7 @@ def test_type_information_is_in_the_wheel(wheel_files: set[str]) -> None:
     assert stubs | {"pyetcd/py.typed"} <= wheel_files
 
 
-def test_recorded_cases_are_in_the_wheel(wheel_files: set[str]) -> None:
+def test_wheel_contains_all_conformance_test_cases(wheel_files: set[str]) -> None:
     cases = {name for name in on_disk("*.txt") if name.startswith("pyetcd/conformance/cases/")}
     assert cases <= wheel_files
 

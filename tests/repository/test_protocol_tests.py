@@ -39,7 +39,7 @@ def missing_tests(page: str) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("page", sorted(path.name for path in PROTOCOL.glob("*.md")))
-def test_every_cited_test_exists(page: str) -> None:
+def test_every_test_named_in_the_protocol_docs_exists(page: str) -> None:
     assert list(missing_tests((PROTOCOL / page).read_text("utf-8"))) == []
 
 
@@ -52,5 +52,6 @@ def test_every_section_of_the_protocol_docs_lists_its_tests_or_its_differences_f
 
 def test_citation_of_a_nonexistent_test_or_conformance_case_is_reported() -> None:
     own = Path(__file__).relative_to(ROOT).as_posix()
-    page = f"Tests: `{own}::test_every_cited_test_exists`,\n`::test_absent`, `kv/quota`, `kv/absent`.\n\n`tests/prose`"
+    existing = f"{own}::test_every_test_named_in_the_protocol_docs_exists"
+    page = f"Tests: `{existing}`,\n`::test_absent`, `kv/quota`, `kv/absent`.\n\n`tests/prose`"
     assert list(missing_tests(page)) == [f"{own}::test_absent", "kv/absent"]

@@ -67,7 +67,7 @@ def test_leak_check_passes_for_a_module_that_closes_all_resources(suite):
         ("hang", "Timeout"),
     ],
 )
-def test_plugins_report_the_cause_once_if_a_test_module_fails_hangs_or_leaks_a_resource(suite, module, expected):
+def test_pytest_plugins_report_exactly_one_problem_for_each_failure_or_hang_or_leak(suite, module, expected):
     (problem,) = problems(suite, module)
     assert expected in problem
 
@@ -78,7 +78,8 @@ def test_no_child_process_outlives_the_suite(suite):
     assert not [pid for pid in pids if psutil.pid_exists(pid)]
 
 
-def test_leak_check_ignores_a_file_left_open_by_a_test_skipped_in_offline_mode(tmp_path):
+def test_leak_check_ignores_open_files_of_a_test_that_was_skipped_partway_through(tmp_path):
+    """The --offline option causes the skip."""
     code = "def test():\n    descriptor = os.open(os.devnull, os.O_RDONLY)\n    child()\n    os.close(descriptor)"
     (tmp_path / "test_interrupted.py").write_text(f"{PREAMBLE}\n{code}\n")
     done = run_pytest(tmp_path, "-p", "tests.plugins.offline", "--offline")

@@ -34,7 +34,7 @@ def test_tracked_files_contain_no_local_developer_paths_or_package_registry_urls
     "planted",
     ["cd /" + "root/project", "see /" + "work/main/x.py", "https://pypi" + ".org/simple/", "open('/" + "home/me/x')"],
 )
-def test_local_paths_and_package_registry_hosts_are_detected(
+def test_scan_of_tracked_files_reports_local_paths_and_package_registry_urls(
     planted: str,
 ) -> None:
     assert findings(f"fine\n{planted}\nfine") == [planted]

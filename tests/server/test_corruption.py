@@ -164,7 +164,8 @@ def test_corrupt_alarm_is_not_raised_unless_the_leader_sees_different_hashes_at_
     assert not member.proposed and ("finished peer corruption check" in log) is leads
 
 
-def test_unreadable_database_aborts_the_periodic_check_and_fails_startup() -> None:
+def test_corruption_check_fails_without_raising_an_alarm_if_the_database_is_unreadable() -> None:
+    """The periodic check logs the error. The check at startup raises an exception."""
     member, log = checked(None, DamagedState("block 7"))
     assert not member.proposed and "failed to check hash KV" in log
     member = FakeMember(FakeStore([DamagedState("block 7")]))

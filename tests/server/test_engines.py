@@ -69,7 +69,7 @@ def test_member_that_is_the_only_voter_can_restart_without_the_raft_extension(
         ([], [], 0),
     ],
 )
-def test_startup_requires_the_raft_extension_if_the_cluster_may_have_another_voter(
+def test_startup_requires_the_raft_extension_module_if_another_voter_might_exist(
     state: list, log: list, commit: int
 ) -> None:
     """The other voter can be in the stored membership or in the log."""

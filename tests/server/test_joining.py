@@ -47,7 +47,7 @@ def test_joining_with_an_empty_data_directory_fails_if_there_is_no_cluster_to_jo
             server.start()
 
 
-def test_joining_with_an_empty_wal_fails_if_there_is_no_cluster_to_join(tmp_path: Path) -> None:
+def test_member_with_an_empty_wal_starts_as_a_new_member_and_needs_a_cluster_to_join(tmp_path: Path) -> None:
     server = Server(command_under_test(), tmp_path, ["--initial-cluster-state=existing"])
     blank_log(server.data_dir)
     with pytest.raises(NotReady, match="cannot fetch cluster info from peer urls"):

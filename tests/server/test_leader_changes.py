@@ -18,7 +18,8 @@ from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped_cluster import TICK, SteppedCluster
 
 
-def test_timeout_error_of_an_isolated_follower_depends_on_whether_it_knew_a_leader() -> None:
+def test_isolated_follower_fails_a_write_with_deadline_exceeded_if_no_leader_was_known() -> None:
+    """A write that arrived while the follower still knew a leader fails with the etcd timeout error."""
     cluster = SteppedCluster()
     follower = cluster.third
     cluster.isolated = {3}
@@ -82,7 +83,7 @@ def test_leader_transfers_leadership_to_the_longest_connected_voter_at_shutdown(
 
 
 @pytest.mark.parametrize(("active", "ticks"), [(1, 0), (2, 8)])
-def test_election_timer_is_advanced_at_startup_once_two_peers_are_connected(active: int, ticks: int) -> None:
+def test_election_timer_is_fast_forwarded_at_startup_only_if_two_peers_are_connected(active: int, ticks: int) -> None:
     ticked: list[None] = []
     connected = {id: SimpleNamespace(status=SimpleNamespace(active_since=1.0)) for id in range(active)}
     peers: Any = SimpleNamespace(

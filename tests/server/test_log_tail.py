@@ -41,7 +41,7 @@ def test_raft_log_is_kept_longer_for_a_member_whose_snapshot_took_longer_to_tran
     assert tail.next_cut(2000, 5000.0, lambda: {2: 3}) == 1990
 
 
-def test_leader_keeps_its_log_for_a_dead_follower_for_only_30_seconds_after_a_snapshot() -> None:
+def test_leader_keeps_entries_for_a_dead_follower_until_30_seconds_after_sending_a_snapshot() -> None:
     tail = LogTail(10, is_connected=lambda _: False)
     tail.state_begins(2, 0.0)
     tail.state_sent(2, True, 1.0)

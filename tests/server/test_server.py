@@ -58,7 +58,7 @@ def test_stopping_the_server_frees_its_listen_address_at_every_lifecycle_stage(
     run(live)
 
 
-def test_pending_start_call_raises_an_exception_if_the_server_is_stopped_during_startup() -> None:
+def test_starting_the_server_raises_an_exception_if_it_is_stopped_before_it_is_ready() -> None:
     async def live(reactor: LoopReactor) -> None:
         server = new_server(reactor, "memory", "m")
         starting = server.start()
@@ -84,7 +84,7 @@ def test_failed_construction_leaves_no_open_files(tmp_path: Path) -> None:
     run(live)
 
 
-def test_unknown_auth_token_is_not_rejected_immediately_if_another_member_could_have_issued_it(
+def test_request_with_an_unknown_auth_token_waits_if_the_cluster_has_other_members(
     tmp_path: Path,
 ) -> None:
     """An unknown token may come from another member. This applies immediately, and to clients of every API version."""

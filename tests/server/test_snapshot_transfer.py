@@ -135,7 +135,7 @@ def test_rocksdb_snapshot_arrives_intact_and_reports_the_applied_index_at_the_ti
     assert backend.size_in_use() == sent.backend.size_in_use()  # type: ignore[attr-defined]
 
 
-def test_rocksdb_snapshot_is_not_sent_if_membership_changed_after_raft_requested_the_snapshot(tmp_path: Path) -> None:
+def test_rocksdb_snapshot_is_not_sent_if_its_membership_differs_from_the_raft_message(tmp_path: Path) -> None:
     sent = written(tmp_path / "sent")
     applied(sent, 9, b'{"voters":[1,2,3],"auto_leave":false}')
     with pytest.raises(LookupError):
@@ -164,7 +164,7 @@ def test_rocksdb_snapshot_with_a_malformed_key_row_is_rejected(tmp_path: Path) -
         read_tables(Index(copied(sent, tmp_path)[1]))
 
 
-def test_rocksdb_snapshot_is_complete_if_a_compaction_runs_while_sst_files_are_hard_linked(
+def test_snapshot_is_complete_even_if_rocksdb_compacts_its_files_during_the_copy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent = written(tmp_path / "sent")

@@ -25,7 +25,7 @@ def connect(tunnel: TLSTunnel) -> socket.socket:
     return near
 
 
-def test_tunnel_encrypts_traffic_to_a_server_with_an_untrusted_certificate(tmp_path: Path) -> None:
+def test_tls_tunnel_accepts_an_untrusted_server_certificate_if_verification_is_disabled(tmp_path: Path) -> None:
     pair = Authority(tmp_path).issue("stranger", "stranger")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*pair)

@@ -20,12 +20,12 @@ def test_random_cluster_simulations_keep_invariants(seeds: range) -> None:
 
 
 @pytest.mark.parametrize("seeds", [range(1, 11), pytest.param(range(11, 31), marks=pytest.mark.all)], ids=str)
-def test_simulations_with_alarms_users_and_checkpoints_keep_invariants(seeds: range) -> None:
+def test_simulations_that_use_alarms_and_auth_and_lease_checkpoints_violate_no_invariant(seeds: range) -> None:
     assert not first_failure(guarded_script, seeds)
 
 
 @pytest.mark.parametrize("seeds", [range(1, 8), pytest.param(range(8, 71), marks=pytest.mark.all)], ids=str)
-def test_clusters_under_load_keep_all_guarantees_during_failovers(seeds: range) -> None:
+def test_simulated_failovers_under_load_violate_no_invariant(seeds: range) -> None:
     assert not first_failure(failover_script, seeds)
 
 

@@ -31,7 +31,7 @@ def test_request_gets_its_full_timeout_even_if_it_is_batched_with_older_proposal
     run_script(f"slow-disk 6.9; put z 0; wait 10; {batch}; wait 9", tmp_path / "world")
 
 
-def test_durable_write_is_not_reported_as_failed_if_preallocation_fails_afterward(
+def test_durable_write_is_not_reported_as_failed_if_preallocating_wal_space_fails(
     tmp_path: Path,
 ) -> None:
     """The write succeeds, but allocating space for the next write fails."""
@@ -61,7 +61,7 @@ def test_member_does_not_acknowledge_entries_after_wal_write_fails(tmp_path: Pat
     run_script("members 5; add 6 learner on=3; break-disk 1 on=4; wait 0.1; crash on=4; start on=4", tmp_path / "world")
 
 
-def test_write_has_an_unknown_outcome_if_the_leader_wal_fails_after_replication_began(
+def test_write_has_an_unknown_outcome_if_the_disk_of_the_leader_fails_during_replication(
     tmp_path: Path,
 ) -> None:
     """The followers may already have the entry."""
@@ -89,7 +89,7 @@ def test_two_member_cluster_accepts_writes_after_its_leader_is_removed_on_a_loss
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_member_becomes_leader_after_a_power_loss_that_follows_the_removal_of_its_only_peer(
+def test_member_that_removes_its_only_peer_and_then_loses_power_becomes_leader_on_restart(
     seed: int, tmp_path: Path
 ) -> None:
     """Otherwise it would wait forever for the vote of the removed member."""

@@ -125,7 +125,7 @@ def test_only_one_checkpoint_runs_at_a_time(station: Station) -> None:
     assert len(station.background.jobs) == 1
 
 
-def test_failed_database_flush_is_reported_and_the_checkpoint_is_retried_after_the_next_write(
+def test_failed_database_flush_is_reported_and_retried_after_the_next_write(
     station: Station, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail() -> None:

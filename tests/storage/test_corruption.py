@@ -162,7 +162,7 @@ def test_defragmentation_fails_on_a_corrupt_sst_file_and_later_writes_are_reject
         backend.close()
 
 
-def test_reading_a_missing_revision_raises_an_error_that_includes_the_revision(tmp_path: Path) -> None:
+def test_reading_a_revision_lost_to_corruption_raises_an_error_that_names_the_revision(tmp_path: Path) -> None:
     backend = RocksBackend(str(tmp_path))
     store = Store(backend)
     store.put(b"k", b"1")

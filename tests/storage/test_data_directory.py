@@ -108,7 +108,8 @@ def test_directory_lock_stays_held_across_an_exec_call_and_is_released_when_the_
     os.close(lock_directory(str(tmp_path)))
 
 
-def test_lookup_of_the_lock_owner_is_retried_when_proc_locks_is_incomplete(tmp_path, monkeypatch):
+def test_lock_owner_is_found_even_if_the_first_read_of_the_kernel_lock_list_misses_it(tmp_path, monkeypatch):
+    """The kernel lock list is /proc/locks."""
     held = lock_directory(str(tmp_path))
     incomplete, read = [[]], directory_module._listed_locks
     monkeypatch.setattr(directory_module, "_listed_locks", lambda: incomplete.pop() if incomplete else read())

@@ -34,7 +34,7 @@ def test_open_data_directory_stays_usable_after_it_is_renamed(tmp_path: Path) ->
     assert not os.listdir(tmp_path / "data")
 
 
-def test_writes_fail_if_the_data_directory_is_replaced_and_procfs_is_unavailable(
+def test_writes_fail_after_the_data_directory_is_replaced_on_a_system_without_procfs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Without /proc, only paths are available, so the path is checked before every write."""

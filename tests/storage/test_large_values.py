@@ -80,7 +80,7 @@ def test_startup_loads_large_values_in_bounded_batches(store):
     assert max(sizes) <= LIMIT
 
 
-def test_watcher_that_catches_up_reads_large_values_in_bounded_parts(store):
+def test_watcher_that_is_catching_up_reads_large_values_in_batches_of_limited_size(store):
     found, sub = store.changes_in_parts(2, store.revision + 1, 200, with_prev=True, sub=0, most=500)
     assert sub and sum(len(change.kv) for _, changes in found for change in changes) <= PART_BYTES + 2 * len(VALUE)
 
@@ -90,7 +90,8 @@ def test_range_with_a_small_limit_reads_only_the_values_that_it_needs(store):
     assert sum(bytes_per_step(store, ranges.range_steps(store, query, store.revision))) < 3 * len(VALUE)
 
 
-def test_scan_over_deleted_keys_needs_few_extra_batches_if_its_first_batch_is_small(store):
+def test_range_scan_skips_deleted_keys_in_few_batches_even_if_the_first_batch_is_small(store):
+    """The batch size doubles with each batch."""
     for number in range(2000):
         store.put(b"queue/%04d" % number, b"")
     store.delete_range(b"queue/", b"queue0")

@@ -42,7 +42,7 @@ def refusing(number: int) -> Callable[..., int]:
 
 
 @pytest.mark.parametrize("number", [errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS, errno.EPERM], ids=errno.errorcode.get)
-def test_unsupported_synced_write_falls_back_to_pwrite_and_fdatasync(
+def test_wal_falls_back_to_pwrite_and_fdatasync_if_pwritev_is_unsupported(
     number: int, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr(os, "pwritev", refusing(number))

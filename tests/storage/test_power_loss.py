@@ -130,7 +130,7 @@ def test_corrupt_byte_in_a_wal_segment_is_reported_with_file_and_offset(tmp_path
     assert len(offsets) >= 5
 
 
-def test_missing_sector_followed_by_committed_entries_is_reported_as_corruption(tmp_path: Path) -> None:
+def test_zeroed_wal_sector_is_reported_as_corruption_if_committed_entries_follow_it(tmp_path: Path) -> None:
     """Each sector after the first entry is tried. Only a loss in the last two writes may look like a power loss."""
     log = SteppedLog(tmp_path / "wal", segment_size=SEGMENT)
     starts = []
@@ -226,7 +226,9 @@ def drive(log: SteppedLog) -> int:
 
 
 @pytest.mark.parametrize("part", [0.0, 0.3, 1.0])
-def test_disk_failure_at_any_operation_keeps_exactly_the_acknowledged_entries(tmp_path: Path, part: float) -> None:
+def test_wal_contains_exactly_the_acknowledged_entries_after_any_disk_operation_fails(
+    tmp_path: Path, part: float
+) -> None:
     fatal = OPENED + 1
     while True:
         files, path = FaultyFiles(fatal, part), tmp_path / f"{fatal}"
@@ -304,7 +306,7 @@ def test_wal_is_never_synced_with_the_unsafe_no_fsync_flag(monkeypatch: pytest.M
     assert len(log.read().entries) == 40
 
 
-def test_writes_are_completed_and_synced_if_the_kernel_has_no_synchronous_write_flag(
+def test_wal_is_fully_written_and_synced_if_rwf_dsync_is_unavailable(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """The simulated kernel has no RWF_DSYNC and makes short writes."""

@@ -153,7 +153,8 @@ def test_wal_reader_also_returns_entries_that_are_already_applied(tmp_path: Path
     assert log.read(7).earlier == [*entries(2, 1, 3), *entries(3, 4, 7)]
 
 
-def test_entry_from_an_earlier_term_can_replace_uncommitted_entries_after_a_leader_change(tmp_path: Path) -> None:
+def test_new_leader_can_overwrite_uncommitted_entries_with_an_entry_that_has_a_lower_term(tmp_path: Path) -> None:
+    """The entry comes from the log of the new leader, and its term is lower than that of the replaced entries."""
     log = open_log(tmp_path / "wal")
     log.save(*entries(2, 1, 2), *entries(3, 3, 5), state=HardState(3, 0, 0))
     log.save(*entries(2, 3, 3), *entries(4, 4, 4), state=HardState(4, 0, 0))
@@ -182,7 +183,8 @@ def test_overwritten_entries_are_not_replayed_even_if_their_replacements_are_alr
     assert (log.read(4).entries, log.read(4).last_index) == ([], 4)
 
 
-def test_recovery_discards_superseded_entries_that_an_earlier_pyetcd_version_imported_from_etcd(tmp_path: Path) -> None:
+def test_recovery_discards_entries_that_follow_a_snapshot_but_have_an_older_term(tmp_path: Path) -> None:
+    """An earlier pyetcd version imported such entries from etcd."""
     create_wal(str(tmp_path / "wal"), METADATA, segment_size=4096, index=9)
     log = SteppedLog(tmp_path / "wal", applied=8)
     record_snapshot(log, 8, 5)

@@ -24,7 +24,9 @@ def rows(backend: RocksBackend, bucket: Bucket, size: int) -> list[tuple[bytes, 
 
 
 @pytest.mark.parametrize("pending", [False, True])
-def test_reading_a_bucket_as_key_and_value_columns_matches_a_row_scan(tmp_path: Path, pending: bool) -> None:
+def test_reading_a_bucket_as_separate_key_and_value_lists_returns_the_same_data_as_a_scan(
+    tmp_path: Path, pending: bool
+) -> None:
     backend = RocksBackend(str(tmp_path))
     for n in range(7):
         backend.put(Bucket.KEY, b"%d" % n, b"value %d" % n)

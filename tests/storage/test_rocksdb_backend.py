@@ -241,7 +241,7 @@ def test_deleting_rows_reduces_the_reported_database_size_in_use(tmp_path: Path)
     backend.close()
 
 
-def test_database_size_estimate_is_unchanged_after_encoding_and_decoding() -> None:
+def test_serializing_and_deserializing_the_database_size_estimate_preserves_its_values() -> None:
     account = PageAccount(12345, 99 * PAGE)
     again = PageAccount.decode(account.encode())
     assert (again.bytes, again.high_water) == (12345, 99 * PAGE)
@@ -283,7 +283,7 @@ def test_reopened_database_uses_the_configured_options_instead_of_the_stored_opt
 
 
 @pytest.mark.parametrize(("value_size", "commits", "writes"), [(100, 640, 10), (300_000, 5, 5)])
-def test_small_commits_are_batched_into_one_write_and_large_commits_are_written_immediately(
+def test_rocksdb_backend_batches_small_commits_but_writes_large_commits_immediately(
     tmp_path, value_size, commits, writes
 ):
     backend = RocksBackend(str(tmp_path))

@@ -113,7 +113,7 @@ def test_saved_entries_and_hard_state_are_read_back(stepped: OpenLog) -> None:
     assert not contents.is_blank and stepped().contents == contents
 
 
-def test_commit_index_is_stored_in_a_later_write_than_the_entries_that_it_commits(
+def test_entries_are_written_before_the_commit_index_that_covers_them(
     stepped: OpenLog,
 ) -> None:
     log = stepped()
@@ -128,7 +128,7 @@ def test_commit_index_is_stored_in_a_later_write_than_the_entries_that_it_commit
     assert log.wal.bytes_written == written  # an unchanged hard state is not written again
 
 
-def test_save_with_a_membership_change_completes_only_after_the_commit_index_is_on_disk(stepped: OpenLog) -> None:
+def test_saving_a_membership_change_completes_only_after_the_commit_index_is_on_disk(stepped: OpenLog) -> None:
     """Otherwise, after a power loss, the member could wait for the vote of a removed member."""
     log = stepped()
     log.save(value(1), state=HardState(2, 7, 1))
@@ -166,7 +166,7 @@ class SlowFiles(Files):
         super().write(fd, data, offset)
 
 
-def test_writes_use_the_worker_thread_while_the_disk_is_slow(stepped: OpenLog, clock: Clock) -> None:
+def test_wal_writes_run_in_a_background_thread_only_while_the_disk_is_slow(stepped: OpenLog, clock: Clock) -> None:
     disk = SlowFiles(clock)
     log = stepped(files=disk)
     disk.seconds = 0.05
@@ -221,7 +221,8 @@ def test_wal_starts_a_new_segment_when_a_segment_is_full_and_carries_the_checksu
     assert [name for name in names(log) if name.endswith(".tmp")] == []
 
 
-def test_wal_can_be_appended_to_after_a_restart_at_any_position_in_a_segment(stepped: OpenLog) -> None:
+def test_wal_keeps_all_entries_when_it_is_repeatedly_reopened_and_extended(stepped: OpenLog) -> None:
+    """The WAL is reopened at different offsets within a segment."""
     index = 0
     for run in range(12):
         log = stepped()
@@ -267,9 +268,10 @@ def test_obsolete_segments_are_deleted_until_the_max_wals_limit_is_met(stepped: 
         log.read(0)
 
 
-def test_saving_a_snapshot_writes_a_wal_record_a_snap_file_and_the_commit_index(
+def test_saving_a_snapshot_creates_a_snap_file_and_records_the_snapshot_in_the_wal(
     stepped: OpenLog, tmp_path: Path
 ) -> None:
+    """The commit index is also written to the WAL."""
     log = stepped()
     log.save(value(1), value(2), state=HardState(2, 7, 0))
     log.save(state=HardState(2, 7, 2), must_sync=False)

@@ -66,7 +66,7 @@ large = st.builds(Entry, numbers, numbers, st.just(0), st.integers(3900, 4200).m
 
 @given(st.lists(st.one_of(entries, large), max_size=8), st.integers(0, 2**32 - 1))
 @settings(deadline=None)
-def test_fast_entry_encoder_matches_protobuf_for_any_size(batch: list[Entry], crc: int) -> None:
+def test_fast_encoder_matches_protobuf_for_both_small_and_large_entries(batch: list[Entry], crc: int) -> None:
     encoder = RecordEncoder(crc)
     out: list[bytes] = []
     encoder.entries(batch, out)
@@ -133,7 +133,8 @@ def test_record_truncated_at_any_byte_is_reported_as_torn() -> None:
         assert caught.value.torn and caught.value.offset == start, cut
 
 
-def test_record_zeroed_from_any_offset_onward_is_reported_as_torn_or_read_as_the_end_of_the_log() -> None:
+def test_wal_record_with_a_zeroed_tail_is_reported_as_a_torn_write() -> None:
+    """A record that is entirely zeroed may instead be read as the end of the log."""
     data, start = sample()
     pad = data[start + 7] & 7
     for cut in range(start, len(data) - pad):
@@ -196,7 +197,7 @@ def is_harmless(data: bytes, broken: bytes, position: int) -> bool:
 
 
 @pytest.mark.parametrize("size", [0, 1, 7, 8, 9, 4095, 2**40])
-def test_length_field_encodes_size_and_padding(size: int) -> None:
+def test_wal_frame_header_encodes_the_record_size_and_the_padding_size(size: int) -> None:
     field = int.from_bytes(length_field(size), "little")
     assert field & (1 << 56) - 1 == size
     assert field >> 56 == ((0x80 | -size % 8) if size % 8 else 0)

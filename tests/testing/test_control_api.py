@@ -24,7 +24,7 @@ def etcd() -> Iterator[ControlProcess]:
     assert etcd.process.returncode == 0
 
 
-def test_control_api_advances_time_injects_faults_and_resets(etcd: ControlProcess) -> None:
+def test_control_api_can_advance_time_and_inject_faults_and_reset_the_server(etcd: ControlProcess) -> None:
     with Client(etcd.url) as client:
         client.put("a", "1", lease=client.lease(3600))
         etcd.ask("POST", "/advance", "seconds=3601")
@@ -71,7 +71,7 @@ def test_cross_site_request_changes_nothing_and_reads_no_file(
 
 
 @pytest.mark.all
-def test_get_request_to_the_reset_endpoint_deletes_no_keys(etcd: ControlProcess) -> None:
+def test_http_get_on_the_reset_endpoint_does_not_delete_keys(etcd: ControlProcess) -> None:
     """Older browsers send no origin headers with the GET request for a link or an image."""
     with Client(etcd.url) as client:
         client.put("mine", "1")
@@ -98,7 +98,7 @@ def allowed_origin(etcd: ControlProcess, **headers: str) -> str:
         return str(answer.headers["Access-Control-Allow-Origin"])
 
 
-def test_etcd_client_port_rejects_cross_site_requests_by_default(etcd: ControlProcess) -> None:
+def test_client_port_of_the_test_server_rejects_cross_site_requests_by_default(etcd: ControlProcess) -> None:
     assert allowed_origin(etcd) == "None"
     with pytest.raises(urllib.error.HTTPError) as refused:
         allowed_origin(etcd, Host="other.example")

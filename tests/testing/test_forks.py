@@ -125,7 +125,8 @@ def test_forked_child_does_not_delete_the_data_directories_of_its_parent_on_exit
     assert not process.folder.exists()
 
 
-def test_closing_the_handle_of_an_external_server_in_a_forked_child_does_not_delete_the_keys() -> None:
+def test_forked_child_does_not_clean_up_the_keys_that_its_parent_wrote_to_a_shared_server() -> None:
+    """The child closes the ExistingEtcd object that it inherited."""
     with Etcd() as etcd, ExistingEtcd(etcd.url, pytest.fail) as existing:
         existing.client().put("a", "1")
         os.waitpid(fork(existing.close), 0)

@@ -83,7 +83,7 @@ def test_client_marks_its_lock_as_lost_when_the_lease_expires() -> None:
                 assert [next(changes).deleted, next(changes).deleted] == [True, False]
 
 
-def test_lease_expiry_is_reported_only_on_streams_that_renew_that_lease() -> None:
+def test_keepalive_stream_is_notified_of_expiry_only_for_leases_that_it_renewed() -> None:
     with Etcd() as etcd, Raw(etcd.endpoint) as raw:
         for id, ttl in ((1, HOUR), (2, HOUR), (3, 3 * HOUR)):
             grant(raw, id, ttl)
@@ -128,7 +128,7 @@ def test_clients_of_every_member_are_notified_when_their_lease_expires() -> None
             stream.close()
 
 
-def test_request_rejection_fault_also_applies_to_keepalive_streams() -> None:
+def test_injected_error_is_returned_on_a_keepalive_stream() -> None:
     """The fault and the expiry notification intercept the same method."""
     with Etcd() as etcd, Raw(etcd.endpoint) as raw:
         etcd.faults.refuse(TooManyRequests(), "LeaseKeepAlive")

@@ -56,7 +56,7 @@ def test_cross_site_requests_are_rejected(sent: dict[str, str]) -> None:
     assert refusal is not None and refusal.status == 403
 
 
-def test_access_token_is_required_when_configured() -> None:
+def test_request_without_the_configured_bearer_token_is_rejected() -> None:
     port = LocalPort(key="secret")
     assert port.refusal(headers(Authorization="Bearer secret")) is None
     for sent in ({}, {"Authorization": "Bearer another"}, {"Authorization": "Bearer secret", "Origin": "http://a.b"}):
@@ -64,7 +64,7 @@ def test_access_token_is_required_when_configured() -> None:
         assert refusal is not None and refusal.status == 403
 
 
-def test_origin_check_rejects_a_request_whose_content_type_is_not_the_required_type() -> None:
+def test_request_without_a_json_content_type_is_rejected_if_json_is_required() -> None:
     json = "application/json"
     assert PORT.refusal(headers(Content_Type=f"{json}; charset=utf-8"), json) is None
     for sent in ({}, {"Content_Type": "text/plain"}):

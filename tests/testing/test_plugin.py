@@ -152,7 +152,7 @@ def test_plugin_does_not_override_an_etcd_endpoint_option_that_the_project_defin
 
 
 @pytest.mark.all
-def test_plugin_does_not_override_an_option_of_a_late_loaded_conftest(tmp_path: Path) -> None:
+def test_plugin_does_not_override_an_option_defined_by_a_conftest_in_a_subdirectory(tmp_path: Path) -> None:
     (tmp_path / "package").mkdir()
     (tmp_path / "package/conftest.py").write_text(OWN_OPTION)
     (tmp_path / "package/test_inner.py").write_text(READ_OWN_OPTION.format(expected="the default of the project"))
@@ -168,7 +168,7 @@ def test_pyetcd_endpoint_option_works_when_the_project_defines_its_own_etcd_endp
 
 
 @pytest.mark.all
-def test_pytest_still_loads_conftest_if_the_etcd_command_option_is_a_file_path(
+def test_passing_a_file_path_to_a_plugin_option_does_not_stop_conftest_from_loading(
     tmp_path: Path,
 ) -> None:
     """Pytest could mistake the value of --etcd-command for a test path and look for conftest.py there."""
@@ -184,7 +184,7 @@ def test_command_line_options_of_the_plugin_are_available_when_a_conftest_loads_
 
 
 @pytest.mark.all
-def test_project_fixtures_whose_names_start_with_an_underscore_do_not_override_plugin_internals(
+def test_user_fixtures_with_private_names_do_not_override_the_fixtures_of_the_plugin(
     tmp_path: Path,
 ) -> None:
     fixtures = "".join(f"@pytest.fixture\ndef {name}(): raise KeyError\n" for name in ("_process", "_reachable"))

@@ -56,7 +56,7 @@ class Embedded:
 
 
 @pytest.mark.all
-def test_embedded_server_passes_every_single_node_case() -> None:
+def test_embedded_server_passes_all_conformance_cases_that_need_only_one_member() -> None:
     """Multi-node cases kill members and therefore need processes. tests/conformance runs those cases."""
     cases = [case for case in load_all(CASES, []) if case.members == 1]
     with ThreadPoolExecutor(AT_ONCE) as pool:

@@ -36,7 +36,7 @@ def test_lists_and_mappings_are_stored_as_json(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("indent", [None, 2, "\t"])
-def test_seed_file_in_json_syntax_is_read_with_json_escapes_and_any_indentation(
+def test_json_file_of_initial_keys_may_contain_escapes_and_any_indentation(
     tmp_path: Path, indent: int | str | None
 ) -> None:
     written = {"/a": "\U0001f600", "/b": 12, "/c": True, "/d": None, "/e": {"x": [1.5, "ä"]}, "/f": "a/b\t"}

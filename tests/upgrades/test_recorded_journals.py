@@ -20,7 +20,9 @@ JOURNALS = sorted((RECORDED / "journals").glob("*/*.json"))
 
 
 @pytest.mark.parametrize("recorded", JOURNALS, ids=lambda path: f"{path.parent.name}-{path.stem}")
-def test_state_file_of_earlier_version_is_read_and_preserved(recorded: Path, tmp_path: Path) -> None:
+def test_migration_state_file_from_an_earlier_version_is_read_and_keeps_all_its_fields(
+    recorded: Path, tmp_path: Path
+) -> None:
     (tmp_path / "migrate").mkdir()
     shutil.copy(recorded, tmp_path / "migrate" / "state.json")
     told = json.loads(recorded.read_text())

@@ -17,9 +17,8 @@ from tests.upgrades.record_traffic import RECORDINGS
 
 
 @pytest.mark.parametrize("name", sorted(path.name.removesuffix(".tar.xz") for path in RECORDINGS.glob("*.tar.xz")))
-def test_recording_from_an_earlier_version_yields_its_snapshot_and_all_its_requests_and_changes(
-    name: str, tmp_path: Path
-) -> None:
+def test_traffic_recording_from_an_earlier_version_can_be_read_completely(name: str, tmp_path: Path) -> None:
+    """The recording contains a snapshot, requests and key changes."""
     with tarfile.open(RECORDINGS / f"{name}.tar.xz") as packed:
         unpack(packed, tmp_path)
     recording = Recording(tmp_path / "recording", key_of(name))

@@ -27,7 +27,9 @@ def fails_later(_store: Store, _revision: int) -> Iterator[None]:
     raise LookupError
 
 
-def test_peer_connection_is_closed_when_a_scheduled_callback_raises(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_peer_connection_is_closed_if_hashkv_raises_an_exception_after_it_has_started(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """The failure happens in a later event loop iteration, outside the handler of the connection."""
     world, answers = World(), list[Response]()
     monkeypatch.setattr(Store, "hash_kv_steps", fails_later)

@@ -67,7 +67,7 @@ def test_invalid_hashkv_revision_is_rejected(body: bytes) -> None:
         parse_requested_revision(body)
 
 
-def test_hashkv_revision_is_parsed_as_in_etcd() -> None:
+def test_revision_in_the_json_body_of_a_peer_hashkv_request_is_parsed_as_in_etcd() -> None:
     bodies = (b"{}", b"null", b'{"revision":null}', b'{"revision":-5}', b'{"revision":7,"x":[]}')
     assert [parse_requested_revision(body) for body in bodies] == [0, 0, 0, -5, 7]
 
@@ -92,7 +92,7 @@ def test_slowly_sent_headers_do_not_extend_the_timeout() -> None:
     assert connection.closed
 
 
-def test_slowly_sent_body_does_not_time_out() -> None:
+def test_slow_request_body_does_not_time_out_while_bytes_keep_arriving() -> None:
     connection = Talk(timeout=300)
     connection.channel.dataReceived(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 100\r\n\r\n")
     for _ in range(99):

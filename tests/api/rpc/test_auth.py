@@ -85,7 +85,7 @@ def test_replaying_the_log_makes_the_same_authorization_decisions(world: AuthWor
     assert fresh.auth.users == users and fresh.auth.revision == world.auth.revision and fresh.auth.enabled
 
 
-def test_new_auth_store_loads_the_same_users_roles_and_permissions_from_the_backend(world: AuthWorld) -> None:
+def test_auth_store_reloads_the_saved_users_roles_and_permissions_from_the_backend(world: AuthWorld) -> None:
     back = AuthStore(world.world.backend, NoTokens())
     back.load()
     assert (back.enabled, back.revision) == (True, world.auth.revision)

@@ -107,7 +107,7 @@ def test_member_list_is_rebuilt_from_the_wal_at_restart_if_the_database_is_lost(
     assert cluster.add("abc") == (Code.NOT_FOUND, "etcdserver: member not found")
 
 
-def test_adding_a_second_voter_fails_without_the_raft_extension() -> None:
+def test_adding_a_second_voter_fails_if_the_rust_raft_module_is_not_installed() -> None:
     """The rejected request writes no log entry."""
     cluster = Cluster()
     before = cluster.entries()
@@ -115,7 +115,7 @@ def test_adding_a_second_voter_fails_without_the_raft_extension() -> None:
     assert cluster.entries() == before
 
 
-def test_second_voter_is_rejected_at_apply_time_without_the_raft_extension() -> None:
+def test_second_voter_is_rejected_at_apply_time_if_the_rust_raft_module_is_missing() -> None:
     """The request passes the checks when it is proposed."""
     cluster = Cluster()
     cluster.update(MEMBER_ID, "abc")

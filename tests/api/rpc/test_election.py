@@ -39,7 +39,7 @@ def test_repeated_campaign_updates_the_leader_value() -> None:
     assert seen(observer) == [(2, b"one"), (3, b"two")]
 
 
-def test_campaign_that_fails_to_update_an_existing_candidate_key_deletes_that_key() -> None:
+def test_campaign_request_deletes_its_existing_key_if_the_new_value_cannot_be_written() -> None:
     standing = ConcurrencyMember()
     standing.campaign(1, b"one")
     leader = election.LeaderKey(key=b"e/1", rev=2, lease=404)
@@ -123,7 +123,8 @@ def test_slow_observer_uses_bounded_memory_and_misses_no_value() -> None:
     assert values == [b"%d" % number for number in range(11)]
 
 
-def test_observe_stream_closes_when_its_revision_is_compacted() -> None:
+def test_election_observer_is_disconnected_if_its_unread_events_are_compacted() -> None:
+    """The Observe stream ends with status OK."""
     standing = ConcurrencyMember()
     leader = standing.campaign(1, b"0").sent[0].leader
     observer = standing.observe()
@@ -139,7 +140,7 @@ def test_observe_stream_closes_when_its_revision_is_compacted() -> None:
     assert observer.status == OK
 
 
-def test_observe_and_leader_rpcs_end_when_their_linearizable_read_fails() -> None:
+def test_failed_linearizable_read_ends_both_the_observe_rpc_and_the_leader_rpc() -> None:
     """Observe ends with status OK, whereas Leader returns the error."""
     standing = ConcurrencyMember()
     standing.member.linearizable = lambda action, call: action(NoLeader())  # type: ignore[method-assign,assignment]

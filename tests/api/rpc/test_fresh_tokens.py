@@ -95,7 +95,7 @@ def test_stream_messages_are_buffered_until_the_member_applies_the_entry_that_cr
 
 
 @pytest.mark.parametrize("call", CALLS[:3], ids=["unary", "server stream", "stream"])
-def test_request_stops_waiting_for_its_token_to_replicate_on_cancellation_or_leader_change(
+def test_cancellation_or_leader_change_ends_the_wait_for_an_auth_token_to_replicate(
     call: tuple[str, Any], behind: Behind
 ) -> None:
     gone, left_alone = (behind.start(*call, headers=next_token(behind)) for _ in range(2))

@@ -160,14 +160,14 @@ def judge(world: FailingWorld, fault: Fault) -> None:
 
 
 @pytest.mark.parametrize("method", ALONE)
-def test_request_finishes_exactly_once_when_any_internal_function_raises(method: str) -> None:
+def test_request_ends_exactly_once_after_an_exception_is_injected_into_its_handler(method: str) -> None:
     for world, fault in faults():
         with fault.injected():
             world.begin(method, ALONE[method])
         judge(world, fault)
 
 
-def test_queued_lock_and_unlock_requests_finish_exactly_once_when_any_internal_function_raises() -> None:
+def test_lock_and_unlock_requests_end_exactly_once_after_an_injected_exception() -> None:
     """The second lock is acquired when the first is released."""
     for world, fault in faults():
         first = world.call("Lock/Lock", lock_pb2.LockRequest(name=b"l"))
@@ -179,8 +179,11 @@ def test_queued_lock_and_unlock_requests_finish_exactly_once_when_any_internal_f
 
 
 @pytest.mark.parametrize("revision", [0, 1], ids=["live", "history"])
-def test_watch_stream_delivers_its_event_or_fails_cleanly_when_any_internal_function_raises(revision: int) -> None:
-    """A watch stream never finishes on its own, so only the injected exception can close it."""
+def test_injected_exception_never_makes_an_open_watch_stream_miss_an_event(revision: int) -> None:
+    """The stream either delivers the event of the put or closes and removes its watcher.
+
+    A watch stream never finishes on its own, so only the injected exception can close it.
+    """
     create = rpc.WatchCreateRequest(key=b"k", range_end=b"l", start_revision=revision)
     for world, fault in faults():
         with fault.injected():

@@ -180,7 +180,7 @@ def test_renewals_keep_a_lease_alive() -> None:
     assert 5 not in served.member.lessor
 
 
-def test_renewal_is_answered_only_after_a_raft_entry_resets_the_checkpointed_ttl_of_the_lease() -> None:
+def test_renewing_a_checkpointed_lease_waits_until_raft_clears_the_checkpoint() -> None:
     served = WatchMember()
     served.member.lessor.checkpoint_interval = 300.0
     served.grant(5, 1000)
@@ -212,10 +212,13 @@ def test_server_can_close_all_keep_alive_streams_or_only_streams_that_require_a_
 
 
 @pytest.mark.parametrize("waiting", [1, 3])
-def test_keep_alive_stream_fails_exactly_once_if_a_checkpointed_lease_is_renewed_after_a_disk_failure(
+def test_keep_alive_stream_fails_as_unavailable_after_a_disk_failure(
     waiting: int,
 ) -> None:
-    """The proposal is rejected immediately, and the renewals that are queued after it must also fail."""
+    """The lease has a checkpoint, so a renewal needs a Raft proposal. The stream must end only once.
+
+    The proposal is rejected immediately, and the renewals that are queued after it must also fail.
+    """
     served = WatchMember()
     served.grant(5, 1000)
     served.member.lessor.checkpoint_interval = 300.0

@@ -196,9 +196,7 @@ def test_recovered_service_gets_a_new_cluster_ip_when_its_original_ip_is_in_use(
 @pytest.mark.parametrize(
     ("volume", "action", "detail"), [("gone", "create", "new, empty"), ("data", "fail", "another")]
 )
-def test_recovered_claim_is_never_bound_to_a_missing_volume_or_to_the_volume_of_another_claim(
-    cluster, volume, action, detail
-):
+def test_recovered_pvc_is_never_bound_to_a_volume_that_is_missing_or_already_claimed(cluster, volume, action, detail):
     claim = cluster.api.get(CLAIM)
     fields = {**claim, "metadata": {"name": f"for-{volume}", "namespace": "shop"}}
     fields["spec"] = {**claim["spec"], "volumeName": volume}

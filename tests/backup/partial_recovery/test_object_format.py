@@ -36,7 +36,7 @@ def test_field_of_a_newer_kubernetes_version_is_shown_by_number_and_reported():
     assert decode_object(value).unknown == ["spec.field 900"]
 
 
-def test_unknown_kind_is_shown_with_its_metadata_and_field_numbers():
+def test_unknown_kubernetes_kind_is_shown_with_its_metadata_and_protobuf_field_numbers():
     value = as_protobuf("example.com/v1", "Route", METADATA, (2, message((1, "a"), (1, "b"))))
     assert {"kind: Route", "  name: web", "field 2:", "  - a", "  - b"} <= set(format_value(b"key", value))
 

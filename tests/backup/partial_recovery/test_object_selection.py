@@ -70,7 +70,7 @@ def test_selecting_an_object_by_name_fails_if_several_namespaces_have_an_object_
         select(ObjectQuery("", "Deployment", "web"))
 
 
-def test_etcd_prefix_is_detected_unless_several_clusters_share_the_archive():
+def test_key_prefix_is_detected_unless_several_kubernetes_clusters_share_the_archive():
     assert "web" in select(ObjectQuery("shop"), prefixes=["/clusters/prod"])
     with pytest.raises(BackupError, match=r"\(/a, /a2\). Pass --etcd-prefix"):
         select(ObjectQuery("shop"), prefixes=["/a", "/a2"])
@@ -114,6 +114,7 @@ def test_recovery_skips_workload_owned_pods_and_finished_jobs():
     assert [name for name, each in objects.items() if skip_reason(each, {})] == ["web-1-a", "j"]
 
 
-def test_recovered_status_is_marked_up_to_date_only_if_the_archived_status_was_up_to_date():
+def test_recovery_preserves_whether_the_status_of_a_kubernetes_object_is_up_to_date():
+    """A status is up to date if its ``observedGeneration`` equals the generation of the object."""
     status = {"observedGeneration": 7, "conditions": [{"observedGeneration": 6}]}
     assert with_generation(status, 7, 1) == {"observedGeneration": 1, "conditions": [{"observedGeneration": 0}]}

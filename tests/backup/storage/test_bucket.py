@@ -98,9 +98,10 @@ def test_bucket_lock_cannot_be_acquired_while_its_holder_keeps_renewing_it(
         BucketLock(objects, "second", lambda _: first.hold()).acquire()
 
 
-def test_inactive_writer_loses_the_lock_and_cannot_release_it_afterward(
+def test_backup_process_that_lost_the_archive_lock_cannot_unlock_it_for_the_new_owner(
     objects: Objects, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """The first process loses the lock because that process does not renew the lock in time."""
     monkeypatch.setattr(locks, "SECONDS", 1e-6)
     first, second = acquired(objects, "first"), acquired(objects, "second")
     with pytest.raises(ArchiveInUse, match="has taken over the lock"):
@@ -109,7 +110,7 @@ def test_inactive_writer_loses_the_lock_and_cannot_release_it_afterward(
     second.hold()
 
 
-def test_writer_does_not_wait_for_a_bucket_lock_that_is_free_or_that_it_already_holds(
+def test_backup_process_acquires_a_free_archive_lock_or_its_own_lock_without_waiting(
     objects: Objects,
 ) -> None:
     waits = list[str]()

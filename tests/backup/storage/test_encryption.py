@@ -49,7 +49,7 @@ def test_any_modification_of_encrypted_file_is_detected(monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize(("name", "archive"), [("other", "archive"), ("file", "other")])
-def test_decryption_fails_with_a_different_file_name_or_archive_id(name: str, archive: str) -> None:
+def test_decryption_fails_if_the_file_was_encrypted_for_another_name_or_archive(name: str, archive: str) -> None:
     with pytest.raises(CorruptArchive):
         decrypted(b"".join(CIPHER.encrypt("file", BytesIO(b"x"))), name, Cipher(KEY, archive))
 

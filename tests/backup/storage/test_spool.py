@@ -46,7 +46,7 @@ def test_latest_restorable_time_advances_only_after_changes_and_snapshot_are_upl
     assert (spool.safe_until, spool.waiting_bytes, len(spool.inner.sizes())) == (5, 0, 4)
 
 
-def test_full_spool_rejects_new_files(spool: Spool) -> None:
+def test_local_upload_queue_rejects_new_files_when_it_reaches_its_size_limit(spool: Spool) -> None:
     with pytest.raises(OSError, match="--spool-bytes=20"):
         spool.write(NAMES[2], b"x")
     assert spool.sizes().keys() == set(NAMES[:2])

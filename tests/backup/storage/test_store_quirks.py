@@ -90,7 +90,7 @@ def store(monkeypatch: pytest.MonkeyPatch) -> Iterator[Store]:
 
 
 @pytest.mark.parametrize("quirk", ["", "unquoted ETags", "Object Lock", "rate limit"])
-def test_bucket_lock_is_acquired_renewed_and_released(
+def test_lock_file_in_object_storage_is_acquired_renewed_and_released(
     store: Store, quirk: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store.quirk = quirk
@@ -125,7 +125,7 @@ def test_upload_error_includes_the_message_from_the_object_store(store: Store) -
         ("AWS_REGION", "us-east-1\r"),
     ],
 )
-def test_error_for_an_invalid_storage_variable_shows_its_name_but_not_its_value(
+def test_error_for_an_invalid_aws_environment_variable_shows_the_name_but_not_the_value(
     store: Store, name: str, value: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv(name, value)

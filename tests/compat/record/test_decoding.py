@@ -147,7 +147,7 @@ def test_recording_identifies_the_user_by_token_in_preference_to_the_certificate
     assert isinstance(malformed, Undecoded) and b"SECRET" not in (tmp_path / "calls.bin").read_bytes()
 
 
-def test_request_rejected_before_it_is_fully_sent_is_recorded_as_undecoded(
+def test_request_that_is_rejected_before_it_is_fully_sent_is_marked_as_not_decodable(
     tmp_path: Path,
 ) -> None:
     """The request must not be recorded as an empty request."""
@@ -222,7 +222,7 @@ def test_undecodable_connection_is_recorded_with_a_reason(tmp_path: Path, traffi
     assert reason in first.reason and last.request == REQUEST
 
 
-def test_randomly_damaged_connections_never_stop_the_decoder(tmp_path: Path) -> None:
+def test_traffic_decoder_continues_past_connections_with_randomly_corrupted_bytes(tmp_path: Path) -> None:
     http, chance = Http2(), random.Random(1)
     http.call(1, PUT, REQUEST, RESPONSE)
     http.call(3, WATCH, b"", b"")

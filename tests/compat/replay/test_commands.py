@@ -81,7 +81,7 @@ def test_report_summarizes_requests_by_client_and_by_rpc(recording: Path, capsys
     assert [(each["rpc"], each["seconds"]) for each in found["slowest_requests"]] == [("KV.Put", 3.0)]
 
 
-def test_json_option_does_not_take_the_recording_directory_as_its_value(recording: Path, capsys) -> None:
+def test_directory_after_the_json_option_is_parsed_as_the_recording_to_read(recording: Path, capsys) -> None:
     """The report is printed as JSON to standard output."""
     assert report(capsys, "--json", recording)["requests"] == 7
 
@@ -103,7 +103,7 @@ def test_report_says_that_a_recording_is_empty_or_incomplete(tmp_path: Path, cap
     assert "The recording is empty." in output and "The recording is incomplete: the disk is full." in output
 
 
-def test_report_counts_every_request_even_if_there_are_too_many_keys_and_clients_to_hold_in_memory(
+def test_traffic_report_counts_every_request_even_after_it_reaches_its_memory_limits(
     tmp_path: Path, capsys, monkeypatch
 ) -> None:
     monkeypatch.setattr(request_counts, "MAX_PENDING_ROWS", 3)
@@ -152,9 +152,10 @@ def test_unusable_input_or_output_prints_a_one_line_error_and_exits_with_status_
         ("etcd 'open", "No closing quotation"),
     ],
 )
-def test_replay_rejects_a_server_command_that_is_malformed_or_could_modify_an_existing_etcd_member(
+def test_replay_rejects_an_invalid_or_unsafe_command_for_starting_the_server(
     server, message, recording, capsys
 ) -> None:
+    """A command is unsafe if it could modify an existing etcd member."""
     assert main(["replay", str(recording), f"--server={server}"]) == 2
     assert message in capsys.readouterr().err
 

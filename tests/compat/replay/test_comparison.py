@@ -49,8 +49,11 @@ def test_lease_comparison_reports_a_wrong_granted_ttl() -> None:
     assert (compare(5), compare(6)) == ([], [("grantedTTL", "5", "6")])
 
 
-def test_replay_does_not_extend_a_lease_ttl_beyond_the_etcd_maximum() -> None:
-    assert extended_ttl(9_000_000_000) == 9_000_000_000
+def test_replay_extends_a_short_lease_ttl_but_never_exceeds_the_maximum_ttl() -> None:
+    maximum = 9_000_000_000  # etcd rejects a longer TTL
+    assert extended_ttl(10) == EXTRA_TTL + 10
+    for ttl in (EXTRA_TTL - 1, EXTRA_TTL, maximum - 1, maximum):
+        assert ttl <= extended_ttl(ttl) <= maximum
 
 
 def test_reported_differences_hide_values_unless_values_are_requested() -> None:
@@ -90,7 +93,7 @@ def test_watch_event_is_not_reported_missing_until_the_replay_reaches_its_revisi
     assert fields(comparison.verdict(END)) == ["events (missing)"]
 
 
-def test_extra_watch_event_is_a_difference_only_if_the_recorded_watch_reached_its_revision() -> None:
+def test_replay_reports_an_extra_event_only_if_the_recorded_watch_got_that_far() -> None:
     assert watcher([A], [A, B]).verdict(END._replace(confirmed=11)) == ENDED_EARLY
     assert fields(watcher([A], [A, B]).verdict(END._replace(confirmed=12))) == ["events (unexpected)"]
 
@@ -116,12 +119,13 @@ def test_missing_prev_kv_is_a_difference_unless_a_compaction_may_have_removed_th
     assert (verdict(11), fields(verdict(10))) == (PREV_KV_COMPACTED, ["events.prev_kv"])
 
 
-def test_replayed_watch_gets_a_start_revision_if_it_would_otherwise_miss_the_first_recorded_event() -> None:
+def test_replay_sets_a_start_revision_if_a_watch_would_miss_its_first_recorded_event() -> None:
     assert watcher([put(b"a", 10)], []).request.start_revision == 10
     assert watcher([A], []).request.start_revision == 0
 
 
-def test_value_comparison_is_inconclusive_after_the_server_rejected_a_write() -> None:
+def test_replay_does_not_report_a_different_value_after_a_replayed_write_was_rejected() -> None:
+    """The comparison is inconclusive because the server under test never stored the recorded value."""
     state = ReplayState(10, has_lost_values=True)
     assert watcher([put(b"a", 11, b"large")], [A], state).verdict(END) == VALUES_LOST
 
@@ -135,12 +139,13 @@ def rebuilt(events, existing: list[bytes]) -> list[tuple[bytes, ...]]:
     ]
 
 
-def test_deletions_of_consecutive_keys_are_merged_into_range_deletes_that_include_no_other_key() -> None:
+def test_replay_merges_recorded_deletions_into_ranges_that_contain_no_other_key() -> None:
     existing = [b"%04d" % number for number in range(1000)]
     events = [delete(key, 11) for key in existing if key != b"0300"]
     assert rebuilt(events, existing) == [(b"0000", b"0299\0"), (b"0301", b"0999\0")]
 
 
-def test_keys_are_deleted_one_by_one_if_a_range_delete_would_produce_different_events() -> None:
+def test_replay_deletes_keys_individually_if_a_range_delete_would_change_the_events() -> None:
+    """Replay rebuilds a transaction from the recorded watch events and must produce the same events."""
     events = [delete(b"a", 11), delete(b"c", 11), put(b"b", 11), delete(b"e", 11), delete(b"d", 11)]
     assert rebuilt(events, [b"a", b"c", b"d", b"e"]) == [(b"a", b""), (b"c", b""), (b"b",), (b"e", b""), (b"d", b"")]

@@ -41,7 +41,7 @@ def response(number: int, **fields: object) -> rpc.WatchResponse:
     return rpc.WatchResponse(header={"revision": number}, **fields)
 
 
-def test_planner_orders_requests_by_revision() -> None:
+def test_replay_orders_requests_by_revision() -> None:
     """Each write precedes the reads of its revision."""
     slow_put, fast_put = call("KV.Put", 1, 9, 11), call("KV.Put", 0.5, 3, 12)
     early_read, late_read, stale_read = (
@@ -54,7 +54,7 @@ def test_planner_orders_requests_by_revision() -> None:
 
 
 @pytest.mark.parametrize("name", ["Lease.LeaseGrant", "Auth.RoleAdd"])
-def test_lease_grant_or_auth_change_is_ordered_by_the_time_of_its_response(name: str) -> None:
+def test_replay_places_a_lease_grant_or_auth_change_after_the_reads_that_overlap_it(name: str) -> None:
     change, before, after = call(name, 1, 3, 10), call("KV.Range", 2, 5, 10), call("KV.Range", 4, 4.5, 10)
     assert Planned([change, before, after], []).actions == [before, change, after]
 
@@ -87,7 +87,7 @@ def test_requests_outside_the_recorded_revisions_are_skipped_and_counted() -> No
     assert (planned.actions, planned.reasons) == ([], expected)
 
 
-def test_planner_skips_and_counts_requests_that_cannot_be_replayed() -> None:
+def test_replay_skips_and_counts_requests_that_are_unsupported_or_malformed() -> None:
     malformed = call("KV.Put", 1, 2, 10)._replace(request=b"\xff")
     health = malformed._replace(origin=Origin("/health", protocol="http"))
     alarm = call("Maintenance.Alarm", 1, 2, 10, {"action": "ACTIVATE"})
@@ -95,13 +95,13 @@ def test_planner_skips_and_counts_requests_that_cannot_be_replayed() -> None:
     assert not planned.actions and {verdict for verdict, _ in planned.reasons} == {"skipped"}
 
 
-def test_denied_request_is_skipped_if_the_owner_of_its_token_is_unknown() -> None:
+def test_replay_skips_a_denied_request_if_the_owner_of_its_token_is_unknown() -> None:
     denied = failure("KV.Put", 1, 2, DENIED)
     planned = Planned([denied._replace(origin=denied.origin._replace(credential="token"))], [])
     assert planned.reasons == {("skipped", ordering.UNKNOWN_USER.reason): 1}
 
 
-def test_lease_renewal_is_replayed_at_the_last_revision_seen_before_it_was_sent() -> None:
+def test_lease_renewal_is_replayed_at_the_revision_at_which_the_client_sent_it() -> None:
     request, renewed = rpc.LeaseKeepAliveRequest(ID=7), rpc.LeaseKeepAliveResponse(header={"revision": 10}, ID=7, TTL=5)
     stream = [
         StreamOpened(0, 1, Origin(RPCS["Lease.LeaseKeepAlive"].path)),
@@ -125,24 +125,25 @@ def test_request_that_failed_on_a_compacted_revision_is_replayed_after_the_compa
     assert Planned([compaction, error], puts(1, 8)).actions == [compaction, error]
 
 
-def test_request_with_a_compacted_revision_error_is_replayed_only_if_a_known_compaction_explains_it() -> None:
+def test_read_of_a_compacted_revision_is_replayed_only_if_the_compaction_was_recorded() -> None:
     error = failure("KV.Range", 3, 4, COMPACTED, {"revision": 5})
     assert Planned([error], [], compacted=6).actions == [error]
     assert Planned([error], [], compacted=5).reasons == {("undecided", ordering.RACED_WITH_COMPACTION.reason): 1}
 
 
-def test_replay_sends_a_read_early_enough_to_reproduce_its_future_revision_error() -> None:
+def test_read_of_a_future_revision_is_replayed_before_that_revision_exists() -> None:
     assert Planned([failure("KV.Range", 5, 6, FUTURE, {"revision": 12})], puts(1, 2, 3)).revisions == [11]
 
 
-def test_failed_conditional_write_is_not_compared_if_another_write_may_have_overlapped() -> None:
+def test_replay_does_not_judge_a_failed_txn_that_may_have_raced_with_another_write() -> None:
     error = failure("KV.Txn", 2, 3, NO_LEASE, SWAP)
     assert Planned([error], puts(1, 3.5)).reasons == {("undecided", ordering.RACED_WITH_WRITE.reason): 1}
     later_write = call("KV.Put", 3.2, 3.4, 12)
     assert Planned([error, later_write], puts(1, 3.5)).actions == [error, later_write]
 
 
-def test_compaction_and_lease_expiry_that_were_detected_only_by_polling_are_replayed() -> None:
+def test_replay_includes_compactions_and_lease_expiries_that_no_recorded_request_caused() -> None:
+    """The recorder detects these changes by polling the server."""
     planned = Planned([], [*puts(1, 5), poll(0), poll(2, compacted=11, ended=[7]), poll(3, compacted=11)])
     assert (planned.actions, planned.revisions) == ([LeasesEnded([7]), Compaction(11)], [11, 11])
 
@@ -152,7 +153,7 @@ def test_compactions_are_replayed_in_revision_order_even_if_their_responses_arri
     assert Planned([slow, fast], [*puts(1, 1, 8), poll(10, compacted=12)]).actions == [slow, fast]
 
 
-def test_campaign_is_replayed_at_the_revision_that_was_current_when_it_returned() -> None:
+def test_campaign_is_replayed_at_the_revision_at_which_the_client_got_the_response() -> None:
     (step,) = Planned([call("Election.Campaign", 0, 6, 11)], puts(1, 5, 7)).steps
     assert step.place[:2] == (12, Phase.READ)
 
@@ -167,12 +168,13 @@ def test_campaign_is_replayed_at_the_revision_that_was_current_when_it_returned(
         ("Lease.LeaseRevoke", {"ID": 7}, 3, Phase.READ),
     ],
 )
-def test_deletion_is_attributed_to_a_request_only_if_the_key_and_the_time_match(name, fields, began, phase) -> None:
+def test_replay_attributes_a_deletion_only_to_a_request_that_could_have_caused_it(name, fields, began, phase) -> None:
+    """The request must start before the deletion, and a request that names a key must name the deleted key."""
     (step,) = Planned([call(name, began, 4, 11, fields)], [revision(2, delete(b"lock/1", 11))]).steps
     assert step.place[:2] == (11, phase)
 
 
-def test_planner_marks_a_request_whose_permissions_at_the_time_are_unknown() -> None:
+def test_replay_marks_a_request_as_uncertain_if_auth_settings_may_have_changed() -> None:
     """The permissions are unknown during an auth change and after an auth change that was not recorded."""
     change, during = call("Auth.RoleAdd", 1, 3, 10), call("KV.Range", 2, 4, 10)
     between, after = call("KV.Range", 4, 4.5, 10), call("KV.Range", 7, 8, 10)
@@ -190,7 +192,7 @@ def test_recorded_watch_events_are_grouped_by_watcher_regardless_of_how_they_wer
     assert planned.revisions == [10, 13, 13]
 
 
-def test_watch_requests_stay_in_order_when_a_response_has_a_lower_revision() -> None:
+def test_replay_keeps_watch_requests_in_order_even_if_response_revisions_decrease() -> None:
     cancel = rpc.WatchRequest(cancel_request={})
     stream = watch((2, CREATE), (3, response(11, created=True)), (4, cancel), (5, response(10, canceled=True)))
     planned = Planned([*stream, StreamClosed(6, 1, 1, "")], puts(1))
@@ -198,9 +200,10 @@ def test_watch_requests_stay_in_order_when_a_response_has_a_lower_revision() -> 
 
 
 @pytest.mark.parametrize(("progress", "confirmed"), [(10, 0), (11, 11)])
-def test_planner_ignores_a_progress_response_that_is_no_newer_than_the_watch_creation(
+def test_replay_trusts_watch_progress_only_beyond_the_revision_where_the_watch_started(
     progress: int, confirmed: int
 ) -> None:
+    """A trusted progress notification confirms that the watch received all events up to its revision."""
     request = rpc.WatchRequest(progress_request={})
     stream = watch((1, CREATE), (2, response(10, created=True)), (3, request), (4, response(progress, watch_id=-1)))
     _, asked, end, _ = Planned(stream, puts(3)).actions

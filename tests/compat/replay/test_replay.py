@@ -94,9 +94,7 @@ def test_replay_on_a_correct_server_compares_every_request_and_finds_no_differen
 
 @pytest.mark.all
 @pytest.mark.parametrize("name", ["etcd-3.4", "etcd-3.5", "etcd-3.6"])
-def test_replay_on_an_older_etcd_release_differs_only_because_that_release_lacks_range_stream(
-    shop: Path, name: str
-) -> None:
+def test_replay_on_an_older_etcd_reports_only_the_missing_range_stream_rpc(shop: Path, name: str) -> None:
     status, report = replay(shop, f"--server={source_program(name)}")
     assert (status, report["complete"], differing_fields(report)) == (1, True, {"KV.RangeStream status"})
     assert "the recorded server reported 3.7.1" in report["notes"][0]
@@ -120,7 +118,7 @@ def test_replay_on_a_server_with_an_injected_bug_reports_only_that_bug(shop: Pat
 
 
 @pytest.mark.all
-def test_each_report_identifies_an_oversized_request_without_leaking_its_value(shop: Path, tmp_path: Path) -> None:
+def test_every_report_format_names_an_oversized_request_without_showing_its_value(shop: Path, tmp_path: Path) -> None:
     files = {name: tmp_path / name for name in ("json", "junit", "html")}
     server = f"--server={shlex.join(PYETCD)} --max-request-bytes=1000"
     done = run("replay", shop, server, *(f"--{name}={path}" for name, path in files.items()))
@@ -150,9 +148,7 @@ def test_replay_is_incomplete_if_the_server_under_test_exits(shop: Path) -> None
 
 
 @pytest.mark.all
-def test_replay_fails_before_any_write_if_the_server_under_test_is_a_proxy_for_an_existing_server(
-    shop: Path, tmp_path: Path
-) -> None:
+def test_replay_refuses_to_write_through_a_proxy_to_a_server_that_it_did_not_start(shop: Path, tmp_path: Path) -> None:
     with Server(UPSTREAM_ETCD, tmp_path) as existing, closing(RawClient(existing.endpoint)) as client:
         before = client("Maintenance.Status").raftIndex
         proxy = f"{require_tool('etcd')} grpc-proxy start --endpoints={existing.endpoint}"
@@ -209,7 +205,7 @@ def test_damaged_recording_gives_a_clear_message_and_status_2(shop, tmp_path, na
 
 
 @pytest.mark.all
-def test_encrypted_recording_with_users_is_replayed_without_their_passwords(tmp_path: Path) -> None:
+def test_replay_of_an_encrypted_recording_with_auth_needs_no_user_passwords(tmp_path: Path) -> None:
     (key := tmp_path / "key").write_text("ab" * 32)
     with Server(UPSTREAM_ETCD, tmp_path / "source", [LOW_BCRYPT_COST]) as source:
         with closing(RawClient(source.endpoint)) as admin:

@@ -41,7 +41,7 @@ def test_new_cluster_has_the_same_term_and_indexes_as_etcd() -> None:
 
 
 @pytest.mark.parametrize("at", [1, 2])
-def test_only_the_proposing_member_gets_the_request_object_back_when_an_entry_commits(at: int) -> None:
+def test_committed_entry_is_matched_to_its_request_only_on_the_member_that_proposed_it(at: int) -> None:
     """The proposing member is either the leader or a follower that forwards the proposals."""
     cluster = Cluster(3)
     cluster.elect(1)
@@ -104,7 +104,7 @@ def test_commit_index_is_sent_with_the_next_append() -> None:
     assert persist(leader) == []  # the followers already have the commit index
 
 
-def test_read_on_a_follower_makes_the_leader_send_its_new_commit_index() -> None:
+def test_leader_sends_its_latest_commit_index_when_a_follower_requests_a_read_index() -> None:
     cluster = Cluster(3)
     leader = cluster.elect(1).engine
     leader.propose([(b"only", 1)])
@@ -116,7 +116,8 @@ def test_read_on_a_follower_makes_the_leader_send_its_new_commit_index() -> None
     assert {(one.to, one.commit) for one in told if one.type == raftpb.MsgApp} == {(2, 5), (3, 5)}
 
 
-def test_empty_append_is_acknowledged_only_if_the_commit_index_is_unchanged() -> None:
+def test_follower_does_not_acknowledge_an_append_that_only_advances_its_commit_index() -> None:
+    """The follower does acknowledge an empty append that leaves its commit index unchanged."""
     follower = engine(hard_state=HardState(2, 0, 3), applied=3, applied_term=2)
     follower.step(message(raftpb.MsgApp, term=2, logTerm=2, index=3, commit=3, entries=[raftpb.Entry(Term=2, Index=4)]))
     news = message(raftpb.MsgApp, term=2, logTerm=2, index=4, commit=4)
@@ -153,8 +154,11 @@ def test_reads_wait_until_a_new_leader_commits_an_entry() -> None:
     assert (cluster.members[1].reads, cluster.members[2].reads) == ([(1, 4)], [(2, 4)])
 
 
-def test_stale_heartbeat_response_cannot_confirm_a_new_read_after_a_duplicate_request() -> None:
-    """The leader may have been paused and replaced since the confirmation was sent."""
+def test_duplicate_heartbeat_response_for_an_old_read_does_not_confirm_a_new_read() -> None:
+    """The network duplicates both the old read index request and the heartbeat response that confirmed it.
+
+    The leader may have been paused and replaced since the confirmation was sent.
+    """
     cluster = Cluster(3)
     leader, follower = cluster.elect(1), cluster.members[2]
 
@@ -197,8 +201,11 @@ def test_lost_read_index_request_is_retried_and_answered_once() -> None:
 
 
 @pytest.mark.parametrize("answered", range(3))
-def test_follower_uses_a_new_context_for_each_read_index_retry_and_completes_the_read_once(answered: int) -> None:
-    """Leaders of etcd 3.5 and 3.6 can serve stale reads if a follower repeats a context."""
+def test_follower_gives_each_read_index_retry_a_new_id_and_completes_the_read_once(answered: int) -> None:
+    """The ID is the request context of the Raft message.
+
+    Leaders of etcd 3.5 and 3.6 can serve stale reads if a follower repeats a context.
+    """
     cluster = Cluster(3)
     leader, follower = cluster.elect(1), cluster.members[2]
     follower.engine.read_index("read")
@@ -303,10 +310,13 @@ def lagging() -> tuple[Cluster, Member]:
 
 
 @pytest.mark.parametrize(("last_term", "expected"), [(2, raftpb.MsgApp), (1, raftpb.MsgSnap)])
-def test_restarted_leader_sends_a_snapshot_if_its_wal_conflicts_with_its_database(
+def test_leader_sends_a_snapshot_to_a_lagging_follower_instead_of_stale_wal_entries(
     last_term: int, expected: int
 ) -> None:
-    """The WAL and the database conflict if they record different terms for the last applied entry."""
+    """The WAL entries of the restarted leader are stale if the WAL conflicts with the database.
+
+    The WAL and the database conflict if they record different terms for the last applied entry.
+    """
     earlier = [Entry(last_term, index, 0, b"") for index in range(5, 10)]
     leader = ClusterEngine(
         1, HardState(2, 0, 9), (), 9,
@@ -443,7 +453,7 @@ def test_voter_with_the_lowest_reachable_id_wins_the_election_after_the_leader_e
     assert {cluster.members[id].engine.leader for id in (2, 3, 4)} == {2}
 
 
-def test_candidate_wins_on_a_retry_if_the_other_follower_notices_the_leader_exit_late() -> None:
+def test_candidate_wins_on_a_retry_if_a_voter_is_slow_to_notice_that_the_leader_exited() -> None:
     cluster = Cluster(3)
     term = cluster.elect(3).engine.term
     cluster.cut_off = {3}
@@ -492,7 +502,7 @@ def test_a_learner_catches_up_and_is_promoted() -> None:
 
 
 @pytest.mark.parametrize("is_handed_out", [False, True])
-def test_old_conf_change_applied_after_a_snapshot_does_not_change_the_membership(is_handed_out: bool) -> None:
+def test_conf_change_that_is_older_than_the_latest_snapshot_is_ignored(is_handed_out: bool) -> None:
     """The applier may still hold old entries when Raft has already taken the configuration of a snapshot."""
     follower = engine()
     follower.step(message(raftpb.MsgSnap, term=2, snapshot=snapshot(2, 20, (1, 2, 3, 4))))
@@ -526,7 +536,7 @@ def test_remaining_members_elect_a_leader_after_the_leader_is_removed() -> None:
     assert cluster.members[2].answered == ["a"]
 
 
-def test_last_voter_becomes_leader_once_it_learns_that_the_old_leader_was_removed():
+def test_only_remaining_voter_becomes_leader_after_it_learns_that_the_leader_was_removed():
     cluster = Cluster(2)
     leader, last = cluster.elect(1), cluster.members[2]
     leader.engine.propose_conf_change(encode_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 1, b"{}", 7)))

@@ -45,7 +45,7 @@ def test_import_with_stale_extension_fails_and_says_how_to_rebuild(attributes):
     assert "run `make engine`" in done.stderr
 
 
-def test_cluster_member_with_stale_extension_exits_without_traceback(tmp_path):
+def test_member_exits_without_a_traceback_if_the_rust_module_needs_to_be_rebuilt(tmp_path):
     peer = f"http://127.0.0.1:{next(free_ports)}"
     client = f"http://127.0.0.1:{next(free_ports)}"
     flags = [

@@ -120,7 +120,7 @@ def test_batches_in_flight_commit_in_order() -> None:
     assert repr(engine.ready()) == "Ready 7 hard=(3,7,5) committed=[3/5]"
 
 
-def test_proposal_does_not_commit_if_only_earlier_entries_are_persisted() -> None:
+def test_proposal_does_not_commit_before_its_own_entry_is_persisted() -> None:
     """If a Ready without entries received the next proposal, that proposal would wrongly count as persisted."""
     engine = candidate()
     while (ready := next_ready(engine)).must_sync:
@@ -131,7 +131,7 @@ def test_proposal_does_not_commit_if_only_earlier_entries_are_persisted() -> Non
     assert engine.commit_index == 3
 
 
-def test_single_node_starts_its_campaign_only_after_its_committed_entries_are_applied() -> None:
+def test_single_node_starts_a_raft_election_only_after_it_applies_its_committed_entries() -> None:
     engine = SoloEngine(ME, HardState(2, ME, 2), [Entry(2, 2)], 1)
     engine.campaign()
     assert state_of(engine) == (Role.FOLLOWER, 2, 2, 2)
@@ -214,7 +214,7 @@ def state_of(engine: SoloEngine) -> tuple[Role, int, int, int]:
 
 @pytest.mark.parametrize("name", INPUTS)
 @pytest.mark.parametrize("state", STATES)
-def test_every_input_in_every_state_gives_the_expected_transition(state: str, name: str) -> None:
+def test_single_node_raft_follows_its_transition_table_for_every_state_and_input(state: str, name: str) -> None:
     engine = STATES[state]()
     before = state_of(engine)
     refused = ValueError if name in ("applied_too_much", "applied_backwards") else before

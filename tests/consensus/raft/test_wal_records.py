@@ -55,7 +55,7 @@ def test_empty_entry_encodes_only_its_term_and_index() -> None:
     assert encode_entry(Entry(2, 2)) == bytes.fromhex("10021802")
 
 
-def test_entries_with_explicit_default_fields_from_older_etcd_are_decoded() -> None:
+def test_entries_from_older_etcd_are_decoded_even_if_they_contain_protobuf_defaults() -> None:
     assert decode_entry(bytes.fromhex("080010021802")) == Entry(2, 2)
     assert decode_entry(bytes.fromhex("0800100218022200")) == Entry(2, 2)
 

@@ -38,7 +38,7 @@ def halves(data: bytes) -> Iterable[tuple[bytes, bytes]]:
     return ((data[:at], data[at:]) for at in range(len(data) + 1))
 
 
-def test_recorded_append_stream_decodes_to_the_complete_log() -> None:
+def test_recorded_msgappv2_stream_is_decoded_into_consecutive_raft_entries() -> None:
     _, body = recorded("msgapp.answer")
     log: dict[int, bytes] = {}
     for data in decoded(appends, [body]):
@@ -106,7 +106,7 @@ def test_the_last_chunk_ends_the_stream() -> None:
 
 
 @given(st.lists(st.binary(max_size=40), max_size=5), st.integers(0, 2**64 - 1), st.integers(0, 2**64 - 1))
-def test_encoded_appends_round_trip(data: list[bytes], term: int, index: int) -> None:
+def test_append_message_is_unchanged_after_encoding_and_decoding(data: list[bytes], term: int, index: int) -> None:
     entries = [raft_pb2.Entry(Term=term, Index=(index + at) % 2**64, Data=item) for at, item in enumerate(data)]
     message = raft_pb2.Message(type=APPEND, to=1, term=term, index=index, entries=entries, commit=3)
     written = message.SerializeToString()
@@ -141,7 +141,7 @@ def test_raft_heartbeat_is_not_mistaken_for_a_connection_keepalive_message() -> 
     assert not stream_codecs.is_link_heartbeat(raft_pb2.Message(type=HEARTBEAT, to=2, term=5).SerializeToString())
 
 
-def test_header_of_a_recorded_pipeline_message_is_decoded() -> None:
+def test_header_is_decoded_from_a_raft_message_that_etcd_sent_as_an_http_post() -> None:
     headers, body = recorded("pipeline.request")
     header = read_header(body)
     assert header.sender == int(headers["x-server-from"], 16)

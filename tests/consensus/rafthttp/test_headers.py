@@ -93,7 +93,7 @@ def request_headers(row: Row, own: int, peer: int, cluster: int) -> dict[str, st
 
 
 @pytest.mark.parametrize("row", TABLE, ids=names)
-def test_pyetcd_gives_the_expected_response_to_each_peer_stream_request(row: Row) -> None:
+def test_peer_stream_request_is_accepted_or_rejected_based_on_its_path_and_headers(row: Row) -> None:
     path = "/raft/stream/" + row.path.format(own=SELF, peer=PEER, removed=REMOVED, stranger=STRANGER)
     headers = {name.lower(): value for name, value in request_headers(row, SELF, PEER, CLUSTER).items()}
     own = MemberIdentity(SELF, CLUSTER, "3.7.1", ())

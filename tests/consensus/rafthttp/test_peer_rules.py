@@ -87,7 +87,7 @@ def test_message_is_dropped_and_reported_when_the_queue_is_full(active: bool) ->
     asyncio.run(main())
 
 
-def test_transport_sends_keepalive_messages_that_the_receiver_does_not_pass_to_raft(
+def test_keepalive_messages_between_peers_are_not_passed_to_raft(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(transport, "BEAT", 0.01)

@@ -86,7 +86,7 @@ def test_many_queued_heartbeat_responses_do_not_cause_other_messages_to_be_dropp
     run(main())
 
 
-def test_transport_keeps_queued_messages_when_it_adds_their_recipient_as_a_member(run: Run) -> None:
+def test_messages_queued_for_a_known_nonmember_are_delivered_after_it_becomes_a_member(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             urls = two.transport.own.peer_urls
@@ -171,7 +171,9 @@ def test_peer_process_exit_is_reported_once(run: Run) -> None:
     run(main())
 
 
-def test_message_is_reported_as_unsent_only_if_the_connection_was_refused(run: Run) -> None:
+def test_transport_tells_raft_that_a_message_was_never_sent_only_if_connecting_failed(run: Run) -> None:
+    """After a refused connection, the peer cannot have the message. After a bad response, the peer may."""
+
     async def main() -> None:
         async with members(CLUSTER) as (one,), UnresponsivePeer(b"junk\r\n\r\n") as odd:
             one.transport.add_remote(2, [url()])
@@ -183,7 +185,7 @@ def test_message_is_reported_as_unsent_only_if_the_connection_was_refused(run: R
     run(main())
 
 
-def test_peer_is_not_considered_dead_when_only_its_stream_closes(run: Run) -> None:
+def test_peer_is_not_considered_dead_if_it_closes_a_stream_but_accepts_new_connections(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER, CLUSTER) as (one, two):
             closed: set[stream_writer.StreamWriter] = set()
@@ -248,7 +250,9 @@ def test_peer_that_stops_reading_does_not_delay_other_peers(run: Run, monkeypatc
     run(main())
 
 
-def test_silent_stream_is_redialed(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_transport_reconnects_to_a_peer_whose_stream_sends_no_data_before_the_timeout(
+    run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(stream_reader, "PROGRESS_TIMEOUT", 0.05)
     head = b"HTTP/1.1 200 OK\r\nX-Server-Version: 3.7.1\r\nTransfer-Encoding: chunked\r\n\r\n"
 
@@ -297,7 +301,7 @@ def test_new_stream_from_a_peer_replaces_its_previous_stream(run: Run) -> None:
     run(main())
 
 
-def test_transport_tracks_a_limited_number_of_senders_that_are_not_members(run: Run) -> None:
+def test_transport_limits_how_many_nonmember_senders_it_remembers(run: Run) -> None:
     async def main() -> None:
         async with members(CLUSTER) as (one,):
             for id in range(100, 300):
@@ -311,7 +315,7 @@ def test_transport_tracks_a_limited_number_of_senders_that_are_not_members(run: 
     run(main())
 
 
-def test_latest_request_from_a_peer_determines_whether_it_can_receive_rocksdb_snapshots(
+def test_support_for_rocksdb_snapshots_is_read_from_the_latest_request_headers_of_a_peer(
     run: Run,
 ) -> None:
     """The peer may restart as etcd, or as a pyetcd version with another table format."""

@@ -14,8 +14,11 @@ __all__ = ["strict"]
 
 
 @pytest.mark.usefixtures("strict")
-def test_clock_check_accepts_a_member_certificate_without_an_authority_key_id() -> None:
-    """The request is retried because it can time out on a busy machine."""
+def test_https_requests_to_a_member_accept_a_certificate_without_an_authority_key_id() -> None:
+    """The requests read the clock and the command line of the member.
+
+    The request is retried because it can time out on a busy machine.
+    """
     with Etcd(tls=True) as etcd:
         access = Access(ca=str(etcd.tls_files[0]))
         (offset,) = eventually(lambda: [each for each in [clock_offset(etcd.url, access)] if each is not None])

@@ -21,7 +21,7 @@ from pyetcd.migrate.replace.membership_model import MemberAddress, MemberPair
 from tests.migrate.replace.fake_cluster import cluster, make_address, member
 
 
-def test_member_address_is_parsed_into_name_and_two_urls() -> None:
+def test_new_member_argument_is_parsed_into_a_name_and_client_and_peer_urls() -> None:
     assert parse_address("p=http://h:1,http://h:2/") == MemberAddress("p", ("http://h:1",), ("http://h:2",))
 
 
@@ -56,7 +56,7 @@ def test_new_member_replaces_old_member_on_same_host() -> None:
     ]
 
 
-def test_pairing_matches_old_and_new_members_on_the_same_host_before_it_matches_the_rest() -> None:
+def test_old_member_is_paired_with_the_new_member_on_the_same_host_if_there_is_one() -> None:
     view = cluster("abc")
     hosts = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}
     view = replace(

@@ -41,8 +41,11 @@ def finding(replacing: ReplaceCommand, what: str) -> str:
 
 
 @pytest.mark.all  # requires an earlier etcd version
-def test_plan_warns_not_to_remove_a_member_again_if_etcd_3_6_still_lists_it_after_its_removal(tmp_path: Path) -> None:
-    """Removing that member crashes etcd 3.6 permanently. The last lines check that this is still the case."""
+def test_plan_command_advises_against_removing_a_stale_member_from_etcd_3_6(tmp_path: Path) -> None:
+    """A stale member is a member that etcd still lists after its removal.
+
+    Removing that member crashes etcd 3.6 permanently. The last lines check that this is still the case.
+    """
     with Cluster("6", tmp_path) as cluster, ReplaceCommand(cluster, tmp_path) as replacing:
         member = cluster.members["a"]
         member.stop()
@@ -69,6 +72,9 @@ def test_plan_suggests_removing_member_that_is_down(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("version", "levels"), [("3.5.25", ["warning", "ok"]), ("3.5.26", ["ok"]), ("3.6.0", ["ok"])])
-def test_plan_shows_a_warning_for_etcd_3_5_versions_older_than_3_5_26(version: str, levels: list[str]) -> None:
+def test_plan_command_warns_about_etcd_releases_that_can_keep_stale_member_records(
+    version: str, levels: list[str]
+) -> None:
+    """etcd 3.5.26 is the first release that causes no warning."""
     view = ClusterView(7, (member(1, make_address("a"), version=version),), 1)
     assert [each.level for each in check_versions(view)] == levels

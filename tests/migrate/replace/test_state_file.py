@@ -39,7 +39,7 @@ def test_endpoint_that_is_not_recorded_in_the_state_file_is_rejected(tmp_path: P
         record.resolve_endpoints([named, "http://copy:2379"])
 
 
-def test_learner_is_not_used_as_endpoint(tmp_path: Path) -> None:
+def test_learner_url_is_excluded_from_the_saved_cluster_endpoints(tmp_path: Path) -> None:
     """A learner does not serve the member list."""
     view = cluster("ab")
     record = ReplaceRecord(tmp_path / NAME)

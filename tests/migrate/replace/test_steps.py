@@ -23,7 +23,7 @@ def _fake(size: int, leader: int = 1) -> FakeCluster:
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])
-def test_all_members_are_replaced_with_one_leadership_transfer(size: int) -> None:
+def test_replacing_all_members_transfers_leadership_only_once(size: int) -> None:
     fake = _fake(size)
     fake.finish()
     assert fake.names() == {f"p{number}" for number in range(size)}
@@ -41,7 +41,7 @@ def test_rollback_from_any_step_restores_original_members(turns: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_replacement_ends_with_the_right_members_after_repeated_rollbacks_and_resumes(
+def test_final_membership_matches_the_last_command_after_repeatedly_undoing_and_resuming(
     seed: int,
 ) -> None:
     """A member that was dropped from the plan during a reversal would never be replaced."""
@@ -148,7 +148,7 @@ def test_finalizing_a_replacement_restarts_all_members_with_the_leader_restarted
     assert fake.restarted[-1] == leader
 
 
-def test_member_that_is_down_during_finalization_is_started_before_others_are_restarted() -> None:
+def test_stopped_member_is_started_before_the_final_rolling_restart_begins() -> None:
     fake = _over()
     fake.exchanges = mark_for_completion(fake.view, fake.exchanges)
     fake.fail(next(each.id for each in fake.view.members if each.name == "p1"))

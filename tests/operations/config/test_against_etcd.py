@@ -103,7 +103,7 @@ def test_every_etcd_flag_is_known_and_has_the_same_default() -> None:
     assert all(flag.help for flag in FLAGS.values() if flag.status is not Support.IGNORED)
 
 
-def test_saved_error_output_for_invalid_configurations_matches_the_installed_etcd() -> None:
+def test_installed_etcd_still_rejects_invalid_configurations_with_the_recorded_errors() -> None:
     """A sample of the cases is run again."""
     require_tool("etcd")
     for row in REFUSED[::12]:

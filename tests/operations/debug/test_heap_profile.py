@@ -21,7 +21,7 @@ def test_heap_profile_counts_objects_by_type() -> None:
     assert int(row[0]) >= len(kept)
 
 
-def test_heap_profile_reports_the_allocations_of_the_requested_number_of_seconds() -> None:
+def test_heap_profile_reports_allocations_made_during_the_requested_interval() -> None:
     answers: list[Response] = []
     ends: list[tuple[float, Callable[[], object]]] = []
     profiler = HeapProfiler(lambda seconds, end: ends.append((seconds, end)))

@@ -271,7 +271,7 @@ def test_gc_pauses_are_reported_as_a_summary() -> None:
     assert quantiles == ["0", "0.25", "0.5", "0.75", "1", None, None]
 
 
-def test_metrics_callbacks_are_called_when_applying_a_raft_entry_is_slow_or_fails() -> None:
+def test_slow_or_failed_apply_triggers_the_matching_metrics_callback() -> None:
     told: list[tuple[str, float]] = []
     found = RequestTimings(0.1)
     found.on_slow_apply = lambda field, message, outcome, seconds: told.append((f"slow {field}", seconds))

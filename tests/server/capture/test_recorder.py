@@ -126,7 +126,8 @@ def test_recording_begins_with_the_existing_keys_and_leases(directory: Path, tmp
     assert [lease for poll in polls for lease in poll.ended] == [7]
 
 
-def test_large_revision_that_is_applied_incrementally_is_recorded_as_one_complete_revision(directory: Path) -> None:
+def test_write_that_changes_many_keys_is_recorded_as_one_complete_revision(directory: Path) -> None:
+    """The server applies such a write in several steps."""
     with Etcd(flags=[f"--record-dir={directory}", "--max-txn-ops=2000"]) as etcd:
         puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"%04d" % number)) for number in range(1200)]
         call(etcd.endpoint, "KV/Txn", rpc.TxnRequest(success=puts))
@@ -139,7 +140,7 @@ def test_large_revision_that_is_applied_incrementally_is_recorded_as_one_complet
     ]
 
 
-def test_recording_ends_at_the_last_consecutive_revision_if_the_member_misses_a_revision(
+def test_recording_ends_just_before_the_first_gap_in_revisions(
     directory: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """A member misses revisions when it installs a snapshot from the leader."""

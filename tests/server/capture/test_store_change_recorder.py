@@ -35,7 +35,7 @@ class Feed:
         return self.last_poll()
 
 
-def test_poll_returns_only_the_leases_that_changed_since_the_previous_poll(lessor):
+def test_recorder_reports_only_the_leases_that_changed_since_its_previous_poll(lessor):
     """The first poll returns all leases."""
     feed = Feed(lessor)
     assert feed.last_poll() == ({1: 10, 2: 10, 3: 10}, [])
@@ -65,7 +65,7 @@ def test_leases_that_a_snapshot_adds_or_removes_are_reported():
     assert feed.poll() == ({2: 20}, [1])
 
 
-def test_change_feed_reads_only_the_leases_that_changed_since_its_last_poll(lessor):
+def test_recorder_does_not_read_unchanged_leases_from_the_lessor(lessor):
     feed, requested = Feed(lessor), []
     lessor.revoke(2)
     with patch.object(Lessor, "granted_ttls", lambda _, ids: requested.extend(ids) or {}):
@@ -73,7 +73,7 @@ def test_change_feed_reads_only_the_leases_that_changed_since_its_last_poll(less
     assert requested == [2]
 
 
-def test_server_stops_tracking_lease_changes_after_the_change_feed_of_the_recording_is_closed(lessor):
+def test_lessor_stops_tracking_lease_changes_after_the_recording_ends(lessor):
     Feed(lessor).feed.close()
     lessor.revoke(1)
     assert lessor.changed_ids is None

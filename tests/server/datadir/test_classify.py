@@ -147,7 +147,7 @@ def bytes_in(path: Path) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("case", [name for name, (_, kind) in CASES.items() if kind is DirKind.UNCLEAR])
-def test_opening_a_directory_with_conflicting_data_fails_with_the_reason(
+def test_opening_an_inconsistent_data_directory_fails_with_an_explanation(
     case: str, whole: Path, tmp_path: Path
 ) -> None:
     CASES[case][0](Maker(tmp_path / "data", whole))

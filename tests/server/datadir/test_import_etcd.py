@@ -155,7 +155,7 @@ def test_import_is_rejected_while_etcd_uses_the_directory(
     assert value_of(running) == "2"
 
 
-def test_startup_fails_if_etcd_ran_again_after_the_import(
+def test_startup_fails_if_etcd_changed_the_data_directory_after_pyetcd_imported_it(
     data_dir: Path, tmp_path: Path, stopped: list[Server]
 ) -> None:
     new = ours_on(data_dir, tmp_path / "new")
@@ -279,7 +279,9 @@ def test_import_ignores_a_torn_wal_tail_without_modifying_the_wal(data_dir: Path
     assert segment.read_bytes() == before
 
 
-def test_killed_import_restarts_from_scratch(tmp_path: Path, stopped: list[Server]) -> None:
+def test_next_startup_imports_all_etcd_data_if_the_previous_import_was_killed(
+    tmp_path: Path, stopped: list[Server]
+) -> None:
     old = Server(official("etcd"), tmp_path / "old", FLAGS)
     stopped.append(old)
     old.start()

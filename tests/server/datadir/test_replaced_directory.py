@@ -87,7 +87,7 @@ def link(directory: Path) -> None:
         (link, "was moved or covered by a mount"),
     ],
 )
-def test_old_server_does_not_modify_the_data_directory_of_its_successor_during_shutdown(
+def test_stopping_server_does_not_modify_a_data_directory_that_a_new_server_now_uses(
     tmp_path: Path, change: Callable[[Path], None], told: str
 ) -> None:
     """The new data directory replaced the old data directory at the same path."""
@@ -141,7 +141,7 @@ def test_no_data_is_lost_when_the_directory_is_moved_while_the_server_runs(tmp_p
         server.kill()
 
 
-def test_server_that_is_shutting_down_does_not_remove_the_unix_socket_of_its_successor(tmp_path: Path) -> None:
+def test_stopping_server_does_not_remove_a_unix_socket_that_a_new_server_now_uses(tmp_path: Path) -> None:
     """A starting server takes over the socket path. A stopping server removes only its own socket."""
     path = tmp_path / "socket"
     old, new = (Server(command_under_test(), tmp_path / name) for name in ("old", "new"))

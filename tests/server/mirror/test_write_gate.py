@@ -37,7 +37,7 @@ class World:
         return call
 
 
-def test_throttling_queues_writes_and_lets_other_requests_pass() -> None:
+def test_only_writes_are_queued_while_the_server_is_throttled() -> None:
     world = World()
     world.fence.set(WritePolicy.SLOW)
     for number in b"123":

@@ -44,7 +44,8 @@ def agrees(put: CompareAndPut, r: rpc.TxnRequest) -> bool:
 
 
 @given(transactions)
-def test_fast_path_parses_the_kubernetes_transaction(r: rpc.TxnRequest) -> None:
+def test_fast_parser_agrees_with_protobuf_on_a_kubernetes_compare_and_put_transaction(r: rpc.TxnRequest) -> None:
+    """The fast parser returns None if the key is longer than 100 bytes."""
     put = compare_and_put.parse(r.SerializeToString())
     if len(r.compare[0].key) <= 100:
         assert put is not None and agrees(put, r)
@@ -75,7 +76,7 @@ def test_fast_path_is_not_used_for_transactions_other_than_compare_and_put(r: rp
 
 
 @given(st.data(), transactions)
-def test_fast_path_either_declines_a_corrupt_transaction_or_parses_it_as_protobuf_does(
+def test_fast_parser_returns_none_or_agrees_with_protobuf_for_a_corrupt_transaction(
     data: st.DataObject, r: rpc.TxnRequest
 ) -> None:
     body = bytearray(r.SerializeToString())
@@ -90,7 +91,7 @@ def test_fast_path_either_declines_a_corrupt_transaction_or_parses_it_as_protobu
         assert agrees(put, rpc.TxnRequest.FromString(bytes(body)))
 
 
-def test_fast_path_accepts_a_zero_padded_length_only_if_protobuf_does() -> None:
+def test_fast_parser_accepts_a_padded_varint_length_only_if_protobuf_does() -> None:
     """A varint can be padded with zeros, but the Raft log must not contain a request that protobuf rejects."""
     body = transaction(value=b"v" * 50).SerializeToString()
     at = body.index(b"\x12", 2 + body[1]) + 1
@@ -130,7 +131,9 @@ steps = st.tuples(st.integers(0, 12), st.integers(0, 2), st.sampled_from([0, 0, 
 
 
 @given(st.lists(steps, max_size=12))
-def test_fast_path_and_general_path_produce_the_same_bytes(steps: list[tuple[int, int, int]]) -> None:
+def test_fast_path_and_general_path_give_identical_results_for_the_same_transaction(
+    steps: list[tuple[int, int, int]],
+) -> None:
     one, general = World(), World()
     for expected, size, lease in steps:
         r = transaction(expected=expected, value=b"value" * (size * 40 + 1), lease=lease)

@@ -16,7 +16,9 @@ ids = st.integers(1, (1 << 64) - 1) | st.sampled_from([n + d for n in (1 << 7, 1
 
 
 @given(ids, st.binary(max_size=300))
-def test_raft_entry_data_with_a_request_id_round_trips_and_matches_protobuf(request_id: int, value: bytes) -> None:
+def test_encoded_raft_entry_preserves_the_request_and_its_id_and_is_valid_protobuf(
+    request_id: int, value: bytes
+) -> None:
     request = rpc.PutRequest(key=b"k", value=value)
     data = entry_codec.encode("put", request.SerializeToString(), request_id)
     message = internal.InternalRaftRequest.FromString(data)

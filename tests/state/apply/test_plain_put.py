@@ -21,7 +21,8 @@ puts = st.builds(
 
 
 @given(puts)
-def test_fast_path_parses_a_plain_put(r: rpc.PutRequest) -> None:
+def test_fast_parser_agrees_with_protobuf_on_a_put_with_a_small_key_and_value(r: rpc.PutRequest) -> None:
+    """The fast parser returns None for a larger key or value."""
     put = parse(r.SerializeToString())
     if len(r.key) < 128 and len(r.value) < 16384:
         assert put is not None

@@ -63,7 +63,7 @@ def test_quota_cost_of_a_transaction_is_the_cost_of_its_more_expensive_branch(r:
     assert txn_cost(r) == cost("txn", r) == by_recursion(r)
 
 
-def test_quota_cost_of_a_deeply_nested_transaction_is_the_cost_of_its_only_put() -> None:
+def test_deeply_nested_put_counts_toward_the_quota_exactly_once() -> None:
     r = rpc.TxnRequest(success=[rpc.RequestOp(request_put=rpc.PutRequest(key=b"k", value=b"v"))])
     for _ in range(45):
         r = rpc.TxnRequest(failure=[rpc.RequestOp(request_txn=r)])
@@ -103,7 +103,7 @@ def test_quota_check_is_skipped_unless_the_database_is_nearly_full(flag: int, si
     assert quota.near or quota.fits(txn_cost(r))
 
 
-def test_quota_detects_a_nearly_full_database_when_it_rereads_the_database_size() -> None:
+def test_quota_check_detects_a_nearly_full_database_after_the_size_is_refreshed() -> None:
     sizes = [0]
     quota = Quota(lambda: sizes[0], 1 << 30, 1000)
     assert not quota.near
@@ -118,7 +118,8 @@ def machine(quota: Quota) -> StateMachine:
     return StateMachine(*parts, quota)
 
 
-def test_write_that_exceeds_the_quota_is_still_applied_but_its_result_is_marked_as_over_quota() -> None:
+def test_state_machine_applies_a_write_that_exceeds_the_quota_and_reports_the_excess() -> None:
+    """The member uses this report to return an error to the client."""
     full = machine(Quota(lambda: 4096, 4096, 1000))
     outcome = full.apply("put", rpc.PutRequest(key=b"k", value=b"v"), 0.0)
     assert isinstance(outcome, ApplyResult) and not outcome.fits and len(outcome.changes) == 1

@@ -16,7 +16,7 @@ def provider(text: str) -> object:
     return token_provider(text, 60.0, lambda: 0.0)
 
 
-def test_auth_token_value_selects_the_token_provider(tmp_path: Path) -> None:
+def test_auth_token_flag_selects_the_token_provider(tmp_path: Path) -> None:
     secret = tmp_path / "secret"
     secret.write_bytes(b"s" * 32)
     assert isinstance(provider("simple"), SimpleTokens)

@@ -41,9 +41,9 @@ def test_token_is_invalid_after_installing_a_snapshot_in_which_the_user_is_delet
     assert not token_survives_reload(follower, lambda: leader.delete_user("alice"))
 
 
-def test_token_is_invalid_after_installing_a_snapshot_if_the_leader_turned_auth_off_and_on(leader, follower):
+def test_installing_a_snapshot_invalidates_tokens_if_auth_was_disabled_and_reenabled(leader, follower):
     assert not token_survives_reload(follower, lambda: (leader.disable(), leader.enable()))
 
 
-def test_token_stays_valid_after_installing_a_snapshot_without_auth_changes(follower):
+def test_installing_a_snapshot_keeps_tokens_valid_if_auth_data_is_unchanged(follower):
     assert token_survives_reload(follower, lambda: None)

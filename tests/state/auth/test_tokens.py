@@ -68,7 +68,8 @@ def test_expired_tokens_do_not_accumulate(tokens: SimpleTokens, time: Time) -> N
 
 
 @given(st.lists(st.tuples(st.sampled_from(["assign", "find", "wait", "forget"]), st.integers(0, 3)), max_size=40))
-def test_token_expiry_matches_the_reference_model(steps: list[tuple[str, int]]) -> None:
+def test_simple_token_stays_valid_until_it_is_unused_for_its_ttl_or_is_revoked(steps: list[tuple[str, int]]) -> None:
+    """Random operations are checked against a dictionary of expiry times."""
     time = Time()
     tokens = SimpleTokens(10, time, random.Random(2).randbytes)
     tokens.enable()

@@ -104,7 +104,7 @@ def test_valid_membership_changes_are_accepted_and_each_invalid_change_raises_it
             membership_changes.check(both(), change)
 
 
-def test_first_voter_can_be_added_and_learners_can_be_added_up_to_the_learner_limit() -> None:
+def test_adding_a_member_is_allowed_unless_it_would_exceed_the_learner_limit() -> None:
     membership_changes.check(cluster(), membership_changes.addition(VOTER))
     membership_changes.check(cluster(VOTER), membership_changes.addition(LEARNER))
     second = MemberInfo(9, ("http://n:1",), is_learner=True)

@@ -59,7 +59,7 @@ def job(target: ClusterVersion | None) -> Downgrade:
         (V37, None, V36, None),
     ],
 )
-def test_next_cluster_version_follows_server_versions_and_downgrade_target(
+def test_next_cluster_version_is_computed_from_member_versions_and_the_downgrade_target(
     agreed: ClusterVersion | None,
     servers: ClusterVersion | None,
     target: ClusterVersion | None,

@@ -94,7 +94,7 @@ def test_renewal_postpones_expiry() -> None:
     assert lessor.expired(9.0) == [1]
 
 
-def test_renewing_a_lease_that_still_has_a_checkpoint_restores_the_checkpointed_ttl_not_the_full_ttl() -> None:
+def test_renewal_resets_a_lease_to_its_checkpointed_ttl_if_the_checkpoint_was_not_cleared() -> None:
     """etcd behaves the same way when checkpoints have been disabled and an old checkpoint remains."""
     lessor = primary()
     lessor.grant(1, 10, 0.0)
@@ -113,7 +113,7 @@ def test_repeated_renewals_do_not_grow_the_expiry_queue() -> None:
     lessor.check()
 
 
-def test_renewal_that_waits_on_an_expired_lease_returns_none_once_the_lease_is_revoked() -> None:
+def test_renewal_of_an_expired_lease_waits_for_revocation_and_then_finds_no_lease() -> None:
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[int | None] = []
@@ -122,7 +122,8 @@ def test_renewal_that_waits_on_an_expired_lease_returns_none_once_the_lease_is_r
     assert heard == [None]
 
 
-def test_renewal_stops_waiting_on_an_expired_lease_when_the_member_loses_leadership() -> None:
+def test_renewal_stops_waiting_for_revocation_when_the_member_loses_leadership() -> None:
+    """A renewal of an expired lease normally waits until the lease is revoked."""
     lessor = primary()
     lessor.grant(1, 5, 0.0)
     heard: list[bool] = []

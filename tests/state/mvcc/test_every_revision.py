@@ -72,7 +72,7 @@ def _history(store: Store, model: Model) -> None:
         assert [(r, [event(change) for change in changes]) for r, changes in found] == wanted
 
 
-def test_prev_kv_below_the_compact_revision_is_omitted() -> None:
+def test_event_has_no_prev_kv_if_the_previous_revision_is_compacted() -> None:
     """The previous value is omitted even before the compaction has removed any rows."""
     store = Store(MemoryBackend())
     for value in (b"1", b"2", b"3"):

@@ -36,7 +36,7 @@ def test_key_value_encoding_matches_protobuf(
 
 
 @given(key=keys, create=numbers, mod=numbers, version=numbers, value=values, lease=leases, new=values, then=leases)
-def test_encode_next_version_increments_the_version_and_keeps_key_and_create_revision(
+def test_encoding_an_update_increments_the_version_and_preserves_the_create_revision(
     key: bytes, create: int, mod: int, version: int, value: bytes, lease: int, new: bytes, then: int
 ) -> None:
     version = min(version, (1 << 63) - 2)
@@ -47,7 +47,7 @@ def test_encode_next_version_increments_the_version_and_keeps_key_and_create_rev
 
 
 @given(key=keys, create=numbers, mod=numbers, version=numbers, value=values, lease=leases)
-def test_stripping_the_value_from_a_record_keeps_the_lease_id_only_if_the_caller_asks_for_it(
+def test_removing_the_value_from_an_encoded_key_value_keeps_the_lease_id_only_on_request(
     key: bytes, create: int, mod: int, version: int, value: bytes, lease: int
 ) -> None:
     framed = key_value_codec.frame(encode_kv(key, create, mod, version, value, lease))

@@ -134,5 +134,5 @@ def _result(result: RangeResult) -> list[str]:
 
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
-def test_mvcc_script_produces_the_recorded_output(path: Path, rewrite: bool) -> None:
+def test_store_produces_the_expected_output_for_each_scenario_file(path: Path, rewrite: bool) -> None:
     run_script(path, Story().handle, rewrite=rewrite)

@@ -8,7 +8,7 @@ from pyetcd.state.mvcc.revision import main_key
 from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 
 
-def test_revision_key_set_keeps_every_key_that_compaction_has_not_reached() -> None:
+def test_pruning_a_set_of_revisions_keeps_every_revision_above_the_compact_revision() -> None:
     """The set frees most of the keys that compaction has passed."""
     random = Random(1)
     keys = {main_key(random.randrange(5000)) for _ in range(2000)}

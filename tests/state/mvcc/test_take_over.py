@@ -49,7 +49,7 @@ def leader():
     return store_with_history(rounds=3)
 
 
-def test_compaction_succeeds_after_snapshot_interrupted_an_earlier_compaction(follower, leader):
+def test_compaction_succeeds_after_installing_a_snapshot_interrupted_the_previous_one(follower, leader):
     assert not follower.compact(100).step()
     compact(leader, 100)
     install_snapshot(follower, leader)
@@ -60,7 +60,10 @@ def test_compaction_succeeds_after_snapshot_interrupted_an_earlier_compaction(fo
 
 
 @pytest.mark.parametrize("count_only", [False, True])
-def test_read_of_old_revision_fails_if_snapshot_has_compacted_that_revision(follower, leader, count_only):
+def test_read_in_progress_fails_if_its_revision_is_missing_from_a_newly_installed_snapshot(
+    follower, leader, count_only
+):
+    """The leader compacted that revision before it sent the snapshot."""
     steps = follower.range_steps(Query(b"0", b"9", revision=ALL_KEYS_WRITTEN, count_only=count_only))
     assert next(steps) is None
     compact(leader, leader.revision)
@@ -69,7 +72,7 @@ def test_read_of_old_revision_fails_if_snapshot_has_compacted_that_revision(foll
         result_of(steps)
 
 
-def test_range_read_returns_all_keys_if_the_member_installs_a_snapshot_during_the_read(follower, leader):
+def test_range_read_returns_a_complete_result_even_if_a_snapshot_is_installed_midway(follower, leader):
     """The snapshot still contains the requested revision."""
     steps = follower.range_steps(Query(b"0", b"9", revision=ALL_KEYS_WRITTEN))
     assert next(steps) is None

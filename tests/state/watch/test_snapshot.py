@@ -37,7 +37,7 @@ def test_installing_a_compacted_snapshot_cancels_only_the_watchers_that_need_the
     assert world.said() == [(0, "canceled compact=4", 0), (1, "5", 5)]
 
 
-def test_up_to_date_watcher_is_not_canceled_when_a_compacted_snapshot_is_installed() -> None:
+def test_synced_watcher_is_not_canceled_by_a_snapshot_from_a_leader_that_has_compacted() -> None:
     world = World()
     world.stream.create(b"quiet")
     for _ in range(4):

@@ -75,7 +75,7 @@ def test_automatic_watch_ids_skip_used_ids_and_never_decrease() -> None:
     assert [line[0] for line in world.said()] == [1, 2, 4, 1]
 
 
-def test_watch_id_minus_one_is_accepted_once_and_then_rejected_as_a_duplicate() -> None:
+def test_watch_id_of_negative_one_is_accepted_once_and_then_rejected_as_a_duplicate() -> None:
     world = World()
     world.stream.create(b"k", watch_id=-1)
     world.stream.create(b"k", watch_id=-1)
@@ -292,7 +292,7 @@ def test_progress_response_is_sent_after_buffered_events() -> None:
     assert world.said() == [(0, "2", 2), (-1, "", 2)]
 
 
-def test_periodic_progress_is_skipped_for_watchers_with_recent_events() -> None:
+def test_watcher_with_recent_events_gets_no_periodic_progress_notification() -> None:
     world = World()
     world.stream.create(b"k", progress=True)
     world.stream.create(b"other", progress=True)

@@ -35,11 +35,11 @@ def test_page_estimate_for_mixed_small_rows_is_within_twenty_percent(sizes: list
 
 
 @given(st.integers(min_value=0, max_value=SMALL - 1))
-def test_lookup_table_of_row_sizes_matches_the_function_that_estimates_them(size: int) -> None:
+def test_precomputed_size_estimates_for_small_rows_equal_the_computed_estimates(size: int) -> None:
     assert SHARES[size] == share(size)
 
 
-def test_deleting_rows_lowers_the_size_in_use_but_not_the_total_size_until_the_file_is_shrunk() -> None:
+def test_deleting_rows_lowers_the_size_in_use_but_only_shrinking_lowers_the_file_size() -> None:
     account = PageAccount()
     fresh = account.in_use
     account.bytes += share(1_000_000) + share(300)

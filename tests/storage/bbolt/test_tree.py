@@ -51,7 +51,7 @@ def test_walking_the_tree_visits_every_row_exactly_once_in_key_order(rows: list[
 
 
 @given(rows_of_any_size)
-def test_nodes_occupy_consecutive_pages_and_no_more_pages_than_their_contents_need(rows: list[Row]) -> None:
+def test_btree_nodes_are_stored_consecutively_without_wasted_pages(rows: list[Row]) -> None:
     tree = Tree(rows, FIRST)
     nodes = list(tree)
     at = FIRST

@@ -166,7 +166,7 @@ def test_memory_is_bounded_when_the_client_keeps_its_flow_control_window_at_zero
     assert raw.answers(401)[1] == ("data", message(b"back to normal"))
 
 
-def test_hundreds_of_large_pending_responses_do_not_close_the_connection() -> None:
+def test_connection_stays_open_with_hundreds_of_large_responses_waiting_to_be_sent() -> None:
     """etcd has been observed to serve 1500 concurrent requests for values of 450 kB on one connection."""
     body = bytes(450_000)
     router = EchoRouter()
@@ -178,7 +178,7 @@ def test_hundreds_of_large_pending_responses_do_not_close_the_connection() -> No
     assert raw.goaway() is None and len(raw.connection.state.streams) == 1501
 
 
-def test_connection_is_closed_when_the_client_keeps_sending_but_never_reads_a_stream() -> None:
+def test_connection_is_closed_if_the_client_keeps_sending_without_reading_responses() -> None:
     raw = Raw(ConnectionSettings(max_held=100_000))
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 0}), raw.open(1, headers(ECHO)))
     while not raw.connection.state.closing:
@@ -311,7 +311,7 @@ def test_initial_window_size_setting_that_overflows_the_window_of_any_stream_is_
     assert ended_with(raw, f.ErrorCode.FLOW_CONTROL_ERROR)
 
 
-def test_connection_is_closed_if_the_client_keeps_toggling_the_flow_control_window_of_stalled_streams() -> None:
+def test_connection_is_closed_if_the_client_keeps_resizing_the_window_of_stalled_streams() -> None:
     """Many responses wait for a window that repeatedly opens by one byte and closes again."""
     raw = Raw()
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 0}))

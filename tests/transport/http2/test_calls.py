@@ -121,7 +121,7 @@ def test_bidi_stream_parses_messages_regardless_of_frame_boundaries() -> None:
     assert not raw.connection.state.streams
 
 
-def test_consumed_bidi_messages_replenish_the_stream_window() -> None:
+def test_server_replenishes_the_stream_window_as_it_consumes_streamed_request_messages() -> None:
     raw = Raw(ConnectionSettings(stream_window=1000))
     raw.feed(raw.open(1, headers(ECHO)))
     for _ in range(100):
@@ -131,7 +131,7 @@ def test_consumed_bidi_messages_replenish_the_stream_window() -> None:
     assert len(raw.answers(1)) == 101
 
 
-def test_server_resets_a_bidi_stream_if_the_client_sends_data_after_its_own_trailers() -> None:
+def test_server_resets_the_stream_if_the_client_sends_trailers_and_then_more_data() -> None:
     """The handler has not finished, so the stream still exists and is half-closed."""
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
@@ -269,7 +269,7 @@ def test_batch_of_messages_is_packed_into_few_frames() -> None:
     assert len(data) <= 6
 
 
-def test_lazy_response_body_is_generated_only_as_fast_as_the_client_reads() -> None:
+def test_response_iterator_is_consumed_only_as_fast_as_the_client_reads() -> None:
     peer = H2Client()
     peer.router.rope_size = 3_000_000
     peer.acknowledge = False
@@ -285,7 +285,7 @@ def test_lazy_response_body_is_generated_only_as_fast_as_the_client_reads() -> N
     assert OK.items() <= peer.trailers(1).items()
 
 
-def test_lazy_response_body_shorter_than_its_declared_size_resets_the_stream() -> None:
+def test_stream_is_reset_if_a_response_iterator_yields_fewer_bytes_than_declared() -> None:
     problems: list[Exception] = []
     router = EchoRouter()
     start = lambda call, body: call.reply_rope(10, iter([b"123"]))  # noqa: E731
@@ -308,7 +308,7 @@ def test_response_over_two_gigabytes_fails_with_resource_exhausted() -> None:
     assert peer.trailers(1)[b"grpc-message"] == text
 
 
-def test_request_that_ends_without_a_message_gets_no_response_until_its_deadline() -> None:
+def test_unary_grpc_call_with_no_request_message_gets_no_response_until_its_deadline() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(UNARY, (b"grpc-timeout", b"1S")), end=True))
     assert raw.answers(1) == []
@@ -317,7 +317,7 @@ def test_request_that_ends_without_a_message_gets_no_response_until_its_deadline
     assert [kind for kind, _ in raw.answers(1)] == ["headers end"]
 
 
-def test_router_without_methods_reports_an_unknown_service() -> None:
+def test_call_fails_with_unknown_service_if_no_grpc_methods_are_registered() -> None:
 
     class Empty:
         methods: dict[bytes, Method] = {}  # noqa: RUF012

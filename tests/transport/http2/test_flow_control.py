@@ -103,7 +103,7 @@ def test_drain_callback_runs_when_pending_data_falls_below_the_low_water_mark() 
     assert drained == [0]
 
 
-def test_exception_in_the_drain_callback_fails_the_call() -> None:
+def test_call_fails_if_its_callback_for_an_emptied_send_buffer_raises_an_exception() -> None:
     errors: list[Exception] = []
     raw = Raw(on_error=errors.append)
     raw.feed(raw.open(1, headers(ECHO)))
@@ -118,7 +118,7 @@ def test_exception_in_the_drain_callback_fails_the_call() -> None:
     assert [type(error) for error in errors] == [IndexError]
 
 
-def test_lazy_response_body_is_not_generated_while_the_transport_buffer_is_full() -> None:
+def test_response_iterator_is_not_consumed_while_the_send_buffer_is_full() -> None:
     raw = Raw()
     raw.router.rope_size = 2_000_000
     raw.feed(f.settings_frame({f.INITIAL_WINDOW_SIZE: 1 << 30}), f.window_frame(0, 1 << 30))
@@ -133,7 +133,7 @@ def test_lazy_response_body_is_not_generated_while_the_transport_buffer_is_full(
     assert has_output(raw.connection)
 
 
-def test_unsent_lazy_response_bodies_count_toward_the_memory_limit() -> None:
+def test_responses_count_toward_the_memory_limit_even_before_their_bytes_are_generated() -> None:
     raw = Raw(ConnectionSettings(max_held=1_000_000))
     raw.router.rope_size = 300_000
     for stream in range(1, 13, 2):

@@ -64,7 +64,7 @@ def test_every_h2spec_case_passes_and_none_is_skipped(loop: str) -> None:
 
 
 @pytest.mark.all  # runs the same cases with a different application
-def test_grpc_router_passes_h2spec_except_for_the_known_early_rejections() -> None:
+def test_grpc_server_passes_h2spec_except_for_cases_that_need_a_non_grpc_request_to_succeed() -> None:
     with serving("grpc", "uvloop") as port:
         summary, failed = h2spec(port)
     assert failed <= ANSWERED_EARLY, summary

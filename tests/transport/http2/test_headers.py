@@ -60,7 +60,7 @@ def test_huffman_decoder_matches_the_hpack_library(data: bytes) -> None:
         assert unhuffman(data) == expected
 
 
-def test_decoder_omits_grpc_timeout_from_the_fields_and_stores_it_in_the_timeout_attribute() -> None:
+def test_decoder_reports_the_grpc_timeout_header_separately_from_the_other_headers() -> None:
     encoder, decoder = hpack.Encoder(), HeaderDecoder()
     for timeout in (b"1S", b"29m", b"4999970u"):
         fields = decoder.decode(encoder.encode([(b":path", b"/a/B"), (b"grpc-timeout", timeout), (b"te", b"trailers")]))

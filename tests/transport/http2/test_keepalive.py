@@ -37,7 +37,7 @@ def test_pings_at_the_minimum_interval_are_allowed_while_a_call_is_open() -> Non
     assert strikes(raw, [146.0, 147.0, 148.0]) == [True, True, False]
 
 
-def test_data_from_the_server_resets_the_count_of_excessive_pings() -> None:
+def test_frequent_client_pings_are_allowed_while_the_server_is_sending_data() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(ECHO)))
     for number in range(50):
@@ -60,7 +60,7 @@ def test_ping_ack_is_sent_together_with_the_pending_response() -> None:
     assert raw.sent[0] == PONG
 
 
-def test_server_sends_a_delayed_ping_ack_after_a_short_timeout() -> None:
+def test_ping_ack_waits_only_briefly_for_the_response_to_a_call_in_progress() -> None:
     raw = waiting_with_a_ping()
     assert raw.connection.state.wake_at == ACK_DELAY
     raw.connection.tick(ACK_DELAY / 2)
@@ -72,7 +72,7 @@ def test_server_sends_a_delayed_ping_ack_after_a_short_timeout() -> None:
     assert raw.connection.state.wake_at == 7200.0
 
 
-def test_server_sends_a_delayed_ping_ack_when_the_pending_call_is_canceled() -> None:
+def test_ping_ack_that_waits_for_a_response_is_sent_when_the_call_is_canceled() -> None:
     raw = waiting_with_a_ping()
     assert raw.feed(f.reset_frame(1, f.ErrorCode.CANCEL)) == [PONG]
 
@@ -150,7 +150,9 @@ def test_graceful_stop_waits_five_seconds_for_the_ping_ack() -> None:
 
 @pytest.mark.parametrize("increment", [0, 33, 1 << 20, f.MAX_WINDOW])
 @pytest.mark.parametrize("answered", [False, True])
-def test_fast_path_for_grpc_bandwidth_probes_matches_the_general_frame_parser(increment: int, answered: bool) -> None:
+def test_bdp_ping_has_the_same_effect_on_the_fast_path_and_in_the_general_parser(
+    increment: int, answered: bool
+) -> None:
     """After each response, Go's client sends a WINDOW_UPDATE and a PING in one write, which uses a fast path."""
     probe = f.window_frame(0, increment) + PING
 

@@ -103,7 +103,7 @@ def test_calls_with_large_headers_are_refused_at_the_memory_limit() -> None:
     assert raw.answers(9) == []
 
 
-def test_connection_stays_open_when_the_client_exceeds_the_concurrent_stream_limit_many_times() -> None:
+def test_connection_stays_open_if_the_client_repeatedly_exceeds_the_stream_limit() -> None:
     """The client may not have read the SETTINGS or its responses yet."""
     raw = Raw(ConnectionSettings(max_concurrent_streams=1))
     raw.feed(raw.call(1, fields=headers(WAIT)))

@@ -109,7 +109,7 @@ def test_http_and_grpc_requests_share_one_connection() -> None:
 
 
 @pytest.mark.parametrize("path", ["/empty", "/trailers", "/reset", "/large"])
-def test_non_grpc_client_receives_each_kind_of_response_that_the_handler_sends(path: str) -> None:
+def test_non_grpc_client_receives_empty_and_large_responses_as_well_as_trailers_and_resets(path: str) -> None:
     pair = Pair()
     stream = pair.ask(path, method="POST", body=b"0123456789")
     if path == "/empty":
@@ -157,7 +157,8 @@ def test_total_memory_of_many_request_bodies_is_bounded() -> None:
     assert refused > 100 and pair.server.output.held < 1_100_000
 
 
-def test_client_reset_notifies_the_http_handler_and_late_writes_are_ignored() -> None:
+def test_http_handler_is_notified_and_can_still_write_safely_after_a_stream_reset() -> None:
+    """The client resets the stream."""
     pair = Pair()
     stream = pair.ask("/never", ("grpc-timeout", "1n"))
     assert not pair.sites[0].lost

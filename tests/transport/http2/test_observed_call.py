@@ -53,7 +53,7 @@ def test_observer_is_notified_of_a_successful_response_and_its_size(
 
 
 @pytest.mark.parametrize("code", [5, 1])
-def test_observer_is_notified_once_of_a_failed_or_canceled_call(code: int) -> None:
+def test_failed_or_canceled_call_is_reported_to_the_call_observer_exactly_once(code: int) -> None:
     watched = Watched(WAIT)
     call = watched.waiting()
     watched.clock.now = 12.5
@@ -91,7 +91,7 @@ def test_observer_is_notified_exactly_once_for_every_way_that_a_json_gateway_cal
     assert watched.ends == [(2.0, *end)]
 
 
-def test_observer_starts_tracking_a_read_request_only_if_the_request_is_slow() -> None:
+def test_call_observer_records_the_details_of_a_read_only_if_the_read_is_slow() -> None:
     watched = Watched()
     call = watched.waiting()
     watched.observer.counted(call, "r", 3, 0.2)

@@ -73,7 +73,7 @@ def test_stream_follows_the_state_transition_table(state: StreamState, given: St
         assert after is outcome.state
 
 
-def test_client_trailers_end_the_request_of_a_server_streaming_call() -> None:
+def test_server_streaming_call_starts_when_the_client_ends_its_request_with_trailers() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(DOWN)), f.frame(f.DATA, 0, 1, message(b"x")))
     assert raw.answers(1) == []
@@ -81,7 +81,7 @@ def test_client_trailers_end_the_request_of_a_server_streaming_call() -> None:
     assert [kind for kind, _ in raw.answers(1)] == ["headers", "data", "headers end"]
 
 
-def test_data_on_a_stream_that_the_server_has_reset_is_ignored_but_replenishes_the_window() -> None:
+def test_server_replenishes_the_connection_window_for_data_on_a_stream_that_it_has_reset() -> None:
     raw = Raw()
     raw.feed(raw.open(1, headers(b"/no/Such")))
     size = f.MIN_MAX_FRAME

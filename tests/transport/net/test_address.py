@@ -42,7 +42,7 @@ def test_unspecified_address_listens_on_ipv4_and_ipv6(host: str) -> None:
             socket.create_connection(("::1", port)).close()
 
 
-def test_localhost_prefers_ipv4() -> None:
+def test_listening_on_localhost_binds_an_ipv4_address() -> None:
     with bind(Address("http", "localhost", 0)) as listening:
         assert listening.family == socket.AF_INET
 

@@ -111,7 +111,7 @@ def test_data_is_echoed_through_twisted_endpoints(kind: Kind, family: str, tmp_p
 
 @KINDS
 @pytest.mark.parametrize("size", [1, 8 << 20], ids=["empty send buffer", "full send buffer"])
-def test_data_written_just_after_calling_lose_connection_is_still_sent(kind: Kind, size: int) -> None:
+def test_data_written_just_after_requesting_a_graceful_close_is_still_sent(kind: Kind, size: int) -> None:
     class Farewell(Protocol):
         def connectionMade(self) -> None:
             self.transport.write(bytes(size))
@@ -130,7 +130,7 @@ def test_data_written_just_after_calling_lose_connection_is_still_sent(kind: Kin
 
 
 @KINDS
-def test_protocol_is_notified_when_its_sending_side_has_closed(kind: Kind) -> None:
+def test_twisted_protocol_is_notified_when_the_write_side_of_its_connection_closes(kind: Kind) -> None:
     @implementer(IHalfCloseableProtocol)
     class HalfCloser(Hearing):
         def writeConnectionLost(self) -> None:

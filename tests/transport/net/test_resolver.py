@@ -78,8 +78,11 @@ class UnregisteredReactor(GlobalReactor):
 
 
 @KINDS
-def test_peer_connection_times_out_or_can_be_canceled_if_dns_hangs_on_the_global_reactor(kind, names):
-    """Any other exception would end the loop that reconnects to the peer."""
+def test_connecting_to_a_peer_times_out_if_the_dns_lookup_hangs(kind, names):
+    """The attempt can also be canceled. The test uses the global Twisted reactor.
+
+    Any other exception would end the loop that reconnects to the peer.
+    """
 
     async def scene(reactor):
         with pytest.raises(TimeoutError):

@@ -82,7 +82,7 @@ def test_transport_delivers_a_large_read_in_chunks_over_several_event_loop_itera
     assert connection.below.said == ["pause_reading", "resume_reading"]
 
 
-def test_chunk_size_never_grows_beyond_the_limit_for_a_fast_reader() -> None:
+def test_received_data_is_delivered_in_chunks_of_limited_size_even_to_a_fast_reader() -> None:
     connection = Connection(Reader())
     connection.transport.data_received(SENT)
     while connection.turns:
@@ -128,7 +128,7 @@ def test_transport_delays_closing_the_connection_until_its_twisted_producer_is_u
     assert connection.below.said[-1] == "close"
 
 
-def test_protocol_can_be_replaced_between_chunks_without_data_loss(connection: Connection) -> None:
+def test_no_received_data_is_lost_if_the_twisted_protocol_is_replaced_during_delivery(connection: Connection) -> None:
     successor = Reader()
 
     def hand_over(data: bytes) -> None:

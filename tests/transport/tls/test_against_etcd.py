@@ -191,7 +191,7 @@ def test_peer_port_responses_to_a_non_member_match_etcd(sides: Sides, world: Wor
     assert heard[0].startswith("HTTP/1.1 ")
 
 
-def test_peer_port_serves_probing_and_hashkv_over_tls(sides: Sides, world: World) -> None:
+def test_peer_port_serves_the_raft_probing_and_hashkv_endpoints_over_tls(sides: Sides, world: World) -> None:
     for server in sides.values():
         probed = server.curl(PEER_URL + "/raft/probing", *world.shown("good", "curl"), "--http1.1")
         assert re.search(r'\n\{"OK":true,"Now":"[-0-9T:.]+Z"\}\n$', probed), probed

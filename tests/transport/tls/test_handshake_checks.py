@@ -75,7 +75,7 @@ CERTIFICATE = Certificate("alice", ("a.example", "*.b.example"), (ipaddress.ip_a
 
 
 @pytest.mark.parametrize("host", ["a.example", "A.Example", "a.example.", "x.b.example", "10.0.0.1", "[10.0.0.1]"])
-def test_certificate_is_valid_for_hosts_that_match_its_names(host: str) -> None:
+def test_hostname_check_accepts_hosts_listed_in_the_subject_alternative_names(host: str) -> None:
     assert CERTIFICATE.covers(host)
 
 
@@ -158,7 +158,7 @@ def test_every_mapped_cipher_suite_can_be_enabled_in_openssl() -> None:
     assert not forbidden_for_http2("TLSv1.3", "TLS_AES_128_GCM_SHA256")
 
 
-def test_tls_peer_address_is_a_string_that_also_stores_the_certificate_common_name() -> None:
+def test_tls_peer_equals_its_address_string_and_exposes_the_certificate_common_name() -> None:
     peer = SecurePeer("127.0.0.1:1", "alice")
     assert peer == "127.0.0.1:1" and peer_common_name(peer) == "alice"
     assert peer_common_name(str(peer)) is None and peer_common_name("127.0.0.1:1") is None

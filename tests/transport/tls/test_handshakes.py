@@ -225,7 +225,7 @@ def test_server_runs_only_a_few_tls_handshake_steps_in_each_event_loop_iteration
     play(tmp_path, scene)
 
 
-def test_server_buffers_a_bounded_amount_of_client_data_while_a_tls_handshake_waits_in_the_queue(
+def test_server_limits_buffered_client_data_while_a_tls_handshake_is_delayed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """With many concurrent handshakes, the next step is delayed, and data must not accumulate during the delay."""
