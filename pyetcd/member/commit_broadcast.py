@@ -1,13 +1,17 @@
 """Decides when the leader notifies its followers of a new commit index.
 
-Normally, the leader's next append message carries the commit index. If there is nothing more to append, the leader
-first responds to its clients and then sends the commit index in a separate message. Sending that message after every
-commit is expensive. When only one client writes, such messages account for a third of the CPU time of a three-member
-cluster. If another write is likely to follow, the leader therefore waits briefly for the next append message.
+Every append message carries the commit index. If the leader has nothing more to append, the notification needs a
+separate message. Separate messages are expensive. When only one client writes, a separate message after every commit
+accounts for a third of the CPU time of a three-member cluster.
 
-For any request other than a put, a delete or a transaction, the leader notifies the followers before it responds to the
-client, as etcd does. The order matters because the client may immediately rely on the result at another member. For
-example, the client may send a new auth token to a follower.
+After each commit, the leader therefore chooses one of three times for the notification:
+
+- With the next append message, if another write is likely to follow. If no write follows within WAIT seconds, the
+  leader sends a separate message.
+- Before responding to the clients, if the leader has proposed a request other than a put, a delete or a transaction.
+  etcd uses this order too. The order matters because the client may immediately rely on the result at another member.
+  For example, the client may send a new auth token to a follower.
+- Right after responding to the clients, in all other cases.
 """
 
 from __future__ import annotations
@@ -57,11 +61,14 @@ class CommitBroadcaster:
         self._is_followed = self._loop.now() < self._committed_at + WAIT
 
     def committed(self, entries: list[Entry]) -> None:
-        """Arrange for the followers to learn that ``entries`` are committed.
+        """Notify the followers that ``entries`` are committed, or leave the notification to the next append message.
 
-        The next append message normally carries the new commit index, so the leader may wait briefly for that message.
-        The leader does not wait if a follower forwarded any of the entries, because a client of that follower needs the
-        result.
+        The leader waits up to WAIT seconds for the next append message only if all of these conditions hold:
+
+        - Another write is likely to follow (see ``proposed``).
+        - The commit has at most ``_FEW`` entries, which suggests a client that writes sequentially.
+        - Every proposed request is a put, a delete or a transaction.
+        - No follower has forwarded any of the entries. Such a follower needs the commit index to respond to its client.
         """
         self._committed_at = self._loop.now()
         is_forwarded = False

@@ -157,11 +157,12 @@ class Leadership:
         self.awaits_applier = bool(self._waiters) if self.is_primary else self.term != 0
 
     def leader_refuses_connections(self) -> None:
-        """Record that the leader refuses connections, which starts an early election (fast failover).
+        """Record that the leader refuses connections, so that leases stay safe during the early election that follows.
 
-        A refused connection does not prove that the leader has exited, because a firewall can also refuse connections.
-        The old leader may therefore still renew leases. This method records when a regular election would have started,
-        so that ``_lease_extension`` can allow for those renewals.
+        An early election (fast failover) does not wait for the election timeout. However, the old leader may still be
+        renewing leases, because the refusals may come from a firewall instead of an exited process. This method saves
+        the time at which a regular election would have started. If this member wins earlier than that time,
+        ``_lease_extension`` adds the difference to every lease.
         """
         self._regular_election_at = self._loop.now() + self._limits.election_timeout
 
@@ -227,13 +228,14 @@ class Leadership:
         self._revoker.stop()
 
     def _lease_time_limit(self) -> float:
-        """Return a cutoff in event loop time. This leader may revoke only the leases that expired by the cutoff.
+        """Return the latest deadline, in event loop time, for which this leader may revoke an expired lease.
 
-        The cutoff is normally ``confirmed_until``, the time until which this member is certain to be the leader. After
-        that time, another member may be the leader and may be renewing leases.
+        The result is the earlier of two times:
 
-        If lease requests are waiting for a quorum or for entries to be applied, the cutoff is no later than the arrival
-        of the oldest waiting request. Otherwise, a lease could be revoked although its renewal arrived in time.
+        - ``confirmed_until``, the time until which this member is certain to be the leader. After that time, another
+          member may be the leader and may be renewing leases.
+        - The arrival of the oldest lease request that is waiting for a quorum or for entries to be applied, if there is
+          such a request. Without this limit, a lease could be revoked although its renewal arrived in time.
         """
         waiters = self._waiters
         return min(self.confirmed_until, waiters[0].since) if waiters else self.confirmed_until

@@ -284,9 +284,11 @@ class Member:
     def _step_engine(self, step: Callable[..., object], *arguments: Any) -> bool:
         """Call the Raft engine method ``step``, and check for a new leader. Return False if the engine failed.
 
-        The engine reports a failure by raising RuntimeError. The process then exits, because the member cannot serve
-        requests without the engine. A failed engine raises the error again on every later call, so the failure is
-        detected by the next tick at the latest.
+        The engine reports a failure by raising RuntimeError. This method passes the error to the ``crash`` callback,
+        which makes the process exit, because the member cannot serve requests without the engine.
+
+        A failed engine raises the error again on every later call. If the engine fails outside this method, the next
+        tick therefore detects the failure at the latest.
         """
         try:
             step(*arguments)

@@ -1,8 +1,11 @@
-"""Collects proposals into one batch while the previous batch is being replicated.
+"""Delays new proposals while the previous batch is being replicated, so that the proposals can share one batch.
 
-Each batch costs every member a WAL sync and several messages, however few entries the batch has. If no batch is being
-replicated, a new proposal is submitted immediately. Proposals also do not wait in a cluster whose members are far
-apart, because the network delay dominates there, and waiting would only add latency.
+Each batch costs every member a WAL sync and several messages, however few entries the batch has.
+
+A proposal is submitted without delay in two cases:
+
+- No batch is being replicated.
+- The members are far apart. The network delay dominates in such a cluster, and waiting would only add latency.
 """
 
 from __future__ import annotations

@@ -119,10 +119,10 @@ class Checkpointer:
         self._wal.save_snapshot(snapshot, None, lambda e: self._recorded(snapshot, e))
 
     def _save(self, snapshot: SnapshotRecord) -> None:
-        """Flush the database and write the .snap file, on the background thread.
+        """Flush the database and write the .snap file. This method runs on the background thread.
 
-        The .snap file is written here, separately from the WAL, because the two may be on different disks. A WAL write
-        must not fail just because the database's disk is full.
+        The .snap file is not written as part of a WAL write, because the file is on the database's disk, and the WAL
+        may be on a different disk. A WAL write must not fail just because the database's disk is full.
         """
         self._state.flush()
         start_time = perf_counter()

@@ -123,10 +123,14 @@ class DataDirectory:
 
 
 def lock(path: str, member: str, flags: int = os.O_RDWR | os.O_CREAT) -> int:
-    """Lock the file named "lock" in the directory whose path is ``member``, and return the file descriptor.
+    """Lock the file ``<member>/lock``, and return the file descriptor. Closing the descriptor releases the lock.
 
-    ``path`` is the path of the data directory, and is used only in the error message. Closing the descriptor releases
-    the lock. Raises DirectoryInUse or OSError.
+    Raises DirectoryInUse if the file is already locked, or OSError if the file cannot be opened or locked.
+
+    Args:
+        path: The path of the data directory, which is used only in the error message.
+        member: The path of the directory that contains the lock file.
+        flags: The flags for ``os.open``.
     """
     name = os.path.join(member, "lock")
     fd = os.open(name, flags, 0o600)

@@ -1,18 +1,25 @@
 """Crash recovery, which reconciles the WAL with the database after a crash or a clean shutdown.
 
+Recovery has three steps:
+
 1. The database is opened in whatever state it has on disk. The database contains the result of all entries up to some
    index A. The index A is stored in the same atomic batch as the data. A clean shutdown flushes the database, so A is
    then the last applied entry.
 2. The WAL is read from the segment that contains entry A + 1. An incomplete last record (a torn tail) is removed,
    because its write was never acknowledged.
 3. The entries after A are passed to the Raft engine. Entries up to the commit index are applied immediately. The other
-   entries are applied when the next leader commits them. The database and the entries after A together contain every
-   acknowledged write, because a response is sent only after its entry is synced.
-4. Recovery fails if the WAL begins after A + 1, which means that WAL segments or the database were removed. Recovery
-   fails if the WAL ends before A, which means that synced writes were lost or that the power failed while
-   --unsafe-no-fsync was set. Recovery also fails if the WAL has a corrupt record. An unreadable record is normally
-   treated as a torn tail. If a later record shows that the lost entry was committed, the unreadable record is corrupt
-   instead. See :func:`check_nothing_committed_after`.
+   entries are applied when the next leader commits them.
+
+The database and the entries after A together contain every acknowledged write, because a response is sent only after
+its entry is synced.
+
+Recovery fails in these cases:
+
+- The WAL begins after entry A + 1, which means that WAL segments or the database were removed.
+- The WAL ends before entry A, which means that synced writes were lost or that the power failed while --unsafe-no-fsync
+  was set.
+- The WAL has a corrupt record. An unreadable record that looks like a torn tail also counts as corrupt if a later
+  record shows that the lost entry was committed. See :func:`check_nothing_committed_after`.
 """
 
 from __future__ import annotations
@@ -72,18 +79,20 @@ def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
 
 
 def check_nothing_committed_after(path: str, offset: int, last_index: int) -> None:
-    """Raise CorruptWal if the WAL segment ``path`` shows that an unreadable entry was committed.
+    """Raise CorruptWal if an unreadable record that looks like a torn tail has lost a committed entry.
 
-    Such an entry may have been acknowledged to a client. ``offset`` is the position of the unreadable record, and
-    ``last_index`` is the index of the last entry that could be read.
+    A lost sector in the middle of the WAL can look like a torn write. Removing the records from that sector on could
+    discard entries that were acknowledged to clients.
 
-    The WAL stores an entry in one write, and stores a commit index that covers the entry in a later write. If a record
-    after ``offset`` has a commit index above ``last_index``, the write of the unreadable entry must therefore have
-    completed, and its data was lost afterward. Without this check, a lost sector in the middle of the WAL would look
-    like a torn write.
+    The WAL stores an entry in one write, and stores a commit index that covers the entry in a later write. This
+    function therefore searches the rest of the segment for a commit index above ``last_index``. Such a commit index
+    proves that the unreadable entry was written completely, and that its data was lost afterward. A commit index of 1
+    is ignored, because a single-node cluster stores and commits its first entry in the same write.
 
-    A commit index of 1 is ignored, because the first entry of a single-node cluster is stored and committed in the same
-    write.
+    Args:
+        path: The WAL segment that contains the unreadable record.
+        offset: The position of the unreadable record in the segment.
+        last_index: The index of the last entry that could be read.
     """
     remainder = read_from_offset(path, offset)
     states = framed_records(remainder, 0, len(remainder), RecordType.STATE)

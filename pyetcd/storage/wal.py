@@ -1,15 +1,16 @@
 """The write-ahead log (WAL), which saves Raft's entries and hard state and reports when they are on disk.
 
 The event loop encodes the records, computes the rolling checksum and the offsets, and decides when a new segment
-begins. A separate writer thread only makes the system calls.
+begins. The system calls then run in one of two places:
+
+- A small batch is written directly on the event loop, if the disk is fast, no other write is in progress, and the batch
+  does not fill the segment. Passing the batch to a thread would add two waits: the thread waits for a CPU, and then the
+  result waits for the event loop. On two cores shared with a busy API server, those waits halved the write rate.
+- Every other batch is written on a separate writer thread. While the disk is slow, small batches also use the writer
+  thread, so that a stalled disk does not block reads.
 
 If only the commit index has changed, the hard state record is buffered until the next synced write, as in etcd. Losing
 that record in a crash is harmless (consensus/raft/ready.py, rule 2).
-
-A small batch is written directly on the event loop if no other write is in progress. Passing the batch to the writer
-thread would add two waits: the thread waits for a CPU, and then the result waits for the event loop. On two cores
-shared with a busy API server, those waits halved the write rate. While the disk is slow, all writes use the writer
-thread, so that a stalled disk does not block reads.
 
 After the first failed write, nothing more is written, because the kernel's state after a failed sync is unknown.
 """
@@ -197,9 +198,12 @@ class WriteAheadLog:
     def _note_state(self, entries: Sequence[Entry]) -> None:
         """Queue a Raft hard state record, to be written after ``entries`` in the same WAL write.
 
-        If some of ``entries`` are already committed, as on a follower that is catching up, the record gets a lower
-        commit index: the index just before ``entries``. The next synced write stores the actual commit index, because
-        the Raft engine does not report that index again.
+        Crash recovery requires that a commit index is not stored in the same write as the entries that it covers. Some
+        of ``entries`` may already be committed, for example on a follower that is catching up. The record then gets the
+        index just before ``entries`` as its commit index.
+
+        The WAL remembers to store the actual commit index in the next synced write, because the Raft engine does not
+        report that index again.
         """
         # Crash recovery treats a commit index in the WAL as proof that the entries up to that index were completely
         # written (recovery.check_nothing_committed_after). The proof holds only if the commit index is stored in a

@@ -153,12 +153,15 @@ def select_segments(directory: str, after: int) -> list[Segment]:
 def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
     """Read the WAL, and return the Raft log entries with an index above ``after``, including uncommitted entries.
 
-    ``applied`` is the index of the last entry that was applied to the database, and defaults to the value of ``after``.
-    To also read entries that the database already contains, pass an ``after`` that is lower than ``applied``. If a
-    snapshot from the leader has replaced those entries, the first returned entry has the index ``applied + 1``.
-
     Raises CorruptWal if the WAL is corrupt. Raises TornTail if the last record is incomplete. After TornTail, call
     segment_writer.repair(), and then call this function again.
+
+    Args:
+        after: The index after which the returned entries begin. To also read entries that the database already
+            contains, pass a value below ``applied``. If a snapshot from the leader has replaced those entries, the
+            first returned entry has the index ``applied + 1`` instead.
+        applied: The index of the last entry that was applied to the database. A value below ``after``, including the
+            default of 0, counts as ``after``.
     """
     segments = select_segments(directory, after)
     contents = WalContents(segments, last_index=max(0, segments[0].index - 1), base_index=after)
@@ -314,14 +317,14 @@ class LogReplay:
         return 0
 
     def _add_snapshot(self, snapshot: SnapshotRecord) -> None:
-        """Add a snapshot record, which describes either a local checkpoint or a snapshot received from a leader.
+        """Process a snapshot record, and discard the log entries read so far if the snapshot has replaced them.
 
-        The effect on the log entries that have been read so far depends on the record:
+        The record describes one of three events:
 
-        - A checkpoint only says that the member saved its own database, so the entries are kept.
-        - A snapshot from a leader replaces the log, so the entries are discarded.
-        - A snapshot that is newer than the database was never installed, because the member crashed after it wrote the
-          record. The entries are kept.
+        - The member saved its own database (a checkpoint). The entries are kept.
+        - The member installed a snapshot from a leader. That snapshot replaced the log, so the entries are discarded.
+        - The member received a snapshot from a leader, but crashed after writing the record and before installing the
+          snapshot. Such a record is newer than the database. The entries are kept.
         """
         contents = self.contents
         contents.snapshots.append(snapshot)

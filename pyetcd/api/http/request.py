@@ -252,10 +252,14 @@ class GatewayRequest(http.Request):
         return self.method != b"HEAD" or bool(answer.body)
 
     def _connection(self, answer: Response, known: bool) -> str:
-        """Decide whether the connection stays open, and return the value of the Connection header.
+        """Decide whether the connection stays open after the response ``answer``.
 
-        An empty string means that the header is omitted. The argument ``known`` is false if closing the connection is
-        the only way to tell the client where the response ends.
+        Args:
+            known: Whether the client can tell where the response ends while the connection is still open. If false, an
+                HTTP/1.0 connection is closed to mark the end.
+
+        Returns:
+            The value of the Connection header, or an empty string if the header is omitted.
         """
         if answer.close:
             self.channel.persistent = False

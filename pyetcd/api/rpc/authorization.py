@@ -131,8 +131,9 @@ class Guard:
     def check_still(self, caller: Caller) -> None:
         """Raise AuthOldRevision if users or roles have changed since the caller was authorized.
 
-        The auth revision counts the changes to users and roles. The check fails whenever the caller's auth revision
-        differs from the current auth revision, even if the caller's is higher.
+        The auth revision counts the changes to users and roles. The check fails if the caller's auth revision is either
+        lower or higher than the current auth revision. A caller whose auth revision is 0 (no token or certificate)
+        always passes.
         """
         if caller.revision != 0 and caller.revision != self.auth.revision:
             raise AuthOldRevision

@@ -238,10 +238,13 @@ class KeepAliveSession:
         self.call.on_cancel = None
 
     def _renew(self, id: int, head: bytes) -> bool:
-        """Renew a lease, and send the keep-alive response.
+        """Renew the lease ``id``, and send the keep-alive response.
 
-        ``head`` contains the encoded response fields that precede the TTL. Return False if the renewal cannot finish
-        immediately, in which case the response is sent later.
+        ``head`` contains the encoded response fields that precede the TTL.
+
+        Returns:
+            True if the request is finished, because the response was sent or the stream failed. False if the renewal
+            has to wait or was forwarded to the leader. The response is then sent later.
         """
         member = self._member
         try:

@@ -29,14 +29,22 @@ def renew_immediately(member: Member, id: int) -> int:
 
 
 class Renewal:
-    """A lease renewal that may have to wait for a quorum, a lease checkpoint, a revocation or unapplied log entries.
+    """Renews one lease on the leader, and waits first if an immediate response could be wrong.
 
-    If the renewal has to wait, the method ``start`` returns the constant LATER, and the callback ``done`` receives the
-    result afterward. A NotPrimaryLessor error means that this member is not the leader, so another member has to renew
-    the lease.
+    The renewal waits in four cases:
 
-    The callback ``permit`` raises an EtcdError if the caller may not renew the lease. ``permit`` is called after every
-    wait, because permissions may have changed.
+    - The lease is unknown, but an unapplied log entry may grant the lease. The renewal waits for the committed entries.
+    - No quorum has recently confirmed that this member is the leader. The renewal waits for a confirmation.
+    - The lease has a checkpoint (a saved remaining TTL). The renewal waits until the checkpoint has been reset.
+    - The lease has expired. The renewal waits until the lease is revoked or this member loses leadership.
+
+    In these cases, ``start`` returns the constant LATER.
+
+    Args:
+        done: Receives the result after ``start`` has returned LATER. The error NotPrimaryLessor means that this member
+            is not the leader, so another member has to renew the lease.
+        permit: Raises an EtcdError if the client may not renew the lease. The function is called after every wait,
+            because permissions may have changed.
     """
 
     def __init__(

@@ -43,12 +43,14 @@ class ServiceRouter:
         return start
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return a copy of ``method`` with separate call counters for the client's API version.
+        """Return the Method object that counts the calls of ``method`` for the client's API version.
 
-        The version comes from the ``client-api-version`` header in ``metadata``. Each version has its own copy with its
-        own counters, so counting by version adds no cost per request. Clients can send any version string, so at most
-        ``MAX_API_VERSIONS`` versions are tracked. Once that limit is reached, the function returns ``method`` itself
-        for every new version. Those calls, and calls without the header, are reported under the version "unknown".
+        The version comes from the ``client-api-version`` header in ``metadata``. Each version has a cached copy of
+        ``method`` with separate counters, so counting by version adds no cost per request.
+
+        Clients can send any version string, so at most ``MAX_API_VERSIONS`` versions get a copy. The result is
+        ``method`` itself for any further version, and for a call without the header. Those calls are reported under the
+        version "unknown".
         """
         version = metadata.get(b"client-api-version")
         if version is None or (version not in self._versions and len(self._versions) >= MAX_API_VERSIONS):

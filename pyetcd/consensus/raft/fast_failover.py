@@ -11,9 +11,10 @@ _APART: Final = 2
 class EarlyElection:
     """Decides when this member starts an election after the leader's process has exited.
 
-    The voters take turns to start an election, and the turns repeat until there is a leader or a new term. The first
-    attempts can fail, because a member rejects vote requests until it notices the leader's exit. A busy member notices
-    the exit late, and an upstream etcd member waits for a full election timeout.
+    The voters start their elections one after another, and repeat that sequence until there is a leader or a new term.
+    The repetition is needed because the first elections can fail. A member rejects vote requests for as long as the
+    member believes that the old leader is alive. A busy pyetcd member notices the leader's exit late, and an upstream
+    etcd member waits for a full election timeout.
     """
 
     __slots__ = ("_every", "_term", "_ticks")

@@ -112,13 +112,15 @@ class SharedReads:
 
     As in etcd, all reads that arrive while a ReadIndex request is in flight share the next ReadIndex request.
 
-    Each request is identified by a byte string, which Raft calls the context. No context is ever sent twice, not even
-    in a retry. The reason is that a leader that runs etcd 3.5 or 3.6 copies the context into its heartbeats. If a retry
-    reused a context, that leader would mistake a late response to an earlier heartbeat for a confirmation of the retry.
-    The leader could then serve stale reads after losing its leadership.
+    Each ReadIndex request has an ID, which is a byte string that Raft calls the context. A context must never be sent
+    twice, not even in a retry, because reuse can cause stale reads. A leader that runs etcd 3.5 or 3.6 confirms its
+    leadership by sending heartbeats that carry the context. If a retry reused a context, that leader would mistake a
+    late response to an earlier heartbeat for a confirmation of the retry. The leader could then serve the reads after
+    losing its leadership.
 
-    ``run`` is a number that identifies this process and is included in every context. This number keeps the contexts
-    distinct from the contexts of other members, and from the contexts that this member used before a restart.
+    Args:
+        run: A number that identifies this process and is part of every context. The number keeps the contexts distinct
+            from the contexts of other members, and from the contexts that this member used before a restart.
     """
 
     __slots__ = ("_batches", "_last_context", "_newest", "_now", "_number", "_run", "_term", "new")

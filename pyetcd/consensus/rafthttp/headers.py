@@ -38,8 +38,10 @@ UNKNOWN_SENDER = Refusal(404, "error sender not found")
 class MemberIdentity(NamedTuple):
     """The identity that this member sends in the HTTP headers of its peer requests.
 
-    ``peer_urls`` are the member's advertised peer URLs. ``tables`` is the name of the RocksDB snapshot format that this
-    member accepts in addition to etcd's snapshot format. It is empty if the member accepts only etcd's format.
+    Attributes:
+        peer_urls: The member's advertised peer URLs.
+        tables: The name of the RocksDB snapshot format that this member accepts in addition to etcd's snapshot format.
+            The name is empty if the member accepts only etcd's format.
     """
 
     id: int

@@ -91,9 +91,10 @@ def decode(data: bytes) -> tuple[str, Any, Caller]:
 def decode_to_apply(data: bytes) -> tuple[str, Any, Caller]:
     """Decode an entry's payload as ``decode`` does, but use the fast-path parsers for the two most frequent writes.
 
-    Those writes are a simple Put and the compare-and-put transaction that Kubernetes sends. The fast path matters for
-    entries that another member proposed. This member does not decode the entries that it proposed itself, because it
-    still has their parsed requests.
+    Those writes are a simple Put and the compare-and-put transaction that Kubernetes sends.
+
+    The fast path speeds up the entries that other members have proposed. A member normally does not decode its own
+    entries, because the member still has the parsed requests.
     """
     size = len(data)
     if size < _SHORTEST or (data[0] != _PUT and data[0] != _TXN):

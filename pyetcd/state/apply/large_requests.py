@@ -124,10 +124,14 @@ def detach(writes: KVApplier, keys: Sequence[bytes]) -> Iterator[None]:
 def _accepted(
     draft: RevisionDraft, changes: Deletions, body: bytes, work: SlicedWork, *, with_prev: bool = False
 ) -> ApplyResult:
-    """Make the pending revision ``draft`` visible as the current revision, and return the result of the request.
+    """Finish a large deletion by making ``draft`` the current revision, and return the result of the request.
 
-    ``with_prev`` tells whether the response includes the previous values of the deleted keys. If not, this function
-    schedules those values to be freed.
+    The replaced key tree and the list of deleted keys are large, so this function adds steps to ``work.rest`` that free
+    them gradually.
+
+    Args:
+        with_prev: Whether the response includes the previous values of the deleted keys. If false, those values are
+            also freed gradually.
     """
     draft.store.revision += 1
     work.rest += (free_tree(draft.accept()), free_list(changes.keys))

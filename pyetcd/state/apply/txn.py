@@ -265,14 +265,17 @@ Steps = Iterator[RangeResult | None]
 
 
 def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[RangeResult | None]] | EtcdError:
-    """Start each Range operation in one branch of the read-only transaction ``r``.
+    """Start the Range operations of the read-only transaction ``r``, so that later writes cannot affect their results.
 
-    ``taken`` is true for the success branch and false for the failure branch. Each Range is a generator
-    (``Store.range_steps``). This function runs the first step of each generator, which fixes the revision that the
-    Range reads. Later writes therefore do not affect the result.
+    Each Range is a generator (``Store.range_steps``). This function runs the first step of each generator, because the
+    first step determines which revision the Range reads.
 
-    Return two parallel lists: the generators, and their results. A result is None if its Range has not finished yet. If
-    a Range fails, the error is returned instead of raised.
+    Args:
+        taken: True to run the success branch, or False to run the failure branch.
+
+    Returns:
+        Two parallel lists: the generators and their results. A result is None if its Range has not finished yet. If a
+        Range fails, the function returns the EtcdError instead of the lists.
     """
     try:
         asked = [op.request_range for op in (r.success if taken else r.failure)]
@@ -305,16 +308,19 @@ def write(writes: KVApplier, r: Txn) -> ApplyResult:
 
 
 def check(writes: KVApplier, r: Txn, path: Path, weight: TxnBudget) -> None:
-    """Raise any error that the transaction would fail with when it executes the branches that ``path`` selects.
+    """Raise any error that the transaction ``r`` would fail with, before any of its writes is executed.
 
-    For a Range, this function checks that the requested revision is available. A Range at an old revision is also
-    executed once as a trial, because such a read goes to the disk and fails if the data is corrupt. For a Put, this
-    function checks that the lease exists. If the Put sets ignore_value or ignore_lease, the key must also exist. The
-    affected keys and operations are added to the counter ``weight``. If the count shows that the transaction is too
-    large to run in one step, NeedsSlices is raised.
+    The function checks the operations in the branches that ``path`` selects:
 
-    large_txn.py has a copy of this function that yields periodically. Using one generator for both cases would make
-    transactions 5% slower.
+    - For a Range, the requested revision must be available. A Range at an old revision is also executed once as a
+      trial, because such a read goes to the disk and fails if the data is corrupt.
+    - For a Put, the lease must exist. If the Put sets ignore_value or ignore_lease, the key must also exist.
+
+    The function also adds the operations and the affected keys to the counter ``weight``. The counter raises
+    NeedsSlices if the transaction is too large to run in one step.
+
+    large_txn.py has a copy of this function that yields periodically. Using one generator for both small and large
+    transactions would make transactions 5% slower.
     """
     store, operations = writes.store, next_branch(r, path)
     weight.add(len(operations))

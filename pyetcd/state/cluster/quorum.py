@@ -42,11 +42,14 @@ def check_addition(membership: Membership, new: MemberInfo, active_for: ActiveFo
 
 
 def check_removal(membership: Membership, member_id: int, active_for: ActiveFor, *, strict: bool) -> None:
-    """Raise NotEnoughStarted or UnhealthyCluster if removing the member would put the quorum at risk.
+    """Raise NotEnoughStarted or UnhealthyCluster if removing the member ``member_id`` would put the quorum at risk.
 
-    A learner can always be removed, and the last voter can never be removed. If ``strict`` is true, a quorum of the
-    remaining voters must have started and must be connected. The connections are not checked if the member to remove is
-    unreachable, because removing that member cannot reduce the number of connected voters.
+    A learner can always be removed, and the last voter can never be removed. If ``strict`` is true, the removal of any
+    other voter must pass two checks:
+
+    - A quorum of the remaining voters must have started. Otherwise, NotEnoughStarted is raised.
+    - A quorum of the remaining voters must be connected. Otherwise, UnhealthyCluster is raised. This check is skipped
+      if the member to remove is unreachable, because the removal then cannot reduce the number of connected voters.
     """
     leaving = membership.members.get(member_id)
     if leaving is not None and leaving.is_learner:

@@ -120,13 +120,17 @@ def from_record(value: bytes, min_ttl: int) -> Lease:
 def spread_deadlines(leases: Collection[Lease], now: float, extend: float, rate: int = REVOKE_RATE) -> None:
     """Delay the deadlines of some leases, so that not too many leases expire in the same second.
 
-    A new leader restarts the timers of all leases together, so many leases get the same deadline. The deadlines are
-    grouped into windows of about one second, starting at the earliest deadline. ``rate`` is the maximum number of
-    revocations per second. In each window, the first ``0.75 * rate`` leases keep their deadlines. Any further lease in
-    the window is delayed, and the delay grows with the number of leases that precede the lease in the window
-    (docs/protocol/lease.md#times-after-a-leader-change). Nothing changes if there are fewer than ``rate`` leases.
-    ``extend`` is the number of seconds by which all deadlines were already extended. A delayed lease keeps that
-    extension in addition to its delay.
+    A new leader restarts the timers of all leases together, so many leases get the same deadline.
+
+    The deadlines are grouped into windows of about one second, starting at the earliest deadline. In each window, the
+    first ``0.75 * rate`` leases keep their deadlines. Every further lease is delayed, and the delay grows with the
+    lease's position in the window (docs/protocol/lease.md#times-after-a-leader-change).
+
+    Args:
+        extend: The number of seconds that the new leader has already added to every deadline. A delayed lease keeps
+            that extension in addition to its delay.
+        rate: The maximum number of revocations per second. If there are fewer than ``rate`` leases, no deadline
+            changes.
     """
     if len(leases) < rate:
         return

@@ -215,16 +215,16 @@ class Lessor:
     # -- primary only -----------------------------------------------------------------------------------------
 
     def renew(self, id: int, now: float) -> int | None:
-        """Renew a lease and return its TTL in seconds.
+        """Renew a lease. Raises NotPrimaryLessor if this member is not the leader.
 
-        Return None if the lease does not exist, or 0 if the lease has expired but has not been revoked yet.
+        A renewal that arrives before the lease's deadline must succeed, even if the request then waits in the socket
+        until after the deadline. A lease therefore counts as expired only when ``read_until`` has reached the deadline.
+        ``read_until`` is the time up to which the member has read all incoming requests.
 
-        A renewal request may arrive before the lease's deadline, and then wait in the socket until after the deadline.
-        Such a renewal must succeed. A lease therefore counts as expired only once its deadline is no later than
-        ``read_until``, the time up to which the member has read all incoming requests.
-
-        If the result is 0, the caller must delay its response until the revocation is applied. The method
-        ``when_settled`` registers a callback for that moment. Raises NotPrimaryLessor.
+        Returns:
+            The lease's TTL in seconds, None if the lease does not exist, or 0 if the lease has expired but has not been
+            revoked yet. If the result is 0, the caller must delay its response until the revocation is applied. The
+            method ``when_settled`` registers a callback for that moment.
         """
         if not self.primary:
             raise NotPrimaryLessor

@@ -95,13 +95,15 @@ class Backend(Protocol):
         """
 
     def columns(self, bucket: Bucket, size: int) -> tuple[int, Iterator[Rows]]:
-        """Read an entire bucket in ascending order, and return ``(prefix_length, batches)``.
+        """Read an entire bucket in ascending order, in batches of keys and values.
 
-        ``batches`` is an iterator, and each batch has a list of keys and a list of values. A batch ends after ``size``
-        rows, or when its values reach about BATCH_BYTES. The backend must not be written during the iteration.
+        The backend must not be written during the iteration.
 
-        The caller must skip the first ``prefix_length`` bytes of each key. An implementation may use those bytes to
-        identify the bucket, and removing them would copy every key.
+        Returns:
+            The pair ``(prefix_length, batches)``. ``batches`` is an iterator, and each batch has a list of keys and a
+            list of values. A batch ends after ``size`` rows, or when its values reach about BATCH_BYTES. The caller
+            must ignore the first ``prefix_length`` bytes of each key, which an implementation may use to identify the
+            bucket. The backend leaves the prefix in place, because removing the prefix would copy every key.
         """
 
     def commit(self) -> None:

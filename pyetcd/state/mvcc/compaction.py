@@ -115,10 +115,11 @@ class Compaction:
 
         If an earlier compaction is unfinished, this method runs a step of that compaction instead.
 
-        The method never blocks. It returns False without doing any work while a read that began before the compaction
-        is still running. It does the same while a large write is being applied in several steps (pending_revision.py).
-        The history already contains changes of that unfinished write, and must not be compacted until the write is
-        complete.
+        The method never blocks. In two cases, the method returns False without doing any work:
+
+        - A read that began before the compaction is still running.
+        - A large write is being applied in several steps (pending_revision.py). The history already contains changes of
+          that write, and must not be compacted until the write is complete.
         """
         if self._index.drafting:
             return False
@@ -164,9 +165,11 @@ class Compaction:
     def _keeps_anything(self) -> Generator[None, None, bool]:
         """Return whether the compaction keeps at least one backend entry whose revision is at most ``self.revision``.
 
-        The result is needed to reproduce a quirk of the hash that etcd computes during a compaction. The quirk concerns
-        the entries that this compaction removes and that are no newer than the previous compaction. etcd leaves those
-        entries out of the hash only if this method returns True.
+        The result selects which entries the compaction's hash covers, which reproduces a quirk of etcd. Normally, the
+        hash leaves out the entries that this compaction removes and that are no newer than the previous compaction. If
+        the result is False, the hash includes those entries.
+
+        This generator yields periodically, and the result is the generator's return value.
         """
         if (yield from live_at(self._index, self.revision)):
             return True

@@ -71,11 +71,13 @@ class HashCache:
 class Hasher:
     """Computes the HashKV checksum of backend rows, which the caller passes to ``feed`` in ascending order.
 
+    Every row that is newer than ``compact_revision`` is included in the checksum. Any other row is also included,
+    unless the row is in ``skip`` or is a tombstone at exactly ``compact_revision``.
+
     Args:
-        compact_revision: The revision of the previous compaction. All newer rows are included in the checksum. A
-            tombstone at exactly this revision is left out.
-        skip: The backend keys of the rows that compactions remove, as a list of sets because several compactions can be
-            running. These rows are left out unless they are newer than ``compact_revision``.
+        compact_revision: The revision of the previous compaction.
+        skip: The backend keys of the rows that compactions remove. The argument is a list of sets, because several
+            compactions can be running.
     """
 
     __slots__ = ("_compacted", "_lower", "_skip", "crc")
@@ -133,18 +135,19 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
-    """Return the sets of backend keys that the HashKV checksum at ``revision`` leaves out.
+    """Return the ``skip`` argument of the Hasher for a HashKV request at ``revision``.
 
-    HashKV simulates a compaction at ``revision``, and the function ``kept`` decides which row of each key survives.
-    Unlike a real compaction, the simulation also removes a tombstone at exactly ``revision``.
+    The result is a list of sets, which hold the backend keys of the rows that the checksum may leave out. ``compacted``
+    is the revision of the store's last real compaction.
 
-    ``compacted`` is the revision of the store's last real compaction. As in etcd, two kinds of rows are left out:
+    As in etcd, HashKV selects those rows by simulating a compaction at ``revision``. The function ``kept`` decides
+    which row of each key survives the simulation. Unlike a real compaction, the simulation also removes a tombstone at
+    exactly ``revision``. The result has two kinds of rows:
 
     - Rows up to ``compacted`` that do not survive the simulation.
     - Rows that a running compaction has removed from the index but not yet from the backend.
 
-    Nothing is left out if the store has never been compacted, or if the simulation would remove every row up to
-    ``revision``.
+    The result is empty if the store has never been compacted, or if no row up to ``revision`` survives the simulation.
     """
     skip = RevisionKeySet()
     if compacted < 0:

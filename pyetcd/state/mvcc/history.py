@@ -137,11 +137,12 @@ class History:
     # -- reading
 
     def at(self, key: bytes, revision: int) -> int:
-        """Return the last change of ``key`` at or before the store revision ``revision``, as a packed integer.
+        """Return which revision of ``key`` was current at the store revision ``revision``, according to the history.
 
-        revision.py describes the packed form. The result is 0 if the key did not exist at ``revision``.
+        The result is a packed integer (revision.py), or 0 if the key did not exist at ``revision``.
 
-        The key's current value is not in the history, so the caller must check the key's current revision first.
+        The history does not contain the latest change of an existing key. The caller must therefore look in the key
+        tree first, and call this method only if the key is missing from the tree or has changed after ``revision``.
         """
         revs = self.revs.get(key)
         if revs is None:

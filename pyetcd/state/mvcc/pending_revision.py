@@ -1,11 +1,27 @@
 """Applies a very large write in short steps (time slices), while readers still see the previous revision.
 
-The unfinished revision is called a draft. A draft has its own Store, which has a copy-on-write copy of the real store's
-key tree and of its set of deleted keys.
+The unfinished revision is called a draft. The write goes to the draft's own Store (``RevisionDraft.store``), while
+readers keep using the real store (``RevisionDraft.base``).
 
-The rest of the history (the earlier revisions and the list of changes) is not copied, so the draft's changes appear in
-the real store's history immediately. Readers do not see those changes, because no read can request the draft's revision
-yet. Compactions wait until the draft becomes the current revision.
+The draft copies two structures, so changes to these structures do not affect the real store:
+
+- The key tree, which holds the current value of each key.
+- The set of deleted keys (``History.dead``).
+
+Both copies are copy-on-write. A leaf of the tree or a chunk of the set is duplicated only when the draft modifies it.
+
+The draft shares two structures, so changes to these structures reach the real store immediately:
+
+- The earlier revisions of each key (``History.revs``).
+- The list of changes (``History.changed_revs`` and ``History.changed_keys``).
+
+Sharing is safe for readers, because no read can request the draft's revision yet. Sharing is safe for compactions,
+because compactions wait until the draft is finished.
+
+The draft's backend rows are staged in an EarlyBatch (backend.py), which backend reads do not see.
+
+``RevisionDraft.accept`` finishes the draft. The two copies replace the real store's originals, the staged rows become
+part of the backend's next commit, and the draft's revision becomes the current revision.
 """
 
 from __future__ import annotations

@@ -148,11 +148,14 @@ def _gather(
 
 
 def _rope(q: Query, entries: list[bytes], n: int, *, keep_lease: bool) -> Generator[None, None, Rope]:
-    """Return the first ``n`` entries as a Rope (a chunked byte sequence). A keys_only query omits the values.
+    """Return the first ``n`` entries as a Rope (a chunked byte sequence).
 
-    A keys_only query also omits the lease IDs, because etcd 3.7 serves such a query from its index, which has no lease
-    IDs. If ``keep_lease`` is true, the lease IDs are kept. Set ``keep_lease`` in the two cases in which etcd returns
-    them: the query is sorted by value, or the emulated etcd version is older than 3.7.
+    For a keys_only query, the values are omitted. The lease IDs are normally omitted too, because etcd 3.7 serves such
+    a query from its index, which has no lease IDs.
+
+    Args:
+        keep_lease: Whether a keys_only query keeps the lease IDs. Pass True in the two cases in which etcd returns the
+            lease IDs: the query is sorted by value, or the emulated etcd version is older than 3.7.
     """
     chunks: list[Chunk] = []
     size = 0

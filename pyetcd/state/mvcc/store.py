@@ -93,15 +93,19 @@ class Store(Index):
     def changes_in_parts(
         self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, most: int
     ) -> tuple[list[tuple[int, list[Change]]], int]:
-        """Return a limited number of past changes from the revision range [start, end).
+        """Return past changes from the revision range [start, end), stopping inside a revision if necessary.
 
-        ``most`` is the maximum number of changes. Fewer changes are returned if the values are large. Unlike the method
-        ``changes``, this method can stop in the middle of a revision. Reading begins at the sub-revision ``sub`` of the
-        revision ``start``. The other arguments have the same meaning as for ``changes``.
+        Use this method instead of ``changes`` if one revision may be too large to read in one step.
 
-        The result is a pair: the changes grouped by revision, and the sub-revision at which the next read must resume.
-        That sub-revision is 0 unless the read stopped inside a revision. The caller cannot derive the sub-revision by
-        counting changes, because compaction leaves gaps between sub-revisions.
+        Args:
+            limit_revisions, with_prev: The same as for ``changes``.
+            sub: The sub-revision of the revision ``start`` at which reading begins.
+            most: The maximum number of changes. Fewer changes are returned if the values are large.
+
+        Returns:
+            A pair of the changes, grouped by revision, and the ``sub`` argument for the next read. The second item is 0
+            unless the read stopped inside a revision. The caller cannot compute that sub-revision by counting changes,
+            because compaction leaves gaps between sub-revisions.
         """
         return watch_history.changes(self, start, end, limit_revisions, with_prev, sub, most)
 

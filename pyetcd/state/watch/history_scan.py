@@ -149,11 +149,13 @@ class HistoryPass:
     # -- a revision in parts ------------------------------------------------------------------------------------
 
     def _read_on(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
-        """Continue reading a revision that is too large for one read, and send its events once it is complete.
+        """Process the next part of a revision that is too large for one read. Send its events after the last part.
+
+        The large revision is ``self._cursor``. Its events are collected in one response per watcher.
 
         Args:
             history: The ``(revision, changes)`` pairs that were just read. If the first pair belongs to the large
-                revision (``self._cursor``), the pair is removed from the list and added to the watchers' responses.
+                revision, this method removes that pair from the list and collects its events.
             sub: The sub-revision at which the next read must resume, or 0 if ``history`` ends with a complete revision.
         """
         if history and history[0][0] == self._cursor:

@@ -242,10 +242,10 @@ class WatchHub(Registry):
     def sync_step(self, now: float) -> float | None:
         """Run one short step of catch-up, in which lagging watchers receive the events that they missed.
 
-        Return the seconds until the next call is due, or None if no watcher is behind.
-
-        A watcher does not count as behind while it is paused because its client has too many unread responses. When
-        such a watcher can continue, the hub calls the ``wake`` callback to request another call.
+        Returns:
+            The seconds until this method must be called again, or None if no watcher can catch up at present. The
+            result can be None while a lagging watcher is paused because its client has too many unread responses. When
+            that watcher can continue, the hub calls the ``wake`` callback to request another step.
         """
         return self.catch_up.step(now)
 

@@ -74,14 +74,18 @@ class ResponseSink(Protocol):
 
 
 class ResponseStream:
-    """Sends all responses of one Watch stream through a single queue.
+    """Sends all responses of one Watch stream in order, through a single queue.
 
-    A response without events, such as a progress notification, therefore never overtakes an earlier event
-    (docs/protocol/watch.md#progress). ``failed`` is called if queued responses cannot be sent.
+    The single queue ensures that a response without events, such as a progress notification, never overtakes an earlier
+    event (docs/protocol/watch.md#progress).
+
+    Args:
+        failed: Called if queued responses cannot be sent.
 
     Attributes:
-        full: True while the client reads too slowly. No events are queued until the stream has drained.
-        victims: The watchers that wait for the stream to drain.
+        full: True while the client has too many unread responses. No events are queued until the client has read those
+            responses.
+        victims: The watchers that are paused because the stream is full.
         unread_replies: The number of responses without events, such as create and cancel responses, that were queued
             while the stream was full. The number keeps growing only if a client sends requests without reading.
     """

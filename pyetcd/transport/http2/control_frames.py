@@ -46,12 +46,13 @@ _PING_HEAD: Final = FRAME.pack(8 << 8 | PING, 0, 0)
 def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
     """Handle a WINDOW_UPDATE frame followed by a PING frame in one step. Return False if this fast path does not apply.
 
-    A gRPC-Go client uses this pair of frames to estimate the bandwidth. After the client has received a response, it
-    sends the pair together with its next request.
+    A gRPC-Go client uses this pair of frames to estimate the bandwidth. After the client has received a response, the
+    client sends the pair together with its next request.
 
-    The effect is the same as calling ``on_window_update`` and then ``on_ping``. The fast path applies only if the
-    server has sent data since the last PING. A client therefore cannot flood the server with these pairs, so neither
-    frame counts against the rate limit (limits.py), even if the window increment is tiny.
+    The effect is the same as calling ``on_window_update`` and then ``on_ping``, with one exception. Neither frame
+    counts against the rate limit (limits.py), even if the window increment is tiny. The exception is safe, because the
+    fast path applies only if the server has sent data since the last PING. A client therefore cannot use the fast path
+    to flood the server.
     """
     output = state.output
     if not output.wrote or len(buffer) - at < PROBE_SIZE:

@@ -28,11 +28,12 @@ LONG: Final = 4096
 class BlockAssembly:
     """Collects the fragments of one header block until its last CONTINUATION frame arrives.
 
-    If the headers are larger than ``limit`` bytes, the request's stream is reset (method_lookup.py). If the headers are
-    more than twice that size, the connection is closed.
+    To protect the server, this class closes the connection if the block exceeds any of three limits:
 
-    The number of frames is also limited, because a client could send any number of empty frames. The number of fields
-    is limited too, because a one-byte field can decode to a large header.
+    - The size of the block, which may be at most twice ``limit`` bytes. Smaller blocks whose headers exceed ``limit``
+      bytes are assembled, and method_lookup.py then resets only the request's stream.
+    - The number of frames, because a client could send any number of empty frames.
+    - The number of fields, because a one-byte field can decode to a large header.
     """
 
     __slots__ = (

@@ -184,11 +184,16 @@ class HeaderDecoder:
         return tuple(fields)
 
     def _literal(self, block: bytes, position: int, prefix: int, full: int, index: int, fields: list[Field]) -> int:
-        """Read one literal header field at ``position``, append it to ``fields``, and return its end offset.
+        """Decode the literal header field at ``position`` in ``block``, and return the offset at which the field ends.
 
-        The low bits of the field's first byte hold the table index of the field's name. ``prefix`` is the number of
-        those bits, which is 4 or 6. With 6 bits, the field is also added to the dynamic table. A grpc-timeout field is
-        stored in ``timeout`` instead of ``fields``.
+        The field is appended to ``fields``. As an exception, the value of grpc-timeout is stored in ``self.timeout``.
+
+        Args:
+            prefix: The number of low bits in the field's first byte that hold the table index of the field's name. The
+                number is 4 or 6. With 6 bits, the field is also added to the dynamic table.
+            full: The largest value that fits in those bits.
+            index: The value of those bits. 0 means that the name follows as a string. A value equal to ``full`` means
+                that the index continues in the following bytes.
         """
         if index == 0:
             name, position = _string(block, position + 1)

@@ -87,17 +87,18 @@ class Stream(Call):
 class Output:
     """The sending half of an HTTP/2 connection, including its flow control (RFC 9113 §5.2).
 
-    Two limits apply to DATA frames: the peer's connection window, and the burst limit, which is the maximum number of
-    bytes per socket write. The attribute ``room`` combines both limits, so that the hot path has to check and decrease
-    only one number. ``room`` is the number of DATA bytes that may still be queued before the next socket write.
-    ``room`` is zero while the transport's write buffer is full.
+    Two connection-wide limits apply to DATA frames. The first limit is the peer's connection window. The second limit
+    is the burst limit, which is the maximum number of bytes per socket write. ``room`` combines both limits, so that
+    the hot path has to check and decrease only one number.
 
-    ``room`` is computed again whenever either limit changes, and whenever the transport pauses or resumes. ``_granted``
-    is the value that ``room`` had right after the last computation. ``_granted - room`` is therefore the number of
-    bytes queued since then, which the next computation deducts from both limits.
-
-    A call that has data to send is in the queue ``waiting``. If the call's stream window is exhausted, the call is in
-    ``stalled`` instead.
+    Attributes:
+        room: The number of DATA bytes that may still be queued before the next socket write. The value is zero while
+            the transport's write buffer is full. The value is recomputed whenever either limit changes, and whenever
+            the transport pauses or resumes.
+        _granted: The value that ``room`` had right after the last computation. ``_granted - room`` is the number of
+            bytes queued since then, which the next computation deducts from both limits.
+        waiting: The queue of calls that have data to send and are not blocked by their stream window.
+        stalled: The calls that have data to send but have used up their stream window.
     """
 
     __slots__ = (

@@ -1,7 +1,7 @@
 """Refuses connections when file descriptors run low, so that the member can always open its own files.
 
-etcd instead stops accepting connections when file descriptors run low, which leaves its clients waiting. pyetcd refuses
-the connection, so that the client gets an error immediately and can try another member.
+A refused client gets an error immediately and can try another member. This differs from etcd, which leaves new
+connections waiting until descriptors are available.
 """
 
 from __future__ import annotations

@@ -28,10 +28,13 @@ Soon = Callable[[Callable[[], object]], object]
 def send_error(
     writer: ResponseWriter, code: int, text: str, *, trailers: bool = False, by_service: bool = False
 ) -> None:
-    """Send an error as the entire response.
+    """Send the gRPC status ``code`` and the message ``text`` as a complete HTTP error response.
 
-    ``trailers`` is true if the client's TE header says that the client accepts trailers. ``by_service`` is true if the
-    error comes from a gRPC service instead of the gateway.
+    Args:
+        trailers: Whether the client's TE header says that the client accepts trailers. If true, the response is
+            streamed, so that a trailer can follow the body.
+        by_service: Whether the error comes from a gRPC service instead of the gateway. The response has a trailer only
+            if both ``trailers`` and ``by_service`` are true.
     """
     status = HTTP_CODES.get(code, 500)
     headers = dict(JSON)
