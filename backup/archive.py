@@ -41,11 +41,13 @@ class Archive:
             self._list()
 
     def _list(self) -> None:
-        """List the archive's files.
+        """List the archive's files, and read the manifest and the idle marker.
 
-        A running backup can add files at any time. The manifest and the idle marker are therefore read before the
-        listing is made, so that they cannot refer to a file that is newer than the listing. The idle marker
-        (``latest.json``) records the last time at which the source cluster had no new changes.
+        The idle marker (``latest.json``) records the last time at which the source cluster had no new changes.
+
+        The manifest and the idle marker must be read before the files are listed, because a running backup can add
+        files at any time. In the opposite order, they could refer to a file that was added after the listing, and that
+        file would appear to be missing.
         """
         self.problems: list[str] = []
         idle_marker, has_manifest = self._read_idle_marker()

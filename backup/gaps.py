@@ -157,16 +157,18 @@ def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableR
 
 
 def _damage(timeline: Timeline, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
-    """Check whether a lost file held any of the revisions ``first`` to ``last``.
-
-    Return MISSING_CHANGES for a lost change file, MISSING_SNAPSHOT for a lost snapshot, and otherwise None.
+    """Return the kind of lost file that held any of the revisions ``first`` to ``last``, or None if there is none.
 
     Args:
-        timeline: The catalog of all files in the archive. Despite its name, it covers all of the archive's timelines.
+        timeline: The catalog of all files in the archive.
         breaks: The gaps between change files.
-        history: The number of the one timeline to check (see file_names.py).
+        history: The number of the revision sequence that ``first`` and ``last`` belong to (see file_names.py).
         first: The first revision to check.
         last: The last revision to check.
+
+    Returns:
+        MISSING_CHANGES if a lost change file held any of the revisions. Otherwise, MISSING_SNAPSHOT if a lost snapshot
+        held any of the revisions. Otherwise, None.
     """
     missing = [(each.history, each.first, each.last) for each in breaks if each.is_damage]
     if any(own == history and low <= last and high >= first for own, low, high in missing + timeline.losses.revisions):

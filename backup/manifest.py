@@ -20,10 +20,14 @@ class RevisionSpan(NamedTuple):
 
 
 class SourcePosition(NamedTuple):
-    """A record of how far the source cluster had advanced, as a Raft index and a revision.
+    """The source cluster's progress, which the backup saves to detect a later restore of that cluster.
 
-    ``revision`` was read after the cluster had reached ``raft_index``. ``history`` is the number of the timeline that
-    ``revision`` belongs to (see file_names.py).
+    See ``SourceGuard.check_position`` for the check.
+
+    Attributes:
+        history: The number of the timeline that ``revision`` belongs to (see file_names.py).
+        raft_index: A Raft index that the cluster reported, or 0 if no index is known.
+        revision: The cluster's revision, which was read after the cluster had reported ``raft_index``.
     """
 
     history: int = 0

@@ -138,11 +138,15 @@ class Timeline:
 
     @cached_property
     def losses(self) -> Losses:
-        """The revisions and files that are listed in the manifest and have been lost from the archive.
+        """The revisions and files that the manifest lists and that have been lost from the archive.
 
-        If the manifest records a clean shutdown, every missing file counts as lost. Otherwise, the archive may have
-        been copied while the backup was running, and such a copy can lack the newest files in the manifest. In that
-        case, a missing file is ignored if it is newer than the last change file that exists in the archive.
+        Not every missing file is lost. A copy of an archive that was made while the backup was running can lack the
+        newest files in its manifest. The result therefore depends on the manifest:
+
+        - If the manifest records a clean shutdown, every missing file counts as lost. The same applies if the archive
+          has no change files.
+        - Otherwise, a missing file does not count if that file is newer than the last existing change file. A missing
+          snapshot also does not count if it can be rebuilt from an older snapshot and change files.
         """
         absent, last = self.absent, self.last
         if self.manifest.is_stopped or last is None:

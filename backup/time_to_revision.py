@@ -119,14 +119,18 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
 
 
 def _history_at(archive: Archive, timestamp: int) -> _History:
-    """Return the change files of the timeline that was being recorded at ``timestamp``. Raises NotRestorable.
+    """Return the change files of the timeline that was being recorded at ``timestamp``.
 
-    A timeline is a separate sequence of revisions. If the clock was set back, several timelines can span ``timestamp``,
-    and the function chooses the newest of them. The time is rejected as ambiguous in two cases:
+    A timeline is a separate sequence of revisions (see file_names.py). Normally, only one timeline spans a given time.
+    If the clock was set back, several timelines can span ``timestamp``, and the function chooses the newest of those
+    timelines.
 
-    - The backup was polling the source cluster at ``timestamp`` in an older timeline.
-    - The backup was not polling at ``timestamp`` in the chosen timeline, and a later timeline overlaps the chosen
-      timeline.
+    Raises NotRestorable if no timeline spans ``timestamp``, or if the time is ambiguous. The time is ambiguous in two
+    cases:
+
+    - An older timeline also spans ``timestamp``, and shows that the backup was polling the source at that time.
+    - The chosen timeline has a pause in polling at ``timestamp``, and a later timeline starts before the chosen
+      timeline ends.
     """
     timeline = archive.timeline
     groups = [list(files) for _, files in groupby(timeline.changes, key=lambda each: each.history)]

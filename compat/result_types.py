@@ -139,9 +139,14 @@ class Row:
 def compare_transcripts(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell, ...]:
     """Compare a client's output on upstream etcd and on the server under test, and return one Cell per feature.
 
-    The features are those in ``client.features``, plus any other feature that appears in either output. A feature is
-    not compared if neither output has a line for the feature, or if the test program failed while testing the feature
-    on upstream etcd. If the program fails on only one server, an additional cell named ``exit`` reports the failure.
+    The result covers the features in ``client.features``, and any other feature that appears in either output. A
+    feature's Cell is marked as not run in two cases:
+
+    - Neither output has a line for the feature.
+    - The test program failed on upstream etcd while testing the feature.
+
+    If the test program as a whole fails on only one of the two servers, an additional Cell named ``exit`` reports that
+    failure.
     """
     declared = list(client.features)
     seen = dict.fromkeys([*declared, *(line.feature for line in (*official.lines, *ours.lines))])

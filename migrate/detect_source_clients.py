@@ -186,8 +186,8 @@ class RenewalDetector:
     def expects_renewal(self) -> bool:
         """Whether a longer observation could reveal another lease renewal.
 
-        Clients usually renew a lease after a third of its TTL. Waiting is worthwhile if a lease in ``undecided`` would
-        be renewed more often than every MAX_SECONDS.
+        ``undecided`` holds the leases whose renewal is not due yet. Clients usually renew a lease after a third of its
+        TTL. The result is True if that renewal interval is shorter than MAX_SECONDS for any of those leases.
         """
         return any(_interval(ttl) < MAX_SECONDS for ttl in self.undecided.values())
 

@@ -71,11 +71,14 @@ class Journal:
         """Commit a cutover or rollback by saving the migration's new ``state`` in the state file.
 
         The commit takes effect as soon as the state file is replaced, because a restarted process would read the new
-        file.
+        file. The method raises OSError only if the commit has not taken effect.
 
-        Two steps follow the commit. The method syncs the directory. If the member now accepts writes, the method also
-        deletes the file that marks the data directory as a mirror. A disk error in these two steps is ignored, and the
-        next call to the ``note`` method repeats both steps.
+        After the commit, the method performs two more steps:
+
+        1. Sync the directory that contains the state file.
+        2. If the member now accepts writes, delete the file that marks the data directory as a mirror.
+
+        A disk error in these steps is ignored. The next call to ``note`` repeats both steps.
         """
         try:
             self.enter(state, **values)

@@ -67,15 +67,19 @@ class _DiscardedLog:
 class Migration:
     """Coordinates the migration of one cluster to pyetcd, from the initial copy to completion.
 
-    Attributes:
-        restart_needed: Whether the process must restart after the member stops. The restart loads a new copy of the
-            source's data.
-        shutdown_requested: Whether the process must exit. This flag overrides ``restart_needed``.
-        abort_copy: A callback that terminates the process. The ``stop`` method calls it if the member has not started
-            to serve clients yet.
+    One process runs both this object and the new pyetcd member, which mirrors the source cluster. The process calls
+    ``prepare`` to build the member's data directory, and then starts the member. The process calls ``begin`` once the
+    member serves clients, and ``end`` at shutdown.
 
-    ``replication`` controls the direction of replication, and ``verification`` compares the mirror with the source.
-    Both are None until the member serves clients.
+    Attributes:
+        replication: Controls the direction of replication. None until the member serves clients.
+        verification: Compares the member's data with the source's data. None until the member serves clients.
+        restart_needed: Whether the member was stopped in order to load a new copy of the source's data. The process
+            then restarts itself, unless ``shutdown_requested`` is true.
+        shutdown_requested: Whether a signal or ``pyetcd migrate stop`` has asked the process to exit.
+        abort_copy: A callback that terminates the process, which the command-line code supplies. ``stop`` normally ends
+            the process by stopping the member. If the member is not serving yet, for example during the initial copy,
+            ``stop`` calls this callback instead.
     """
 
     def __init__(self, options: Options, journal: Journal, builder: Builder, log: Log) -> None:

@@ -40,10 +40,12 @@ def main() -> None:
 
 
 def _wait_for_ready(ready: socket.socket, server: int) -> bool:
-    """Wait for the server's readiness notification. Return False if the server exits first.
+    """Wait for the server's readiness notification on the socket ``ready``, and return whether it arrived.
 
-    ``main`` forks, and the parent process runs the server with ``execve``. This function runs in the child process, so
-    ``server`` is the PID of its parent.
+    The wait ends early if the server exits or the user presses Ctrl-C.
+
+    ``server`` is the server's PID. The server is the parent of this process, because ``main`` forks and then replaces
+    the parent with the server. A change of the parent PID therefore means that the server has exited.
     """
     ready.settimeout(POLL_SECONDS)
     with suppress(KeyboardInterrupt):

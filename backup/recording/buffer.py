@@ -85,11 +85,18 @@ class ChangeBuffer:
             self._earlier, self._has_all_recent = [], False
 
     def remember_earlier(self, events: Iterable[Event], last: int) -> None:
-        """Store the most recent changes of a snapshot file, so that ``recent_changes`` includes them.
+        """Add the newest changes of a snapshot to the result of ``recent_changes``.
 
-        The backup compares these changes with the source cluster's history to detect whether the cluster was restored
-        from an older backup. Only the ``events`` up to revision ``last`` are stored. ``last`` must not be higher than
-        the buffer's newest revision.
+        The backup compares ``recent_changes`` with the source cluster's history to detect whether the cluster was
+        restored from an older backup.
+
+        The call has no effect if the buffer has already dropped some of its own recent changes to stay within
+        RECENT_BYTES.
+
+        Args:
+            events: The newest changes in the snapshot.
+            last: The highest revision to add. Later events are ignored. This revision must not be higher than the
+                buffer's newest revision.
         """
         with self.changed:
             if self._has_all_recent:

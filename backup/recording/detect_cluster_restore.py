@@ -19,12 +19,14 @@ WATCH_SECONDS = 30.0
 class SourceGuard:
     """Detects whether the source cluster was restored from an older backup.
 
-    A restored cluster reuses revision numbers for different changes, so its changes must not be mixed with the changes
-    that the backup has already received. ``buffer`` is the ChangeBuffer that collects those changes.
+    A restored cluster reuses revision numbers for different changes. The new changes must not be mixed with the changes
+    that have already been collected in the ChangeBuffer ``buffer``.
 
-    The backup accepts new data from the cluster only while the flag ``is_confirmed`` is set. A successful check sets
-    the flag. A cluster cannot be restored without interrupting the backup's watch, so the flag is cleared whenever that
-    watch ends.
+    Attributes:
+        is_confirmed: Set while the cluster is known not to have been restored. The recording accepts new data only
+            while this event is set. The event is set after a successful check. The event is cleared whenever the
+            recording's watch ends, because every restore interrupts that watch.
+        position: The cluster's Raft index and revision, against which ``check_position`` compares.
     """
 
     def __init__(self, source: ClusterClient, buffer: ChangeBuffer, position: SourcePosition) -> None:

@@ -107,18 +107,19 @@ class Recorder:
         return Session(self._context, buffer, base, timeline.manifest.source)
 
     def _new_history(self, history: int, previous_end: int = 0) -> Session:
-        """Return a backup session that starts a new timeline at the source cluster's current revision.
+        """Return a Session that records a new timeline, beginning at the source cluster's current revision.
 
-        A timeline is a separate sequence of revisions, and ``history`` is the number of the new timeline. A new
-        timeline starts if the archive has nothing to resume from, and in these two cases:
+        A timeline is a separate sequence of revisions. A new timeline is needed in three cases:
 
-        - The source cluster was restored from an older backup. The caller passes the end time of the previous timeline
-          as ``previous_end``, and the new timeline starts at exactly that time.
-        - The system clock was changed. The caller omits ``previous_end``, and the new timeline starts at the current
-          time.
+        - The archive has nothing to resume from.
+        - The source cluster was restored from an older backup.
+        - The system clock was changed.
 
-        ``find_gaps`` tells the two cases apart by checking whether a timeline starts exactly when the previous one
-        ended.
+        Args:
+            history: The number of the new timeline.
+            previous_end: The end time of the previous timeline. Pass this argument only after a restore. The new
+                timeline then starts at exactly that time instead of at the current time. ``find_gaps`` relies on the
+                equal times to distinguish a restore from a clock change.
         """
         mark = RevisionTimestamp(self.clock(), self._context.source.revision())
         opening = RevisionTimestamp(previous_end, 0) if previous_end else mark

@@ -67,16 +67,24 @@ def apply_retention(
     pause_writes: AbstractContextManager[object] | None = None,
     current_time: int = sys.maxsize,
 ) -> None:
-    """Delete expired files, so that the earliest restorable time moves forward to about the timestamp ``oldest``.
+    """Delete expired files, so that the earliest restorable time moves forward to about ``oldest``.
 
-    Files are deleted only if the archive begins more than ``leeway`` milliseconds before ``oldest``.
+    Every restore needs a snapshot to start from. The function therefore normally builds and stores a snapshot that
+    replaces the expired files, and then deletes those files. If the disk is full, the function deletes the expired
+    files first, and then stores the snapshot.
 
-    A file that is dated after ``current_time`` is assumed to have been written with a wrong clock. Such a file is
-    deleted when the files after it expire.
-
-    Restores need a snapshot to start from, so the function normally builds a snapshot from the expired files before it
-    deletes them. If the disk is full, the files are deleted before the snapshot is stored. The context manager
-    ``pause_writes`` is held during those two steps, so that the backup does not fill the freed space.
+    Args:
+        storage: The archive's storage.
+        oldest: The earliest time that must stay restorable, as Unix time in milliseconds.
+        leeway: A margin in milliseconds. Nothing is deleted unless the archive begins more than this margin before
+            ``oldest``.
+        make_base: The function that builds the snapshot.
+        manifest_updater: The object that removes the deleted files from the manifest. By default, a new object is
+            created.
+        pause_writes: A context manager that pauses the backup's writes. On a full disk, writes are paused from the
+            deletion until the snapshot is stored, so that the backup does not fill the freed space.
+        current_time: The current time. A file with a later date is assumed to have been written with a wrong clock, and
+            is deleted when the files after that file expire.
 
     Raises BackupError or OSError. After an error, the next call resumes the cleanup.
     """
@@ -142,11 +150,14 @@ class _Cleanup:
         self._make_base = make_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
-        """Delete the files before the cutoff ``start`` (a revision and a time), without building a new snapshot.
+        """Delete the expired files without building a snapshot to replace them.
 
-        The earliest restorable point moves up to the next existing snapshot. Files between the cutoff and that
-        snapshot are kept, but cannot be restored. Nothing is deleted if that snapshot is corrupt, or if the deletion
-        would remove the archive's last snapshot.
+        ``start`` gives the cutoff, as a revision and a time. Only the files before the cutoff are deleted. The first
+        existing snapshot after the cutoff becomes the earliest restorable point. The change files between the cutoff
+        and that snapshot stay in the archive, although their revisions can no longer be restored.
+
+        Nothing is deleted if that snapshot is corrupt (the method raises CorruptArchive), or if the deletion would
+        leave the archive without any snapshot.
         """
         bases = self._archive.timeline.bases
         if remaining := [each for each in bases if not is_expired(each, start)]:

@@ -83,15 +83,15 @@ class _Download(Progress):
 class Session:
     """Records one gapless range of the source cluster's revisions into ``buffer``.
 
-    The session runs until ``stop`` is called. The session also ends if it cannot continue without a gap, and the
-    property ``ending`` then returns the cause.
+    The session runs until ``stop`` is called, or until the session cannot continue without a gap. In the second case,
+    the property ``ending`` returns the cause.
 
     Attributes:
         base: The snapshot that the recorded changes can be applied to, or None until a snapshot has been downloaded.
-        settled_auth: A copy of ``base.auth`` (the authentication state). None until a poll confirms that ``base`` is up
-            to date, and None while ``base`` is being replaced.
-        restorable_until: The latest restorable time of a damaged archive, or normally None. ``replace_base`` sets this
-            attribute, and the download of a new snapshot resets it.
+        settled_auth: The source's authentication state (see ``BaseSnapshot.auth``), once a poll has confirmed that
+            ``base`` has the same state. None before that confirmation, and while ``base`` is being replaced.
+        restorable_until: None unless the archive is damaged. After ``replace_base`` has reported damage, this is the
+            latest time that can still be restored. The value returns to None when a new snapshot has been downloaded.
     """
 
     def __init__(
@@ -141,10 +141,13 @@ class Session:
         self.base = self.settled_auth = None
 
     def _step(self, action: Callable[[], object]) -> None:
-        """Call ``action``, unless the session has ended or ``guard`` has not yet verified the source cluster.
+        """Call ``action`` only while the session may accept data from the source cluster.
 
-        ``guard`` verifies that the source cluster was not restored from an older backup. A restore can still happen
-        after that check. If ``action`` detects such a restore, the session ends.
+        ``action`` is skipped if the session has ended. ``action`` is also skipped if ``guard`` does not confirm within
+        POLL_SECONDS that the cluster has not been restored from an older backup.
+
+        The cluster can still be restored after that confirmation. If ``action`` detects a restore and raises
+        TimelineChanged, the session ends.
         """
         if self.guard.is_confirmed.wait(POLL_SECONDS) and not self.ending:
             try:

@@ -21,10 +21,14 @@ START_BYTES = len(FILE_HEADER) + SALT_BYTES
 
 
 class Cipher:
-    """Encrypts and decrypts the files of one archive. The argument ``archive`` is the archive's ID.
+    """Encrypts and decrypts the files of one archive.
 
-    The encryption key of each file is derived from the file's name and the archive ID. Decryption therefore fails if a
-    file has been replaced with another encrypted file.
+    Each file has its own encryption key, which is derived from ``key``, a random salt, the archive's ID and the file's
+    name. Decryption therefore fails for a file that was renamed or was copied from another archive.
+
+    Args:
+        key: The archive's encryption key.
+        archive: The archive's ID.
     """
 
     def __init__(self, key: bytes, archive: str) -> None:

@@ -50,11 +50,14 @@ def read_metadata(storage: Storage) -> ArchiveMetadata | None:
 
 
 def find_unrelated_file(names: Collection[str], record: str) -> str:
-    """Search ``names`` for a file that does not belong to pyetcd. Return its name, or "" if there is no such file.
+    """Return the name of a file that shows that a location is used for something other than pyetcd, or "".
 
-    The argument ``record`` is the name of pyetcd's metadata file. If that file exists, the location belongs to pyetcd,
-    and no file counts as unrelated. Otherwise, only the lock file and an incompletely written metadata file belong to
-    pyetcd.
+    If the location has pyetcd's metadata file, the location belongs to pyetcd, and the result is "". Otherwise, every
+    file is unrelated except the lock file and an incompletely written metadata file.
+
+    Args:
+        names: The names of all files in the location.
+        record: The name of pyetcd's metadata file.
     """
     return "" if record in names else min(set(names) - {LOCK, f"{INCOMING}-{record}"}, default="")
 

@@ -158,10 +158,12 @@ class ArchiveView:
         return span.first
 
     def moment_of(self, step: Step) -> tuple[int, bool]:
-        """Return the time at which the revision ``step`` arrived at the backup, and whether that time is exact.
+        """Return the pair (time, is_exact) that dates the revision ``step``.
 
-        Snapshots do not store arrival times. For a revision that is only in a snapshot, the result is the time of that
-        snapshot, or 0 if it is the first snapshot of the archive.
+        For a revision in a change file, the time is when the revision arrived at the backup, and ``is_exact`` is True.
+
+        Snapshots do not store arrival times. For a revision that is only in a snapshot, ``is_exact`` is False, and the
+        time is that of the snapshot. For the archive's first snapshot, the time is 0.
         """
         file = self.segments_until(step)[-1].file
         if isinstance(file, BaseSnapshot):

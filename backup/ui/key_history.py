@@ -136,11 +136,17 @@ class ChangeFinder:
     def _search(
         self, segments: list[Segment], cache: dict[str, list[Version]], select: Callable[[KeyIndex], dict[int, bytes]]
     ) -> Iterator[Version]:
-        """Yield the changes that the function ``select`` chooses, newest first.
+        """Search archive files for changes to keys, and yield a Version for each match, newest first.
 
-        ``segments`` lists the archive files to search, each with a range of revisions. ``select`` receives a file's
-        KeyIndex, which is a list of the file's changes. It returns a map from the list position of each chosen change
-        to the changed key. ``cache`` stores the chosen changes by file name.
+        Raises QueryTimeout if the search takes longer than QUERY_SECONDS.
+
+        Args:
+            segments: The files to search, oldest first. Each segment names a file and a range of revisions. Matches
+                outside that range are omitted.
+            cache: The matches that earlier searches found, by file name. The method adds an entry for each file that it
+                reads. A cache must always be used with the same search condition.
+            select: The search condition. This function receives a file's KeyIndex, which lists the file's changes. The
+                function returns ``{entry number in the index: key}`` for the changes that match.
         """
         for file, first, last in _within_time_limit(reversed(segments)):
             if file.name not in cache:

@@ -99,10 +99,12 @@ class Member(Process):
 def _flags(place: MemberAddress, addresses: Sequence[MemberAddress]) -> list[str]:
     """Return the command-line flags that set one member's name and advertised URLs.
 
-    ``place`` holds the name and the URLs of that member, and ``addresses`` lists all members.
+    A single node advertises fixed URLs instead of its real URLs, so that etcd and pyetcd compute the same member ID and
+    cluster ID. In a multi-node cluster, the members advertise their real URLs, because they must reach each other.
 
-    A single node advertises fixed URLs instead of its real ones, so that etcd and pyetcd compute the same member ID and
-    cluster ID. The members of a cluster must advertise their real URLs to reach each other.
+    Args:
+        place: The name and URLs of the member.
+        addresses: The names and URLs of all members, including ``place``.
     """
     if len(addresses) == 1:
         return LOCALHOST.flags()

@@ -39,10 +39,13 @@ class ReplayState:
     has_lost_values: bool = False
 
     def excuse(self, differences: list[Difference]) -> list[Difference] | Undecided:
-        """Filter out the differences that occur only because the server under test rejected an earlier write.
+        """Remove the differences that the replay itself caused by writing empty values.
 
-        The replay reports the rejected write separately. Return the remaining differences, or an Undecided verdict if
-        the filter removed all differences.
+        If the server under test rejects a write, the replay reports the rejection and retries the write with empty
+        values (see ``has_lost_values``). From then on, empty values and different hashes are expected.
+
+        Return the remaining differences, or an Undecided verdict if there were differences and all of them were
+        removed.
         """
         if not (differences and self.has_lost_values):
             return differences

@@ -174,11 +174,16 @@ class Requests:
         return None
 
     def _hashed_other_history(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> bool:
-        """Return whether two HashKV results differ only because a compaction left the servers with different histories.
+        """Return whether compaction explains why the recorded and the replayed HashKV results differ.
 
-        A server keeps the hashes of its recent compactions in memory, so one server can still have the hash of a
-        compacted revision while the other server does not. The server without the hash fails the request, or responds
+        A server keeps the hashes of its recent compactions in memory. One server can therefore still return the hash of
+        a compacted revision while the other server cannot. The server without the hash fails the request, or responds
         with a different ``compact_revision``. See docs/protocol/maintenance.md#remembered-hashes.
+
+        Args:
+            exchange: The recorded request and response.
+            outcome: The result from the server under test.
+            fields: The names of the fields that differ between the two results.
         """
         is_compacted, actual = 0 < exchange.request.revision <= self._state.compacted, outcome.response
         if "status" in fields:

@@ -34,11 +34,16 @@ class AllowedDifference:
         return all(actual or not required for required, actual in conditions)
 
     def permits(self, old: int, new: int, live: bool) -> bool:
-        """Return whether the actual number ``new`` is close enough to the expected number ``old``.
+        """Return whether this entry of declared.toml permits the difference between two numbers.
 
-        This object is one entry of declared.toml, the list of permitted differences. If the entry's rule has the form
-        ``up to N less``, then ``new`` may be up to N below ``old``. If ``live`` is true, both numbers come from running
-        servers, and ``new`` may also be up to N above ``old``.
+        An entry with the rule ``up to N less`` permits ``new`` to be up to N below ``old``. With any other rule, the
+        numbers must be equal.
+
+        Args:
+            old: The expected number.
+            new: The actual number.
+            live: Whether both numbers come from running servers, instead of ``old`` coming from a recording. In that
+                case, ``new`` may also be up to N above ``old``.
         """
         slack = int(self.how.split()[2]) if self.how.startswith("up to ") else 0
         return (-slack if live else 0) <= old - new <= slack

@@ -46,16 +46,18 @@ def compare(
     live: bool = False,
     tls: bool = False,
 ) -> Comparison:
-    """Compare the expected and the actual outcome of a test step.
+    """Compare the expected and the actual outcome of a test step, and return the differences in a Comparison.
 
-    Each outcome consists of response messages and a status. ``kind`` is the message class, or None for HTTP bodies. If
-    ``any_order`` is true, the actual messages are sorted by watch ID before they are compared.
-
-    Set ``live`` if both outcomes come from running servers. The file declared.toml allows some numbers to be slightly
-    lower than expected. With ``live``, those numbers may also be slightly higher.
-
-    Set ``tls`` if a server was reached over TLS. The comparison then ignores the gRPC headers that etcd's gateway
-    copies into HTTP responses.
+    Args:
+        recorded: The expected response messages and status.
+        actual: The response messages and status from the server under test.
+        kind: The class of the response messages, or None for HTTP bodies.
+        numbers: The mapping that translates the IDs and counters in ``actual`` to the expected values.
+        any_order: Whether to sort the actual messages by watch ID before the comparison.
+        live: Whether both outcomes come from running servers. Numbers that declared.toml allows to be slightly lower
+            than expected may then also be slightly higher.
+        tls: Whether a server was reached over TLS. The comparison then ignores the gRPC headers that etcd's gateway
+            copies into HTTP responses.
     """
     several = bool(numbers.members) or numbers.one_of_several
     where = ComparisonContext(numbers.shifted, bool(numbers.variables), live, several, tls)

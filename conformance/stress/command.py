@@ -136,11 +136,12 @@ def revision(members: Members, load: Load) -> int:
 def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> int:
     """Write the key that marks the end of the workload, and return the revision of that write.
 
-    This extra write lets every watcher finish. A watcher finishes when it receives a progress response for the last
-    revision. A watcher that resumed after the last change is waiting for a future revision, and etcd sends it no
-    progress response until that revision exists.
+    Without this extra write, a watcher could wait forever. A watcher finishes when it receives a progress response for
+    the final revision. However, a watcher that reconnected after the workload's last change watches from a revision
+    that does not exist yet, and etcd sends no progress response to such a watcher. The extra write creates that
+    revision.
 
-    The function closes the cluster client ``members`` afterward.
+    The function closes the cluster client ``members`` before it returns.
     """
     with closing(members):
         put = rpc_pb2.PutRequest(key=load.mark)

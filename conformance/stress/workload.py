@@ -189,11 +189,12 @@ class Watcher:
         self._call: grpc.Future | None = None
 
     def expect(self, log: dict[int, tuple[ObservedEvent, ...]]) -> None:
-        """Tell the watcher which events it should receive, according to the store's revision history ``log``.
+        """Tell the watcher which events to wait for, so that the checks do not report a late event as lost.
 
-        A watcher stops when a progress response shows that it has reached the last revision. If expected events are
-        still missing at that point, the watcher keeps waiting until OWED_SECONDS after this call. Without the wait, the
-        checks would report a late event as lost.
+        ``log`` is the store's revision history, from which the method determines the expected events.
+
+        A watcher normally stops when a progress response reports the final revision. If expected events are still
+        missing at that point, the watcher keeps waiting, but for no longer than OWED_SECONDS after this call.
         """
         self._expected_revision = max(
             (at for at, events in log.items() if any(map(self.watched.wants, events))), default=0

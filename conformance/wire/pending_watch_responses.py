@@ -43,13 +43,19 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
 
 
 def next_response(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
-    """Return the next message of a watch stream, or None if no message arrives within ``timeout`` seconds.
+    """Return the next message of a watch stream, skipping late responses to the test runner's progress requests.
 
-    The test runner sends progress requests of its own (see ``settle()``), and their responses can arrive late. This
-    function therefore skips up to ``call.unanswered`` progress responses, one for each unanswered request.
+    The test runner sends progress requests of its own (see ``settle()``), and ``call.unanswered`` counts those that
+    have no response yet. The function skips one progress response for each such request.
 
-    If ``or_late`` is true and nothing else arrives, the last skipped response is returned instead of None, because it
-    may be the response that the test case is waiting for.
+    Args:
+        call: The watch stream.
+        timeout: The number of seconds to wait for each message.
+        or_late: Whether to return the last skipped response if no other message arrives. That response may be the
+            progress response that the test case is waiting for.
+
+    Returns:
+        The serialized message, or None if there is no message to return.
     """
     late = None
     while (body := call.next(timeout)) is not None and call.unanswered and is_progress(body):

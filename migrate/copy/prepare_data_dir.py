@@ -120,14 +120,14 @@ class Preparation:
     # -- cluster identity --------------------------------------------------------------------------------------------
 
     def _verify_source(self) -> None:
-        """Check, before the endpoints are used, that they belong to the source cluster recorded in the state file.
+        """Check that the endpoints belong to the source cluster that the state file records, before they are used.
 
-        If the check fails, the method raises WrongCluster, except in these two cases:
+        A failed check normally raises WrongCluster. In two cases, the migration instead restarts and uses the cluster
+        at the endpoints as its new source:
 
         - ``--overwrite`` is set.
-        - The initial copy is unfinished, and the check was inconclusive.
-
-        In both cases, the migration continues and uses the cluster that it found as the source.
+        - The initial copy is unfinished, and the check could neither confirm nor rule out that the cluster is the
+          recorded source.
         """
         first_copy = not self._has_member()
         try:

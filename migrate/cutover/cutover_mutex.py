@@ -17,10 +17,15 @@ SHUTDOWN_TIMEOUT_SECONDS = 2.0
 
 
 class OperationLock:
-    """A lock that allows only one cutover or rollback at a time, including the final steps that run in the background.
+    """A lock that allows only one cutover or rollback at a time.
 
-    ``mutex`` is the underlying lock. Other work acquires ``mutex`` directly if it must not overlap with a cutover or
-    rollback. ``ending`` is set when the process is shutting down.
+    A cutover or rollback counts as running until its last step has succeeded, even if that step is being retried in the
+    background (see ``finish``).
+
+    Attributes:
+        mutex: The underlying lock. Other work acquires ``mutex`` directly if that work must not overlap with a cutover
+            or rollback.
+        ending: An event that is set when the process is shutting down.
     """
 
     def __init__(self, troubles: ErrorTracker) -> None:

@@ -1,13 +1,15 @@
-"""Detect whether another process already accepts writes as the primary of this migration.
+"""Prevent two processes from both accepting writes after a cutover.
 
-If a user copies the data directory after the cutover, the state files in both directories say that their member is the
-primary. If a process were started on each directory, both processes would accept writes. To prevent this, the primary
-keeps a lease alive in the old cluster. At startup, a process refuses to become the primary if another process is
-renewing that lease. A lease is used because it does not change the old cluster's revision.
+The process that accepts writes after the cutover is called the primary. If a user copies the primary's data directory,
+the state files in both directories say that their member is the primary. Without a check, starting a process on each
+directory would result in two primaries.
 
-A process that restarts on the same directory skips the startup check, even though the lease of the previous process may
-still exist. The check is unnecessary in that case, because the directory lock proves that the previous process has
-exited.
+The primary therefore keeps renewing a lease in the old cluster. At startup, a process observes that lease, and refuses
+to become the primary if another process is renewing the lease. The signal is a lease because a lease does not change
+the old cluster's revision.
+
+A process skips this check if the previous process ran on the same directory and the machine has not rebooted since. The
+previous process's lease may still exist, but the directory lock proves that the previous process has exited.
 """
 
 from __future__ import annotations

@@ -64,10 +64,12 @@ class Health:
             self.there = [f"does not respond: {error}"]
 
     def _track_sync(self, now: float, revision: int) -> None:
-        """Update ``synced_at``, the latest time up to which the mirror is known to have all writes of the source.
+        """Advance ``synced_at``, the latest time up to which the mirror is known to have all writes of the source.
 
-        The source was at ``revision`` at the Unix time ``now``. When a call finds that the mirror has reached that
-        revision, ``synced_at`` advances to that time.
+        The arguments are the result of one poll: the source was at ``revision`` at the Unix time ``now``. If the mirror
+        already has that revision, ``synced_at`` becomes ``now``. Otherwise, the method remembers the poll, unless the
+        mirror has yet to reach an earlier remembered poll. When a later call finds that the mirror has reached the
+        remembered revision, ``synced_at`` becomes the time of the remembered poll.
         """
         # While the mirror is behind, remember only one (time, revision) pair, until the mirror reaches that revision.
         self.source_revision, unreached = revision, self._unreached

@@ -29,9 +29,11 @@ FREE_BYTES = 200 << 20
 class Follower:
     """Keeps the mirror in sync with the source.
 
-    ``lag`` is None until replication first starts. ``diverged`` is true if the mirror's history differs from the
-    source's history. A diverged history is useless for recognizing the source cluster, so the identity check then skips
-    its history comparison.
+    Attributes:
+        lag: How far the mirror is behind the source. None until replication first starts.
+        diverged: Whether the mirror's history differs from the source's history. The check that the endpoints still
+            belong to the source cluster normally compares the two histories. That comparison is skipped while
+            ``diverged`` is true, because even the correct cluster would not match.
     """
 
     def __init__(self, leases: Leases, users: Users, journal: Journal, renewal: Recopy, troubles: ErrorTracker) -> None:

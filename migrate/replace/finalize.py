@@ -13,10 +13,10 @@ from .membership_model import ClusterView, MemberPair
 
 
 def mark_for_completion(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return copies of the member pairs in ``exchanges``, and set ``completes`` to True in every copy.
+    """Return the member pairs for completing the migration: copies of ``exchanges`` with ``completes`` set to True.
 
-    If ``completes`` is true, ``pyetcd migrate replace`` restarts the pair's pyetcd member without ``--compat-release``.
-    The member then reports version 3.7 instead of emulating an older etcd version.
+    For each such pair, ``pyetcd migrate replace`` restarts the pyetcd member without ``--compat-release``. The member
+    then reports version 3.7 instead of emulating an older etcd version.
 
     Raises MigrateError if etcd members remain or if a member does not respond.
     """

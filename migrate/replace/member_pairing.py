@@ -102,10 +102,12 @@ def _unresponsive_advice(view: ClusterView) -> str:
 
 
 def correct_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the planned replacements in ``exchanges``, updated for the user's manual membership changes.
+    """Return the member pairs in ``exchanges``, updated for membership changes that the user made manually.
 
-    - If the user added an old member again after it was removed, the plan gets that member's new ID.
-    - If the user removed a member that was meant to stay, the plan changes so that the member is added again.
+    - If the user added a pair's old member back after its removal, that member has a new ID. The pair's ``leaver`` is
+      set to the new ID.
+    - If the user removed a pair's new member although ``stays`` was true, ``stays`` is cleared, so that the member is
+      added again.
     """
     return [_correct_pair(view, each) for each in exchanges]
 

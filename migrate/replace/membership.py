@@ -104,8 +104,9 @@ class Membership:
     def serves(self, view: ClusterView, url: str) -> bool:
         """Return whether the server that responds at ``url`` is a current member of the cluster.
 
-        The preflight check uses this method to decide whether a port that is in use is a problem. A pyetcd member can
-        listen on the client URL of the etcd member that it replaced. That is not a problem, because the pyetcd member
+        The preflight check normally reports a blocker if a joining member's client URL is already in use. The check
+        uses this method to make an exception for a URL that a current member listens on. This happens in a rollback,
+        because a pyetcd member can listen on the client URL of the etcd member that it replaced. The pyetcd member
         releases the URL when the etcd member rejoins.
         """
         client = ClusterClient([url], self.access)

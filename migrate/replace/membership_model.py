@@ -92,20 +92,22 @@ class MemberAddress:
 
 @dataclass(frozen=True, slots=True)
 class MemberPair:
-    """The plan for replacing one cluster member: one member leaves, and another member joins in its place.
+    """The plan and the progress of replacing one cluster member with another member.
 
-    Normally an etcd member leaves and a pyetcd member joins. In a rollback, the roles are swapped. The code calls the
-    leaving member "old" and the joining member "new" in both directions.
+    The "old" member is the member to remove, and the "new" member is the member that takes its place. In a migration,
+    the old member runs etcd and the new member runs pyetcd. In a rollback, the old member runs pyetcd and the new
+    member runs etcd.
 
     Attributes:
-        leaver: The ID of the leaving member, or 0 if that member has already left.
-        old: The name and URLs of the leaving member. A rollback needs them.
-        joins: The name and URLs of the joining member.
-        stays: Whether the joining member is already a voter and does not have to be added. This happens if a rollback
-            begins before the etcd member was removed.
-        compared: Whether the joining member's hash was verified to match the hashes of the other members.
-        completes: Whether the user has asked to complete the migration. The pyetcd member must then be restarted, so
-            that it stops emulating an older etcd version.
+        leaver: The ID of the old member, or 0 if there was no member to remove when the pair was created. The ID stays
+            set after the removal, so use ``has_left`` to check whether the old member is gone.
+        old: The name and URLs of the old member, which a rollback needs in order to add that member back.
+        joins: The name and URLs of the new member.
+        stays: Whether the new member was already a voter when the pair was created, and so does not have to be added.
+            For example, a rollback can begin before the etcd member was removed.
+        compared: Whether the new member's hash was verified to match the hashes of the other members.
+        completes: Whether the user has asked to complete the migration. The new member must then be restarted, so that
+            it stops emulating an older etcd version.
     """
 
     leaver: int

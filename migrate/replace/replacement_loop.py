@@ -140,8 +140,9 @@ class Replacement:
     def _start(self, view: ClusterView, exchange: MemberPair) -> None:
         """Start the new member of ``exchange``.
 
-        Raises MigrateError if the new member has run before with a data directory that this command does not manage. If
-        it were restarted on an empty directory, it would forget how it voted in Raft elections.
+        Raises MigrateError if the member has run before with a data directory that this command does not manage. This
+        command could start such a member only on an empty directory, and the member would then forget how it voted in
+        Raft elections.
         """
         new, address, argv = exchange.new_member(view), exchange.joins, self._command_line(view, exchange)
         if new and new.name and not self._launcher.has_started(address, argv):

@@ -215,17 +215,22 @@ class Export:
     # -- starting position -------------------------------------------------------------------------------------------
 
     def _find_position(self) -> None:
-        """Set ``position``, the source revision up to which the target has all changes.
+        """Determine where replication resumes, and store the result in ``position``.
 
-        The method uses the first of these cases that applies:
+        ``position`` is the source revision up to which the target has all changes. The clusters are in lockstep while
+        both have the same revision numbers. The first of these cases that applies determines the position:
 
-        - The target is an exact copy of the source at some revision, as their hashes show. That revision is the
-          position. This is checked only on the first run, or while both clusters have the same revision numbers
-          (lockstep).
-        - The clusters are not in lockstep, and a position is already known. That position is kept.
-        - Otherwise, all keys are compared, and the target is updated to match. The compared revision is the position.
+        1. The clusters are in lockstep, and the target is still at ``position``. The position is kept.
+        2. The export is new or in lockstep, and the hashes show that the target is an exact copy of the source at the
+           target's current revision. That revision becomes the position.
+        3. The clusters are not in lockstep, and a position is already known. The position is kept.
+        4. Otherwise, all keys are compared, and the target is updated to match the source. The compared revision
+           becomes the position.
 
-        An export of a prefix always starts with the full comparison, which finds the leases that its keys use.
+        An export of a prefix always starts with case 4, because only that comparison finds the leases that the exported
+        keys use.
+
+        Raises MigrateError if a new export would have to replace keys in the target and ``--overwrite`` is not set.
         """
         target_revision = self.target.revision()
         if self.lockstep and target_revision == self.position:

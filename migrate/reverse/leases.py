@@ -152,11 +152,14 @@ class ReverseLeases:
                 self._used.difference_update(empty)
 
     def _renew(self, here: dict[int, int], there: set[int]) -> None:
-        """Renew the old cluster's leases when they are due, including leases that this member no longer has.
+        """Renew each of the destination's leases that is due, so that no lease expires in the destination.
 
-        ``here`` maps the IDs of this member's leases to their TTLs, and ``there`` has the lease IDs of the old cluster.
-        No lease may expire in the old cluster, because the expiry would delete the lease's keys. Only replication may
-        delete keys in the old cluster.
+        An expiry would delete the lease's keys, and only replication may delete keys in the destination. A lease is
+        therefore renewed even if ``original`` no longer has that lease.
+
+        Args:
+            here: The TTL of each lease in ``original``, by lease ID.
+            there: The IDs of the destination's leases to keep alive.
         """
         self._ttl = {lease: here.get(lease, self._ttl.get(lease, 1)) for lease in there}
         now = time.monotonic()

@@ -1,19 +1,22 @@
-"""Pipeline transactions to another cluster without merging them, so that revision numbers stay the same in both.
+"""Replicate transactions quickly to a destination cluster, while keeping their revision numbers.
 
-The other cluster is the old cluster after a cutover, or the target of an export. Sending one transaction at a time
-would be slow, because that cluster would sync its disk once per transaction. Pipelined transactions share a disk sync,
-but etcd can apply them out of order. Each transaction therefore has a guard: a comparison on a key that the preceding
-transaction changed. If the guard fails, the transaction does nothing. All transactions before the first failure are
-applied in order, and the remaining transactions are sent again.
+The destination is the old cluster after a cutover, or the target of an export. To keep its revision number, each
+transaction must be applied separately and in order. Waiting for each response would be slow, because the destination
+would sync its disk once per transaction. The module therefore pipelines the transactions: several are in flight at a
+time and share a disk sync.
 
-The number of transactions in flight is called the window. The window grows or shrinks depending on how many
-transactions succeeded. If the connection goes to the other cluster's leader, most transactions are applied in order. If
-the connection goes to a follower, only two or three transactions at a time stay in order.
+etcd can apply pipelined transactions out of order. To prevent this, each transaction has a guard, which is a comparison
+on a key that the preceding transaction changed. A transaction whose guard fails does nothing. The transactions before
+the first failure have been applied in order, and the remaining transactions are sent again.
 
-gRPC can reconnect silently between two transactions, and a different cluster may be listening at the address by then.
-If the preceding transaction only deleted keys, the guard checks only that a deleted key is absent. Most wrong clusters
-would pass that check too. Such a guard is therefore combined with a second guard, which checks for a change that only
-the intended cluster has.
+The transactions that are in flight together are called the window. The window grows or shrinks depending on how many
+transactions succeeded. Over a connection to the destination's leader, most transactions are applied in order. Over a
+connection to a follower, only two or three transactions at a time stay in order.
+
+Guards also prevent writes to the wrong cluster. gRPC can reconnect silently between two transactions, and a different
+cluster may be listening at the address by then. A guard that follows a put fails in such a cluster. A guard that
+follows only deletions checks that a deleted key is absent, which is also true in most wrong clusters. That guard is
+therefore combined with a second guard, which checks for a change that only the destination has.
 """
 
 from __future__ import annotations
@@ -99,11 +102,15 @@ def make_step(revision: int, changes: Changes) -> Step:
 
 
 def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[Step, Guards]]:
-    """Return up to ``most`` transactions from the start of ``waiting`` that can be in flight together.
+    """Return the next transactions to send together, each paired with its guards.
 
-    Each transaction is paired with its guards, the comparisons that prevent it from being applied out of order. The
-    first transaction gets the guards passed as ``left``. Those guards check only the identity of the destination
-    cluster.
+    Guards are the comparisons that make a transaction fail if it arrives out of order or at the wrong cluster.
+
+    Args:
+        waiting: The transactions that have not been written yet, in order. The result is taken from the start.
+        most: The maximum number of transactions to return.
+        left: The guards for the first transaction. No earlier transaction is in flight, so these guards check only the
+            identity of the destination cluster.
     """
     window: list[tuple[Step, Guards]] = []
     trail = PendingChanges(left)
@@ -119,10 +126,12 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
 
 
 class PendingChanges:
-    """Tracks the keys that pipelined transactions change, and builds guards from those keys.
+    """Builds the guards for the transactions of one window, by tracking the keys that those transactions change.
 
-    A guard is a comparison that prevents a transaction from being applied out of order. Pass the guards of the first
-    transaction as ``left``.
+    A guard is a comparison that makes a transaction fail if it arrives out of order or at the wrong cluster.
+
+    Args:
+        left: The guards of the window's first transaction, which check the identity of the destination cluster.
     """
 
     def __init__(self, left: Guards) -> None:

@@ -134,11 +134,13 @@ def _may_own(exchange: DecodedCall, history: History) -> bool:
 
 
 def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
-    """Return where in the replay order a failed request belongs, or an Undecided verdict if that is unknown.
+    """Return the position of a failed request in the replay order.
 
-    A response that reports a missing lease also counts as a failure. A failed request has no usable revision in a
-    response header, so its place in the order is derived from its timing and its error. The place is unknown if the
-    request raced with a compaction or a write.
+    A failed request has no usable revision in a response header, so the position is derived from the request's timing
+    and error. A request whose response reports a missing lease is treated as a failed request too.
+
+    Return an Undecided verdict if the position cannot be determined, because the request raced with a compaction or a
+    write.
     """
     error, began, ended = exchange.call.error, exchange.call.began, exchange.call.time
     revisions = outcomes.requested_revisions(exchange)
@@ -160,10 +162,10 @@ def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
 
 
 def needed_compaction(exchange: DecodedCall) -> int:
-    """Return how far the server must be compacted to reproduce the request's "compacted" error.
+    """Return the lowest compact revision at which the request fails with a "compacted" error.
 
-    A read at revision N fails after a compaction to N + 1. A Compact request for revision N already fails after a
-    compaction to N. If a request names several revisions, N is the highest of them.
+    Let N be the highest revision that the request names. For a read, the result is N + 1, because a compaction at N
+    leaves revision N readable. For a Compact request, the result is N, because a revision cannot be compacted twice.
     """
     return max(outcomes.requested_revisions(exchange), default=0) + (exchange.rpc != "KV.Compact")
 

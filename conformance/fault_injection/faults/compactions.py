@@ -52,12 +52,13 @@ def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
 
 
 def _fill_a_batch(target: FaultTarget, but: int) -> None:
-    """Write enough keys to make etcd's next compaction end with a full batch.
+    """Write filler keys, so that etcd's next compaction ends with a full batch and then sleeps.
 
-    The argument ``but`` is the number of revisions to leave unwritten, because the caller will write them.
+    etcd compacts revisions in batches of a fixed size, and sleeps after each full batch. The sleep gives the caller
+    time to kill the member before the compaction finishes.
 
-    etcd compacts revisions in fixed-size batches, and sleeps after each full batch. The sleep leaves time to kill the
-    member before the compaction finishes.
+    ``but`` is the number of revisions that the caller will write before the compaction. The function leaves room for
+    those revisions in the last batch.
     """
     compacted = target.compact(target.crowd.read_history(), physical=True)
     request = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=compacted)

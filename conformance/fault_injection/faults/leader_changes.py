@@ -28,12 +28,14 @@ BULK_TRANSACTIONS, BULK_PUTS, BULK_WATCHERS = 16, 125, 60
 
 
 def refuse_leader_connections(target: FaultTarget) -> None:
-    """Refuse the followers' connections to the leader, while the leader keeps running and serving its clients.
+    """Test that leases do not expire early when the followers cannot connect to a leader that is still running.
 
-    A follower may conclude that the leader's process has exited, and start an election early. Even then, a lease must
-    last for a full TTL after the last renewal that the old leader acknowledged. A premature expiry is easier to detect
-    if the server command sets a long election timeout, because the old leader then keeps acknowledging renewals for
-    longer.
+    The fault refuses the followers' connections to the leader, while the leader keeps serving its clients. A follower
+    may conclude that the leader's process has exited, and start an election early. A lease must still last for a full
+    TTL after the last renewal that the old leader acknowledged.
+
+    A premature expiry is easier to detect if the server command sets a long election timeout, because the old leader
+    then keeps acknowledging renewals for longer.
     """
     target.cluster.settle()
     leader, leases = target.cluster.leader(), target.crowd.leases

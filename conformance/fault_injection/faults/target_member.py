@@ -37,9 +37,14 @@ class FaultTarget:
     def start(self, *nodes: Node, told: int = 0) -> None:
         """Start the given members, and check that no member has lost an acknowledged revision.
 
-        Raises Violated if a member restarts below the latest revision that the workload's clients have seen, and
-        NotReady if a member does not become ready. If the caller has made an acknowledged write of its own, pass the
-        revision of that write as ``told`` to include it in the check.
+        Each member must restart at or above the latest revision that the workload's clients have seen, and at or above
+        ``told``.
+
+        Args:
+            nodes: The members to start.
+            told: The revision of an acknowledged write that the caller made itself, outside the workload.
+
+        Raises Violated if a member restarts at a lower revision, and NotReady if a member does not become ready.
         """
         told = max(told, self.crowd.latest_revision_seen())
         for node in nodes:

@@ -154,10 +154,19 @@ class _Lease:
                 yield call.lock, _Hold(call.end, min(lost, expiry - TICK_SECONDS - self._history.lag), call.lease)
 
     def _contradicted_renewal(self, absence: LeaseCall) -> LeaseCall | None:
-        """Return the latest grant or renewal whose TTL was still running when the lease was reported as missing.
+        """Return the grant or renewal that proves that the lease expired too early, or None if there is no such proof.
 
-        ``absence`` is the request that found the lease missing. A result means that the lease expired too early. Return
-        None if every TTL had run out, or if a revoke request can explain why the lease is missing.
+        A successful grant or renewal promises that the lease exists for one TTL, counted from when the request was
+        sent. The promise is broken if a response reports within that time that the lease is missing. If the two
+        responses have different Raft terms, the promised time is shortened by TICK_SECONDS plus the measured scheduling
+        delay.
+
+        Args:
+            absence: The request whose response reported that the lease is missing.
+
+        Returns:
+            The latest grant or renewal whose promise was broken. None if no promise was broken, or if a LeaseRevoke
+            request can explain why the lease is missing.
         """
         if self._revoke_sent < absence.end and not self._is_the_first_revoke(absence):
             return None
@@ -175,10 +184,11 @@ class _Lease:
         return absence.action is Action.REVOKE and absence.start == self._revoke_sent and not absence.exists
 
     def _must_know_the_grant(self, call: LeaseCall) -> bool:
-        """Return whether the history proves that the leader knew about this lease when it responded to ``call``.
+        """Return whether the recorded requests prove that the leader knew this lease when it responded to ``call``.
 
         ``call`` is a renewal or a LeaseTimeToLive request. A leader responds to both from memory, and may not know
-        about a recent grant.
+        about a recent grant. A "lease not found" response can therefore be a violation only if this method returns
+        True.
         """
         if call.action is Action.RENEW:
             # A former leader does not know the leases that its successor granted.

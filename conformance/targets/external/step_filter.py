@@ -53,10 +53,13 @@ def filter_steps(case: Case, survey: Survey) -> StepSelection:
 
 
 def _without_effect(step: Step) -> bool:
-    """Return whether ``step`` can be skipped safely, which means that later steps would have the same results.
+    """Return whether ``step`` can be skipped without changing the results of later steps.
 
-    A step can be skipped if the case's recorded response shows that etcd rejected the request. A step can also be
-    skipped if its RPC changes nothing that later steps can observe.
+    Only two kinds of steps can be skipped:
+
+    - An HTTP request that etcd rejected, according to the case's recorded response.
+    - A ``StepKind.CALL`` step that etcd rejected, or whose RPC changes nothing that later steps can observe. The step
+      must have a recorded outcome and must not capture a variable.
     """
     if step.verb is StepKind.HTTP:
         responses = step.outcome.answers if step.outcome is not None else ()
