@@ -41,15 +41,17 @@ PROCESSES = pytest.StashKey[dict[str, "EtcdProcess"]]()
 
 
 class PluginOptions:
-    """Registers this plugin's command-line options with pytest.
+    """Registers this plugin's command-line options without conflicting with the options of the project under test.
 
-    Every option is available as ``--pyetcd-NAME``. It is also available as ``--etcd-NAME``, unless the project under
-    test defines an option with that name.
+    Every option is available as ``--pyetcd-NAME``. The short name ``--etcd-NAME`` is also available, unless the project
+    defines an option with that name. pytest rejects two options with the same name, so the short names are registered
+    only temporarily:
 
-    pytest rejects two options with the same name, so this class adds the ``--etcd-NAME`` options only after the
-    project's initial conftest.py files are loaded. After pytest has parsed the command line, this class unregisters
-    those options, so that conftest.py files that are loaded later can still define the same names. The parsed values
-    stay in effect. Both steps use pytest internals, because pytest has no public API to list or remove options.
+    1. After pytest has loaded the project's initial conftest.py files, this class adds the short names that are free.
+    2. After pytest has parsed the command line, this class removes the short names. The parsed values stay in effect,
+       and a conftest.py file that is loaded later can define the same names.
+
+    Both steps use pytest internals, because pytest has no public API to list or remove options.
     """
 
     def __init__(self, parser: pytest.Parser) -> None:
@@ -92,11 +94,10 @@ class PluginOptions:
             self._parser.optparser._option_string_actions.pop(flag, None)
 
     def pytest_plugin_registered(self) -> None:
-        """Stop using an ``--etcd-NAME`` option if a conftest.py file defines an option with the same name.
+        """Give up an ``--etcd-NAME`` option if a conftest.py file loaded during collection defines the same name.
 
-        This hook handles the conftest.py files that pytest loads during collection. After a conflict, this plugin reads
-        only ``--pyetcd-NAME``. If the user did not pass ``--etcd-NAME``, that option gets the default that the
-        conftest.py file declares.
+        The option then belongs to the project under test, and this plugin reads only ``--pyetcd-NAME``. If the user did
+        not pass ``--etcd-NAME``, this hook sets the option to the default that the conftest.py file declares.
         """
         for name in list(self._short_names):
             if self._config is not None and (option := self._option_of_project(name)) is not None:

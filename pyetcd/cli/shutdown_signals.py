@@ -16,12 +16,13 @@ SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 def on_shutdown(on_signal: Callable[[], object]) -> None:
-    """Call ``on_signal`` whenever the process receives SIGTERM, SIGINT or SIGHUP (sent when the terminal closes).
+    """Call ``on_signal`` and then shut down the running member gracefully, whenever a shutdown signal arrives.
 
-    After ``on_signal``, each of these signals also triggers the previous SIGTERM handler, which shuts down a running
-    member gracefully.
+    The shutdown signals are SIGTERM, SIGINT and SIGHUP, which is sent when the terminal closes. A signal that the
+    process ignores, as under nohup, stays ignored.
 
-    Call this function on the main thread, after server/process/signals.py has installed the member's own handler.
+    The new handler shuts down the member by calling the SIGTERM handler that was installed before. Therefore, call this
+    function after server/process/signals.py has installed the member's handler. Call this function on the main thread.
     """
     graceful_handler = signal.getsignal(signal.SIGTERM)
 

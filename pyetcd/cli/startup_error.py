@@ -43,11 +43,10 @@ def describe_usage_error(problem: UsageError) -> str:
 
 
 def is_mistyped_command(argument: str) -> bool:
-    """Return whether an unexpected first argument should be reported as an unknown command.
+    """Return whether to report an unexpected first argument as an unknown command, instead of as etcd's JSON error.
 
-    On a terminal, a person reads the error, so the result is always True. Otherwise, a script may expect etcd's output,
-    so the result is True only if the argument resembles a pyetcd command. If the result is False, the caller logs the
-    error as JSON in the same way as etcd.
+    If standard error is a terminal, the result is always True, because a person reads the error. Otherwise, a script
+    may expect etcd's output, so the result is True only if the argument resembles a pyetcd command.
     """
     from pyetcd.command_line.parser import did_you_mean
 

@@ -29,8 +29,10 @@ class UserCredentials(NamedTuple):
 def add_credential_flags(parser: ArgumentParser, prefix: str = "", whose: str = "User to authenticate as") -> None:
     """Add ``--user``, ``--password`` and ``--password-file`` to a parser.
 
-    ``prefix`` is prepended to the option names, as in ``--to-user``. The argument ``whose`` sets the first sentence of
-    the help for ``--user``, and must not end with a period.
+    Args:
+        parser: The parser of the command.
+        prefix: Text that is prepended to the option names. For example, ``to-`` turns ``--user`` into ``--to-user``.
+        whose: The first sentence of the help for ``--user``, without the final period.
     """
     add = parser.add_argument
     user_default, password_default = ("none", "none") if prefix else (f"${USER}", f"${PASSWORD}")

@@ -78,10 +78,12 @@ def _scatter(data: list[Pair], a: int, b: int) -> None:
 
 
 def _choose_pivot(data: list[Pair], a: int, b: int) -> tuple[int, int]:
-    """Choose a pivot as the median of three candidates. Return its index and the number of swaps that were needed.
+    """Choose a pivot for ``data[a:b]``. Return the pivot's index, and a swap count that hints at the existing order.
 
-    In a long range, each candidate is itself the median of three neighboring entries. A count of 0 suggests that the
-    range is ascending, and the maximum count of 12 suggests that the range is descending.
+    The pivot is the median of three candidates. In a long range, each candidate is itself the median of three
+    neighboring entries. The swap count is the number of comparisons that found two entries out of order while computing
+    those medians. A count of 0 suggests that the range is ascending, and the maximum count of 12 suggests that the
+    range is descending.
     """
     quarter, swaps = (b - a) // 4, 0
     positions = [a + quarter, a + quarter * 2, a + quarter * 3]

@@ -34,11 +34,13 @@ class ReloadingChannels:
         return self._channels[target]
 
     def reload(self, target: str) -> None:
-        """Replace the channel to ``target`` if the TLS files have changed. Call this after a connection has failed.
+        """Replace the channel to ``target`` if the TLS files have changed.
 
-        Do not call this method while the connection works. The server may not accept the new certificate yet, so the
-        new channel could fail. If a TLS file is missing or only partly written, the old channel is kept, and the next
-        call of this method tries again.
+        Call this method only after a connection has failed. Replacing a working channel could break the connection,
+        because the server may not accept the new certificate yet.
+
+        If a TLS file is missing or only partly written, the old channel is kept, and the next call of this method tries
+        again.
         """
         endpoint = self._endpoints[target]
         with self._lock, suppress(BadCertificate, OSError):

@@ -26,11 +26,11 @@ def free_port() -> int:
 
 
 class _Ports:
-    """Allocates free ports from blocks that stay reserved until the process exits.
+    """Allocates free ports, and keeps other processes that use this class from allocating the same ports.
 
-    A server does not hold its ports before it starts or while it is stopped, so another process could allocate the same
-    ports. To prevent that, each process keeps a socket bound to the first port of each of its blocks. Other processes
-    that use this class skip those blocks.
+    A port looks free before its server starts and while its server is stopped. Each process therefore allocates ports
+    only from blocks of consecutive ports that the process has reserved. To reserve a block, the process keeps a socket
+    bound to the block's first port until the process exits. Other processes skip a block whose first port is in use.
     """
 
     def __init__(self) -> None:

@@ -26,11 +26,17 @@ class _Overflow(Exception):
 
 
 def overflows(body: bytes, kind: Any) -> bool:
-    """Return whether ``body``, which protobuf has parsed as a message of class ``kind``, has an overflowing varint.
+    """Return whether the encoded message ``body`` has a varint that overflows.
 
-    A long message usually has a few large fields, so the function checks it field by field. For a short message, it is
-    faster to search the raw bytes for a possible overflow first. For a Kubernetes transaction, that search takes
-    1.7 µs, and checking each field takes 8.3 µs (`make micro`).
+    protobuf must already have parsed ``body`` as a message of class ``kind``.
+
+    The function uses the faster of two strategies:
+
+    - A long message usually has only a few large fields, so the function checks each field directly.
+    - For a short message, or a long message with many fields, the function first searches the raw bytes for a possible
+      overflow. The fields are checked only if that search finds a match.
+
+    For a Kubernetes transaction, the byte search takes 1.7 µs, and checking each field takes 8.3 µs (``make micro``).
     """
     found = _search(body, kind, _FEW) if len(body) > _LONG else None
     if found is None:

@@ -82,13 +82,15 @@ def read_auth_status(source: ClusterClient) -> AuthStatus | None:
 
 
 def auth_status(source: ClusterClient) -> AuthStatus | None:
-    """Return whether authentication is enabled, together with the auth revision.
+    """Return the cluster's authentication status, at the cost of a possible entry in the cluster's Raft log.
 
-    The revision is 0 if it is unknown. The result is None if the cluster does not support authentication.
+    The function prefers the AuthStatus RPC, which adds that entry, and falls back to the cluster's metrics. The RPC is
+    up to date even behind a load balancer, whereas the metrics may come from a lagging member. Commands that must not
+    write to the cluster should call ``read_auth_status`` instead.
 
-    This function tries the AuthStatus RPC first, and then the cluster's metrics. The RPC is up to date even behind a
-    load balancer, whereas the metrics may come from a lagging member. However, the RPC adds an entry to the Raft log.
-    Commands that must not write to the cluster should call ``read_auth_status`` instead.
+    Returns:
+        Whether authentication is enabled, and the auth revision, which is 0 if it is unknown. The result is None if the
+        cluster does not support authentication.
     """
     if not source.is_kine and (status := _from_rpc(source) or _from_metrics(source, None)):
         return status

@@ -39,9 +39,10 @@ class ChangeSink(Protocol):
         """Append ``body``, an encoded WatchResponse, to the buffer. ``last`` is its newest revision."""
 
     def ends_with(self, events: Iterable[Any]) -> bool:
-        """Return whether ``events`` are the same as the events that were added for revision ``last``.
+        """Return whether ``events`` equal the events that this buffer received for its newest revision, ``self.last``.
 
-        A new watch receives that revision again. If the events differ, the history of the watched cluster has changed.
+        ChangeStream uses this method to detect that the history of the watched cluster has changed. A new watch
+        receives the newest revision again, and the events of that revision must be the same as before.
         """
 
     def close(self) -> None:
@@ -62,13 +63,21 @@ class RestoreGuard(Protocol):
 
 
 class ChangeStream:
-    """Watches the source cluster on a background thread, and adds every change to ``buffer``.
+    """Watches the source cluster on a background thread, and adds every change to a buffer.
 
-    The thread runs until ``stop`` is called. The thread also stops if the source has compacted unread revisions or was
-    restored from a backup, and the attribute ``ending`` then holds the reason.
+    The thread runs until ``stop`` is called, or until watching cannot continue (see ``ending``).
 
-    Of the constructor's arguments, ``cluster`` is the cluster ID that every response must have. ``clock`` returns the
-    current time. ``guard`` checks before each watch that the source was not restored.
+    Args:
+        source: The client for the source cluster.
+        cluster: The cluster ID that the watch responses must have.
+        buffer: The buffer that receives the changes.
+        clock: A function that returns the current time.
+        errors: The tracker to which the thread reports its errors.
+        guard: Checks before each new watch that the source was not restored from a backup.
+
+    Attributes:
+        ending: The reason why watching cannot continue, or None. WatchCompacted means that the source has compacted
+            revisions that were not read yet. TimelineChanged means that the source was restored from a backup.
     """
 
     def __init__(
@@ -166,10 +175,11 @@ class ChangeStream:
         return [event for event in events if event.kv.mod_revision < end]
 
     def _check_not_compacted(self, endpoint: str) -> None:
-        """Raise SourceLost if the latest watch response may lack events because of a compaction.
+        """Raise SourceLost if a compaction may have removed events from the latest watch response.
 
-        If a member compacts up to the next revision that a lagging watch needs, the watch silently skips the compacted
-        events. This method detects that case by reading at the last revision that was received completely.
+        A lagging watch can lose events without an error. The loss happens if a member compacts up to the next revision
+        that the watch needs. To detect such a compaction, this method reads at the newest revision in the buffer. The
+        read fails if that revision has been compacted.
         """
         # After SourceLost, the stream opens a new watch at that revision, and the new watch fails as compacted.
         request = rpc.RangeRequest(key=b"\0", revision=self.buffer.last, count_only=True, serializable=True)

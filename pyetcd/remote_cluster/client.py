@@ -50,11 +50,16 @@ ANONYMOUS: Metadata = [("client-api-version", CLIENT_VERSION)]
 class ClusterClient:
     """A thread-safe client for one cluster.
 
-    ``endpoints`` have the same form as on the command line, with or without a scheme.
+    Args:
+        endpoints: The endpoints in the same form as on the command line, with or without a scheme.
+        access: The credentials and TLS settings.
 
-    The function ``connect`` in endpoint_selection.py sets the attributes ``is_kine`` and ``has_quorum``. If ``is_kine``
-    is true, Range requests are adapted to kine, an etcd-compatible server that is backed by an SQL database. If
-    ``has_quorum`` is false, Range requests read the member's local data.
+    Attributes:
+        is_kine: Whether the server is kine, an etcd-compatible server that is backed by an SQL database. If true, Range
+            requests are adapted to kine.
+        has_quorum: Whether the cluster has a quorum. If false, Range requests read the member's local data.
+
+    The function ``connect`` in endpoint_selection.py sets both attributes.
     """
 
     def __init__(self, endpoints: Sequence[str], access: Access | None = None) -> None:

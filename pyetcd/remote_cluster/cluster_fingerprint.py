@@ -19,12 +19,14 @@ LastChanges = dict[bytes, int]
 
 
 class KnownChanges:
-    """A cluster's fingerprint: a few keys, each with a revision at which the key was modified.
+    """A fingerprint that identifies a cluster by a few of its changes.
+
+    A change is a key and a revision at which the key was modified. Both attributes map keys to such revisions.
 
     Attributes:
-        standing: The mod revision of each key that is believed to be unchanged since it was recorded.
-        past: The recorded mod revision of each key that may have changed since. These revisions still identify the
-            cluster, because they remain part of its history.
+        standing: The changes whose revision is believed to still be the key's current mod revision.
+        past: The changes whose key may have been modified again or deleted since. These changes still identify the
+            cluster, because they remain part of the cluster's history.
     """
 
     def __init__(self, standing: LastChanges) -> None:
@@ -67,10 +69,10 @@ class KnownChanges:
                 del self.past[next(iter(self.past))]
 
     def replace(self, standing: LastChanges) -> None:
-        """Update the fingerprint with keys and mod revisions that were just read from the cluster.
+        """Replace ``self.standing`` with keys and mod revisions that were just read from the cluster.
 
-        The argument becomes the new ``self.standing``. Each (key, mod revision) pair that it drops moves to
-        ``self.past``.
+        An old entry of ``self.standing`` moves to ``self.past`` if the argument ``standing`` lacks the entry's key, or
+        has a different revision for that key.
         """
         for key in [key for key, revision in self.standing.items() if standing.get(key) != revision]:
             self.retire(key)

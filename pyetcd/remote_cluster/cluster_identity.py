@@ -1,16 +1,18 @@
-"""Verify the identity of the cluster at an endpoint before each request.
+"""Verify that an endpoint still belongs to the expected cluster, so that no request goes to a different cluster.
 
-A cluster ID is derived from the startup flags, so unrelated clusters can have the same ID. A cluster's history is
-unique, however. This module remembers a few changes, each of which is a key and the revision that modified the key. A
-cluster that lacks these changes is a different cluster. If the caller has a copy of the cluster's data with the same
-revision numbers, the hash of the cluster's entire history is also compared with the hash of the copy.
+The cluster ID is not enough for this purpose. The ID is derived from the startup flags, so unrelated clusters can have
+the same ID. A cluster's history is unique, however. This module therefore remembers a few changes from the history.
+Each change is a key and the revision that modified the key. A cluster that lacks these changes is a different cluster.
 
-There are three checks:
+The caller may have a copy of the cluster's data with the same revision numbers. In that case, this module also compares
+the hash of the cluster's entire history with the hash of the copy.
+
+ClusterIdentity has three checks:
 
 - ``prove`` runs before the first request to an endpoint, and again whenever the connection may have been replaced.
-- ``check_still_same`` runs before every write. It is needed because gRPC can silently reconnect to a different cluster.
-  This check is cheap, because it usually looks up only one remembered change.
-- ``condition`` guards every transaction, so that the check and the write are atomic.
+- ``check_still_same`` runs before every write, because gRPC can silently reconnect to a different cluster. This check
+  is cheap, because it usually looks up only one remembered change.
+- ``condition`` returns a comparison that is added to every transaction, so that the check and the write are atomic.
 """
 
 from __future__ import annotations
@@ -126,10 +128,13 @@ class ClusterIdentity:
         return change
 
     def refused(self) -> None:
-        """Handle a transaction that was rejected because the comparison returned by ``condition()`` was false.
+        """Handle a transaction that failed because the comparison from ``condition()`` was false.
 
-        That comparison checks the mod revision of one key. Another client may keep modifying that key, so the next
-        comparison uses a different key. All endpoints must also be verified again.
+        The comparison checks the mod revision of one key, so the failure has two possible causes:
+
+        - Another client has modified the key, and may keep doing so. The next comparison therefore uses a different
+          key.
+        - The endpoint now belongs to a different cluster. All endpoints must therefore be verified again.
         """
         with self._lock:
             self.known.retire(self.known.newest()[0])
@@ -273,12 +278,21 @@ class ClusterIdentity:
         return header
 
     def _has_known_change(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
-        """Check ``cluster`` against the fingerprint in ``self.known``, a few keys with their mod revisions.
+        """Return whether the history of ``cluster`` confirms the fingerprint in ``self.known``.
 
-        Raises WrongCluster if a key was not modified at its recorded revision. Compacted revisions are skipped. Return
-        True if at least one key was confirmed, or False if none could be checked.
+        The fingerprint is a few keys, each with a revision at which the key was modified in the expected cluster. A key
+        whose revision has been compacted cannot be checked, and is skipped.
 
-        The arguments ``endpoint`` and ``there`` (the endpoint's response header) are used only in the error message.
+        Args:
+            cluster: The client for the endpoint to check.
+            endpoint: The endpoint's address, for the error message.
+            there: The endpoint's response header, for the error message.
+
+        Returns:
+            True if at least one key was confirmed, or False if no key could be checked.
+
+        Raises:
+            WrongCluster: If a key was not modified at its recorded revision.
         """
         recognized = False
         for key, revision in self._latest_first():
@@ -295,10 +309,10 @@ class ClusterIdentity:
         return recognized
 
     def _is_empty(self, cluster: ClusterClient) -> bool:
-        """Return True if ``cluster`` has no keys and no keys are expected, because ``self.known`` is empty too.
+        """Return whether ``cluster`` has no keys and the fingerprint in ``self.known`` is empty too.
 
-        Such a cluster cannot be recognized by its keys. It is accepted anyway, because it has no data that a write
-        could damage.
+        An empty cluster cannot be recognized by its keys. The identity check accepts such a cluster anyway, because the
+        cluster has no data that a write could damage.
         """
         everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=1, keys_only=True)
         return not (self.known or cluster.range(everything).kvs)

@@ -27,10 +27,12 @@ class Progress:
             self.started = time.monotonic()
 
     def add(self, count: int, left_before: int) -> None:
-        """Record that ``count`` more units are complete, and sleep if the rate exceeds ``max_rate``.
+        """Record that ``count`` more units of work are complete, and sleep if the rate exceeds ``max_rate``.
 
-        ``left_before`` is the number of units that remained before those ``count`` units were completed. If
-        ``left_before`` shows that there is more work than expected, ``total`` is increased to match.
+        Args:
+            count: The number of units that were just completed.
+            left_before: The number of units that remained before this batch, including the batch itself. If that is
+                more work than expected, ``total`` is increased to match.
         """
         with self._lock:
             self.done += count

@@ -1,7 +1,8 @@
-"""Detect writes by other clients to a replication target, so that replication does not delete their keys.
+"""Detect writes by other clients to the target cluster of a replication, so that replication keeps their keys.
 
-Replicated transactions normally get consecutive revisions in the target cluster. A gap between those revisions means
-that another client has written. This module finds the written keys by replaying the revisions of the gap with a watch.
+If no other client writes to the target cluster, the replicated transactions get consecutive revisions there. A gap
+between those revisions therefore means that another client has written. This module finds that client's keys by
+replaying the revisions of the gap with a watch, so that replication does not delete the keys.
 """
 
 from __future__ import annotations

@@ -168,6 +168,7 @@ def _entries(snapshot_count: int) -> int:
     """Return the number of log entries between database checkpoints, given the value of --snapshot-count.
 
     If the flag is 0 or has etcd's default value, the result is pyetcd's own default from storage/checkpoint.py.
-    Otherwise, the result is the flag's value plus one.
+    Otherwise, the result is the flag's value plus one, because etcd takes a snapshot only when the number of new
+    entries exceeds the flag's value.
     """
     return ENTRIES if snapshot_count in (0, DEFAULT_SNAPSHOT_COUNT) else snapshot_count + 1

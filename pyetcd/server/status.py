@@ -127,12 +127,14 @@ class MemberStatus:
         }
 
     def check_read(self, linearizable: bool, done: Callable[[str | None], object]) -> None:
-        """Read one key, as etcd's health checks do.
+        """Check the member's health by reading one key, as etcd's health checks do.
 
-        ``done`` receives None if the read succeeds, and an error message otherwise.
+        After a disk failure, a linearizable check always fails. Unlike etcd, which exits, pyetcd keeps serving reads
+        after a disk failure, so a successful read would hide the failure.
 
-        After a disk failure, a check with ``linearizable`` set to True always fails. etcd exits after a disk failure,
-        whereas pyetcd keeps serving reads. The read alone would therefore succeed and hide the failure.
+        Args:
+            linearizable: Whether the read is linearizable instead of serializable.
+            done: A callback that receives None if the check passes, or an error message if the check fails.
         """
 
         def read(error: EtcdError | None) -> None:

@@ -68,11 +68,14 @@ def _in_child() -> None:
 
 
 def _release_descriptors(configs: list[Config]) -> None:
-    """In a forked child, make the file descriptors of the parent's servers refer to /dev/null.
+    """In a forked child, release the sockets and files of the parent's servers.
 
-    The child still has copies of the parent's socket and file objects. If the descriptors were closed, their numbers
-    could be reused, and such an object could later close an unrelated file. The redirection also prevents those objects
-    from unregistering sockets from the event loop's poller, which the parent and the child share.
+    The function redirects each file descriptor to /dev/null instead of closing the descriptor, because the child still
+    has copies of the parent's socket and file objects. The number of a closed descriptor could be reused, and such an
+    object could then close an unrelated file.
+
+    The redirection also prevents those objects from unregistering sockets from the event loop's poller, which the
+    parent and the child share.
     """
     devnull = os.open(os.devnull, os.O_RDWR)
     for descriptor in list(_server_descriptors(configs)):

@@ -196,8 +196,8 @@ class RecordingWriter:
     def _stop(self, file: _File, reason: str, *, is_failure: bool = False) -> None:
         """Stop accepting blocks for ``file``, and store ``reason`` in the attribute ``ending``.
 
-        If this method is called more than once, ``ending`` holds the reason of the first failure. If there was no
-        failure, ``ending`` holds the reason from the first call.
+        If ``ending`` already holds a reason, that reason is kept. The exception is the first failure (``is_failure``),
+        whose reason replaces an earlier reason that was not a failure.
         """
         with self._changed:
             file.is_stopped = True

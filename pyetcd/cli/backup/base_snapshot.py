@@ -1,12 +1,12 @@
-"""Builds a new base snapshot from an archive.
+"""Builds a new base snapshot from an archive, in a child process.
 
-A base snapshot is a full copy of the data. A restore starts from a base snapshot and applies the later changes.
+A base snapshot is a full copy of the data. A restore starts from a base snapshot and applies the later changes. The
+child process keeps the CPU and memory usage of the build from delaying the backup.
 
-The work runs in a child process, so that its CPU and memory usage does not delay the backup.
-
-``python -m pyetcd.cli.backup.base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE`` writes the snapshot and prints its
-compaction revision. HISTORY is the timeline number (see ``make``), and MOMENT is the snapshot's timestamp. The process
-reads the encryption key from standard input, in hex.
+The child process runs ``python -m pyetcd.cli.backup.base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE``. HISTORY is
+the number of a timeline in the archive (see ``make``), and MOMENT is the snapshot's timestamp. The process reads the
+encryption key from standard input, in hex. The process then writes the snapshot to FILE, and prints the snapshot's
+compact revision.
 """
 
 from __future__ import annotations

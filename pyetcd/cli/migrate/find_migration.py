@@ -82,12 +82,20 @@ def send_with_retry(data_dir: Path, verb: str, timeout: float | None = None, **a
 
 
 def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool = False) -> dict[str, Any]:
-    """Call the function ``request``, which contacts the migration process, and return the function's result.
+    """Send a request to the migration process, and retry while that process is starting. Return the response.
 
-    The request is retried while the migration process is starting. For example, the process restarts itself after it
-    has copied the source again. Set ``once`` for a request that must not run twice. Such a request is not retried if it
-    was sent but got no response. Raises NotRunning if the migration process is neither running nor starting, or if the
-    process does not start within ``START_SECONDS``.
+    A migration process can also be starting in the middle of a migration. For example, the process restarts itself
+    after it has copied the source again.
+
+    Args:
+        data_dir: The data directory of the migration.
+        request: A function that sends the request and returns the response.
+        once: Whether the request must not run twice. If true, a request that was sent but got no response is not
+            retried.
+
+    Raises:
+        NotRunning: If the migration process is neither running nor starting, or does not start within
+            ``START_SECONDS``. Also raised if ``once`` prevents a retry.
     """
     deadline = time.monotonic() + START_SECONDS
     while True:

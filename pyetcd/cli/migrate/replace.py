@@ -145,9 +145,14 @@ def _complete(given: argparse.Namespace, rest: list[str]) -> int:
 
 
 def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: PrepareStep | None = None) -> int:
-    """Replace members until all have been replaced or a signal arrives, and return the exit status.
+    """Run a rolling replacement until all members are replaced or the user stops the command. Return the exit status.
 
-    The function ``prepare`` runs first, and returns whether to proceed. It defaults to ``_prepare_replacement``.
+    Args:
+        given: The parsed options of the command.
+        rest: The remaining command-line arguments.
+        towards: The direction of the replacement, either TO_PYETCD or TO_UPSTREAM.
+        prepare: A function that runs before any member is replaced, and returns whether to proceed. The default is
+            ``_prepare_replacement``.
     """
     from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.migrate.background_task_names import IDENTIFIERS

@@ -119,11 +119,24 @@ class Store:
         return await self._write(put, ttl, write)
 
     async def _write(self, put: rpc.PutRequest, ttl: int | None, write: Callable[[float | None], Awaitable[A]]) -> A:
-        """Call the function ``write``, which sends the request ``put``, and return the result of that function.
+        """Send a put request. If ``ttl`` is set, first grant a new lease and attach the lease to the request.
 
-        If ``ttl`` is set, this method first grants a lease and attaches the lease to ``put``. The lease request and the
-        write share the client's timeout, so ``write`` receives the remaining seconds. ``write`` must return a false
-        value if it did not write the key. This method then revokes the unused lease.
+        The new lease is revoked if the key was not stored. After an ``Unavailable`` error, the key may have been
+        stored, so the lease is left to expire.
+
+        Args:
+            put: The request. This method sets the request's ``lease`` field if ``ttl`` is set.
+            ttl: Seconds after which the key expires, or None to grant no lease.
+            write: A callback that sends ``put``, either alone or in a transaction. The callback must return a true
+                value if the key was stored, and a false value otherwise. The callback's argument is the number of
+                seconds that remain of the client's timeout after the lease was granted. The argument is None if ``ttl``
+                is None.
+
+        Returns:
+            The result of the callback.
+
+        Raises:
+            ValueError: If ``ttl`` is set and ``put`` already has a lease, or if ``ttl`` is less than 1.
         """
         self._session.unused_locks.warn_before_write()
         if ttl is None:

@@ -83,10 +83,10 @@ class ReusableLock(Generic[E]):
 
     @property
     def leader(self) -> Candidate:
-        """The Candidate (an entry in the lock's queue) with which this object most recently acquired the lock.
+        """The Candidate with which this object most recently acquired the lock.
 
-        The candidate that holds a lock is called the leader, as in an election. Raises NotHeld if this object has never
-        acquired the lock.
+        A Candidate is an entry in the lock's wait queue. Locks and elections use the same kind of queue, so the
+        candidate that holds a lock is called the leader. Raises NotHeld if this object has never acquired the lock.
         """
         self._space.session.check_process()
         if self._latest is None:

@@ -104,10 +104,9 @@ class Pages:
         return [to_item(pair, self._names) for pair in pairs]
 
     def _consume_page(self, response: rpc.RangeResponse) -> Sequence[kv.KeyValue]:
-        """Return the items of one Range response, and prepare the request for the next page.
+        """Return the items to deliver from one Range response, and prepare the request for the next page, if any.
 
-        When items are sorted by revision, the items of the last revision may continue on the next page. Those items are
-        omitted, and are read again with the next page.
+        The result can omit the last items of the response. ``_prepare_next_page`` explains why.
         """
         pairs: Sequence[kv.KeyValue] = response.kvs
         self._more = response.more and len(pairs) < self._left
@@ -118,10 +117,13 @@ class Pages:
         return pairs
 
     def _prepare_next_page(self, pairs: Sequence[kv.KeyValue]) -> Sequence[kv.KeyValue]:
-        """Set up the request for the next page, and return the items to keep from the current page.
+        """Set up the request for the next page, and return the items to deliver from the current page.
 
-        When items are sorted by revision, a page can end partway through the items that share one revision. The items
-        with the page's final revision are therefore dropped and read again with the next page.
+        If the items are sorted by key, the next page starts after the last key, and all items are delivered.
+
+        If the items are sorted by revision, the current page can end partway through the items that share one revision.
+        The next page therefore starts at that revision, and the items with that revision are not delivered yet. If no
+        item is left to deliver, the next page is made twice as large as the current page.
         """
         last, field, is_descending = pairs[-1], self._selection.field, self._selection.is_descending
         if field == "key":

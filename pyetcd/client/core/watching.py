@@ -129,8 +129,9 @@ class ResumingWatch:
     def _refusal(self, reason: str) -> CallFailed:
         """Return the error for a watch that the server rejected with ``reason``.
 
-        "Permission denied" can mean that the auth token has expired. The first such rejection is therefore converted to
-        a token error, which makes the client authenticate again. Later rejections are not converted.
+        Before 3.5.5, etcd reports an expired auth token as "permission denied". If the client has credentials, the
+        first such rejection after ``open`` is therefore converted to an expired-token error, which makes the client
+        authenticate again. A later rejection is returned as a real permission error.
         """
         failure = watch_rejection(reason)
         if self._token_may_be_expired and KNOWN.get(failure.text) is errors.PermissionDenied:

@@ -45,13 +45,20 @@ def _lines(name: str) -> list[str]:
 
 
 def with_default_host(config: Config, host: str) -> tuple[Config, bool]:
-    """Replace the default advertised URLs with URLs that use ``host``, if the member listens on 0.0.0.0.
+    """Replace the default advertised URLs and the default initial cluster with values that describe this member.
 
-    Return the new configuration, and whether any URL was replaced. ``host`` is this machine's default address, or an
-    empty string if that address is unknown.
+    If the member listens on 0.0.0.0 and the matching advertised URL has its default value, the member advertises
+    ``host`` instead. Client URLs and peer URLs are handled separately.
 
-    If --name is set but --initial-cluster has its default value, the initial cluster is also replaced. The new initial
-    cluster consists of only this member, with its name and its advertised peer URLs.
+    If --name is set but --initial-cluster has its default value, the initial cluster becomes this member alone, with
+    the member's name and advertised peer URLs. This replacement happens even if ``host`` is empty.
+
+    Args:
+        config: The configuration of the member.
+        host: This machine's default address, or an empty string if that address is unknown.
+
+    Returns:
+        The new configuration, and whether an advertised URL was replaced.
     """
     used = False
     advertised = config.initial_advertise_peer_urls

@@ -1,8 +1,9 @@
 """Implements ``GODEBUG=http2debug=2``, which prints received headers as Go programs do, to help debug clients.
 
-Only the headers of gRPC requests are printed. If a connection repeats an identical set of headers, the set is printed
-only once. The reason is that repeated headers bypass the request router, which does the printing. The values of auth
-tokens are hidden.
+Only the headers of gRPC requests are printed, and the values of auth tokens are hidden.
+
+If several requests on a connection have identical headers, those headers are printed only once. The request router does
+the printing, and repeated headers bypass the router.
 """
 
 from __future__ import annotations

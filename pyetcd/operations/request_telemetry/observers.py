@@ -33,11 +33,12 @@ def times_every_call(config: Config) -> bool:
 
 
 class RequestObservers:
-    """The optional request observers that the configuration enables: logging, histograms and tracing.
+    """Sets up the request logging, duration histograms and tracing that the configuration enables.
 
-    The attribute ``calls`` is a CallObserver, which passes finished requests to those observers. The attribute
-    ``paths`` lists the gRPC methods whose requests are always observed. A request to any other method is observed only
-    if the request is slow.
+    Attributes:
+        calls: The CallObserver that reports finished requests to the enabled features.
+        paths: The paths of the gRPC methods whose requests are always reported. A request to any other method is
+            reported only if the request is slow.
     """
 
     def __init__(

@@ -96,12 +96,16 @@ class CorruptionChecks:
         self._hash(lambda first: self._ask_hashes(first.hash_revision, partial(self._hash_again, first, done)), done)
 
     def _hash_again(self, first: HashResult, done: Callable[[], None], peers: PeerHashes) -> None:
-        """Confirm that this member is still the leader, and then hash the store again for the periodic check.
+        """Continue the periodic check after the peers have reported their hashes, by hashing the store a second time.
 
-        The confirmation is a linearizable read, which brings the store up to date. A peer whose revision or compact
-        revision is still higher than this member's is then treated as corrupt.
+        The method first does a linearizable read, which brings this member's store up to date. After that read, no
+        healthy peer can have reported a higher revision or compact revision than this member has. The comparison that
+        follows therefore treats such a peer as corrupt. If the read fails, the check ends with a warning.
 
-        ``first`` is this member's first hash, and ``peers`` has the hashes that the other members reported.
+        Args:
+            first: This member's hash from before it queried the peers.
+            done: A callback that runs when the check has ended.
+            peers: The hashes that the other members reported.
         """
 
         def confirmed(error: EtcdError | None) -> None:

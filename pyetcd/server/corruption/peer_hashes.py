@@ -47,12 +47,16 @@ def peer_hash(log_fields: dict[str, Any]) -> PeerHash:
 def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes, log: Logger) -> Iterable[int]:
     """Yield the IDs of the members whose data is inconsistent with the leader's data.
 
-    The arguments are collected in this order:
+    A member is inconsistent if its revision or compact revision is higher than the leader's, or if its hash differs
+    from the leader's hash for the same compact revision. An ID is yielded once for each inconsistency.
 
-    1. ``own`` is the leader's first hash, which is compared with the peers' hashes.
-    2. ``peers`` has the peers' hashes.
-    3. ``now`` is the leader's second hash. It supplies the latest compact revision, in case a compaction has run.
-    4. ``revision`` is the leader's revision after the second hash.
+    Args:
+        own: The leader's hash from before it queried the peers. The peers' hashes are compared with this hash.
+        now: The leader's hash from after it queried the peers. Only its compact revision is used, because a compaction
+            may have run in the meantime.
+        revision: The leader's revision after ``now`` was computed.
+        peers: The hash that each peer reported, or None for a peer that reported no hash.
+        log: The logger, which receives a warning for each inconsistency.
     """
     for member, peer in peers.items():
         if peer is None:

@@ -248,11 +248,14 @@ def check_revisions(path: str, raws: Sequence[bytes], bodies: Sequence[bytes], s
 
 
 def _are_puts(raws: Sequence[bytes], bodies: Sequence[bytes], skip: int) -> bool:
-    """Return whether every row stores a put, and the key of each put is shorter than 128 bytes.
+    """Return whether a quick check shows that a batch of rows from the ``key`` bucket is valid.
 
-    The length of such a key is encoded in a single byte, which is quick to check. This function is a fast path for
-    validating a batch of rows. If it returns True, as it does for nearly every batch, the rows need not be validated
-    separately. The fast path takes a fifth of the time of that separate validation.
+    The check passes if every row stores a put whose etcd key is shorter than 128 bytes. The length of such a key is
+    encoded in a single byte, which is quick to check. Nearly every batch passes, in a fifth of the time that validating
+    each row takes.
+
+    False does not mean that a row is invalid. The caller must then validate each row. For the arguments, see
+    ``check_revisions``.
     """
     size = skip + 17
     if set(map(len, raws)) != {size} or b"".join(raws)[skip + 8 :: size] != b"_" * len(raws):

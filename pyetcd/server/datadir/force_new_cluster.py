@@ -3,9 +3,12 @@
 Like etcd, this module appends membership changes that remove the other members, and marks those changes as committed
 without waiting for a quorum.
 
-The WAL may contain entries after its recorded commit index. If etcd wrote the WAL, those entries are dropped
-(import_etcd.py). If pyetcd wrote the WAL, those entries are kept. They may contain writes that a client has seen
-succeed, because a single pyetcd node acknowledges a write before it records the commit index.
+The WAL may contain entries after its recorded commit index. What happens to those entries depends on which server wrote
+the WAL:
+
+- If etcd wrote the WAL, the entries are dropped (import_etcd.py).
+- If pyetcd wrote the WAL, the entries are kept. A single pyetcd node acknowledges a write before it records the commit
+  index, so the entries may contain writes that a client has seen succeed.
 """
 
 from __future__ import annotations

@@ -93,11 +93,17 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
 
 
 def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
-    """Raise UnusableDirectory if etcd has modified its database since the database was imported into ``import_dir``.
+    """Check that etcd has not modified its database since the database was imported into ``import_dir``.
 
-    Return True if the check was skipped, and False if it passed. The check is skipped for a member that was imported
-    from a multi-node cluster. Such an import hides the WAL from etcd, so etcd cannot have applied more entries. In that
-    case, the caller hides the WAL again, in case the import was interrupted before that step.
+    The check is skipped for a member that was imported from a multi-node cluster. Such an import hides the WAL from
+    etcd, so etcd cannot have applied more entries.
+
+    Returns:
+        False if the check passed, or True if the check was skipped. After True, the caller must hide the WAL again, in
+        case the import was interrupted before that step.
+
+    Raises:
+        UnusableDirectory: If the database has changed, or if the record of the import cannot be read.
     """
     database = etcd_directory.database
     try:

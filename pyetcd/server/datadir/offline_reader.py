@@ -27,11 +27,15 @@ class CannotReadMember(Exception):
 
 @contextmanager
 def lock_member(path: str, member: str) -> Iterator[None]:
-    """Lock a member's lock file for the duration of the ``with`` block, as a running server does.
+    """Hold a member's lock file for the duration of the ``with`` block, as a running server does.
 
-    ``member`` is the member's directory inside the data directory ``path``. If the lock file does not exist, it is not
-    created and nothing is locked. The caller's lock on the data directory (see lock_directory()) still prevents a
-    server from starting, because every server takes that lock first.
+    If the lock file does not exist, this function does nothing. A server still cannot start in that case, because the
+    caller holds a separate lock on the whole data directory (see lock_directory()). Every server takes the lock on the
+    data directory first.
+
+    Args:
+        path: The data directory.
+        member: The member's directory inside the data directory.
     """
     if not os.path.exists(os.path.join(member, "lock")):
         yield

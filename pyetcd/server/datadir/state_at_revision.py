@@ -118,21 +118,21 @@ def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
 
 @dataclass
 class PastState:
-    """The state of a cluster at a past revision.
+    """The state of a cluster at a past revision, which ``rows`` reconstructs from a snapshot and the later changes.
 
     Attributes:
-
-    - ``snapshot``: The snapshot file to start from. The snapshot may be newer than ``revision``, provided that
-      ``revision`` has not been compacted in the snapshot.
-    - ``changes``: A function that returns the revisions after the snapshot, if any, in ascending order. Each revision
-      comes with its events (mvccpb.Event).
-    - ``revision``: The revision to reconstruct.
-    - ``compacted``: The compact revision to reconstruct.
-    - ``seconds``: The granted TTLs, by lease ID. The TTLs of other leases come from the snapshot.
-    - ``living``: A function that takes the snapshot's lease IDs and returns the lease IDs that existed at ``revision``.
-    - ``is_dense``: Whether to omit the database rows that the compaction would remove.
-    - ``bump``: A number to add to ``revision``. If it is nonzero, all earlier revisions are marked as compacted, as
-      etcdutl does.
+        snapshot: The snapshot file to start from. The snapshot may be newer than ``revision``, provided that
+            ``revision`` has not been compacted in the snapshot.
+        changes: A function that returns the revisions after the snapshot, if any, in ascending order. Each revision
+            comes with its events (mvccpb.Event).
+        revision: The revision to reconstruct.
+        compacted: The compact revision of the reconstructed database.
+        seconds: The granted TTL of each lease, by lease ID. A lease without an entry gets its TTL from the snapshot.
+        living: A function that takes the snapshot's lease IDs, and returns the IDs of the leases that existed at
+            ``revision``.
+        is_dense: Whether to omit the rows that a compaction at the compact revision would remove.
+        bump: A number to add to ``revision``. If the number is nonzero, all earlier revisions are marked as compacted,
+            as etcdutl does.
     """
 
     snapshot: Path

@@ -85,10 +85,11 @@ class MirrorControl:
         return self._member.store.compact_revision
 
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
-        """Apply replicated requests with a single WAL write.
+        """Apply changes from the source cluster with a single WAL write, and return the keys that diverged.
 
-        Each request carries the key-value pairs that the source cluster reported. Return the keys, in hexadecimal, for
-        which applying the request produced a different key-value pair.
+        Each of ``requests`` is an encoded MirrorRequest, which carries the key-value pairs that the source cluster
+        reported. A key has diverged if applying the request on this member produced a different key-value pair. The
+        keys are returned in hexadecimal.
         """
         futures: list[Future[ApplyResult]] = []
 

@@ -14,16 +14,18 @@ _LOADING_SHARE = 4  # for slow disks, the limit is at least this multiple of the
 class LogTail:
     """Decides when to truncate the in-memory Raft log.
 
-    ``every`` is the number of entries between truncations. ``spare`` is the number of entries that are kept for peers
-    that lag slightly.
+    A peer that has loaded a snapshot needs all entries that follow the snapshot. If those entries were truncated in the
+    meantime, the peer would need one snapshot after another. Truncation is therefore postponed until the peer has
+    received all entries that the truncation would remove.
 
-    After a peer has loaded a snapshot, the peer needs all entries that follow the snapshot. If those entries were
-    truncated in the meantime, the peer would need one snapshot after another. Truncation is therefore postponed until
-    the peer has received all entries that the truncation would remove. The wait can be long, because a large database
-    loads slowly, and a peer with a slow disk can take seconds to write each batch of entries.
+    The wait has a deadline, but can be long. A large database loads slowly, and a peer with a slow disk can take
+    seconds to write each batch of entries. The wait ends early if the peer is disconnected after it has received the
+    snapshot, so a crashed peer cannot make the log grow for minutes.
 
-    The function ``is_connected`` returns whether a peer is connected. Truncation does not wait for a disconnected peer,
-    so a crashed peer cannot make the log grow for minutes.
+    Args:
+        spare: The number of applied entries that a truncation keeps, for peers that lag slightly.
+        every: The number of entries between truncations.
+        is_connected: A function that takes a peer's member ID, and returns whether the peer is connected.
     """
 
     def __init__(

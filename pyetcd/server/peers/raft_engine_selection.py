@@ -65,13 +65,19 @@ def next_engine(
     earlier: Sequence[Entry] = (),
     chance: Chance = random.randrange,
 ) -> Engine:
-    """Create the engine of a restarting or joining member. Raises ConfigError.
+    """Create the Raft engine of a restarting or joining member. Raises ConfigError.
 
-    ``entries`` holds the log entries that ``backend`` has not applied yet. A joining member has no entries yet, and
-    receives everything from the leader.
-
-    The ``earlier`` argument holds the applied entries that directly precede ``entries``. The engine keeps those entries
-    so that it can send them to a peer that is slightly behind, instead of sending a full snapshot.
+    Args:
+        config: The member's configuration.
+        own_id: The member's ID.
+        hard_state: The member's saved term, vote and commit index.
+        entries: The log entries that ``backend`` has not applied yet. A joining member has no entries, and receives
+            everything from the leader.
+        applied: The index of the last entry that ``backend`` has applied.
+        backend: The member's database.
+        earlier: The applied entries that directly precede ``entries``. The engine can send these entries, instead of a
+            full snapshot, to a peer that is slightly behind.
+        chance: The engine's source of random numbers.
     """
     membership = Membership(backend, 0, config.max_learners)
     membership.load()
@@ -109,11 +115,13 @@ def _settings(config: Config, chance: Chance) -> _Settings:
 
 
 def has_others(own_id: int, known: Sequence[int], entries: Sequence[Entry]) -> bool:
-    """Return whether another member appears in ``known`` or in a membership change in ``entries``.
+    """Return whether this member may have peers, according to its member list and its log.
 
-    ``known`` contains the IDs of the current members. ``known`` is empty for a joining member that has learned the Raft
-    term but has not received any entries yet. The result is True in that case as well, so that the member waits for the
-    leader's log.
+    The result is True if another member appears in ``known``, the IDs of the current members, or in a membership change
+    in ``entries``.
+
+    The result is also True if no member appears at all. That happens on a joining member that has learned the Raft term
+    but has not received any entries yet. Such a member must wait for the leader's log.
     """
     changes = (decode_conf_change(entry.data) for entry in entries if entry.type == EntryType.CONF_CHANGE)
     return {*known, *(change.node_id for change in changes)} != {own_id}
@@ -133,13 +141,17 @@ def _cluster_engine() -> type[ClusterEngine]:
 
 
 def is_only_voter(own_id: int, applied: Membership, entries: Sequence[Entry], commit: int) -> bool:
-    """Return whether this member is the only voter from the commit index (``commit``) to the end of the log.
+    """Return whether this member is the only voter from the commit index to the end of the log.
 
-    If so, the member can serve its data without the native Raft extension, even if its log mentions other members. The
-    log can mention a learner, a member whose MemberAdd request was rejected, or members that --force-new-cluster has
-    removed.
+    Such a member can serve its data without the native Raft extension, even if its log mentions other members. For
+    example, the log can mention a learner, a member whose MemberAdd request was rejected, or members that
+    --force-new-cluster has removed.
 
-    The ``applied`` argument holds the membership from before ``entries``. The function does not modify it.
+    Args:
+        own_id: This member's ID.
+        applied: The membership before ``entries``. The function does not modify this object.
+        entries: The log entries that have not been applied yet.
+        commit: The commit index.
     """
     trial = Membership(MemoryBackend(), 0, applied.max_learners, False, dict(applied.members), set(applied.removed))
     for entry in (entry for entry in entries if entry.type == EntryType.CONF_CHANGE):

@@ -77,11 +77,11 @@ class ReceivedFiles:
         ).install(snapshot, done)
 
     def remove_unused(self) -> None:
-        """Remove the files of received snapshots that Raft has ignored.
+        """Remove the files of received snapshots that are not waiting to be installed, such as those that Raft ignored.
 
-        A snapshot is kept only if Raft has accepted it and it has not been installed yet. This method recognizes such a
-        snapshot by the condition ``applied index < snapshot index <= commit index``. The condition works because Raft
-        raises the commit index as soon as it accepts a snapshot.
+        A snapshot is waiting to be installed if ``applied index < snapshot index <= commit index``. Raft raises the
+        commit index as soon as it accepts a snapshot, and the applied index follows when the snapshot is installed. The
+        method removes nothing while a transfer is in progress.
         """
         if not self._stored or self._transfers:
             return

@@ -144,10 +144,15 @@ def check_index(consistent_index: int, snapshot_index: int) -> None:
 
 
 def read_state(database: str, index: Index) -> int | None:
-    """Fill a new key index and an empty backend in one pass over a received bbolt file.
+    """Load a received snapshot from the bbolt file ``database``, in one pass.
 
-    Return the revision of an unfinished compaction, or None. Raises BrokenFile or ValueError if the file is corrupt.
-    The caller must then discard the index and the backend.
+    ``index`` is a new key index with an empty backend. The function fills both the index and its backend.
+
+    Returns:
+        The revision of a compaction that is unfinished in the snapshot, or None.
+
+    Raises:
+        BrokenFile, ValueError: If the file is corrupt. The caller must then discard the index and the backend.
     """
     backend = index.backend
     with BboltReader(database) as reader:
@@ -197,10 +202,16 @@ def replace_state(
 ) -> None:
     """Reload every component of the member after a snapshot has replaced the contents of the backend.
 
-    The snapshot must contain a later state of the same cluster. ``index`` is the new key index, ``unfinished`` is the
-    revision of an unfinished compaction, and ``attached`` lists the keys with their lease IDs. The caller computes
-    these values beforehand on a background thread, because scanning a million keys would block the event loop for a
-    second.
+    The snapshot must contain a later state of the same cluster. The caller computes the last three arguments beforehand
+    on a background thread, because scanning a million keys would block the event loop for a second.
+
+    Args:
+        member: The member to reload.
+        compactor: The member's compactor.
+        compactions: The queue to which an unfinished compaction is added.
+        index: The key index of the snapshot.
+        unfinished: The revision of a compaction that is unfinished in the snapshot, or None.
+        attached: Each key that has a lease, with the lease ID.
     """
     store = member.store
     known = store.revision

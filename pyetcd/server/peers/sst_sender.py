@@ -32,13 +32,22 @@ class Copied(NamedTuple):
 
 
 def copy_state(backend: RocksBackend, directory: str, message: bytes) -> Copied:
-    """Copy the member's database into a new directory. This call blocks, and may run on any thread.
+    """Copy the member's database into a new directory, for sending as a snapshot.
 
-    ``message`` is the encoded Raft snapshot message. Return the copied files and a new version of that message, which
-    has the log index of the copy. That index can be higher than the index in ``message``, because the member keeps
-    applying entries.
+    This call blocks, and may run on any thread. The member keeps applying entries in the meantime, so the copy can be
+    at a higher log index than the snapshot that Raft requested.
 
-    Raises DiskFailure, or LookupError if the membership has changed.
+    Args:
+        backend: The member's database.
+        directory: The directory for the copy. Any existing contents are deleted.
+        message: The encoded Raft message that requests the snapshot.
+
+    Returns:
+        The copied files, and ``message`` updated with the log index and term of the copy.
+
+    Raises:
+        DiskFailure: If the database cannot be copied.
+        LookupError: If the membership has changed since Raft requested the snapshot.
     """
     shutil.rmtree(directory, ignore_errors=True)
     try:

@@ -35,9 +35,11 @@ def raise_file_limit(log: Logger) -> bool:
 def lock_memory() -> None:
     """Prevent the member's memory from being swapped out (--memory-mlock).
 
-    etcd locks the memory map of its database. pyetcd keeps the latest values on its heap, so it locks all of its
-    current memory. Future allocations are locked only if RLIMIT_MEMLOCK is unlimited or the process runs as root. Under
-    a limit, locking future allocations could make an allocation fail during a write.
+    etcd locks only the memory map of its database. pyetcd keeps the latest values on its heap, so this function locks
+    all memory that the process currently uses.
+
+    Memory that is allocated later is locked only if RLIMIT_MEMLOCK is unlimited or the process runs as root. Otherwise,
+    reaching the limit could make an allocation fail during a write.
 
     Raises OSError if the process lacks CAP_IPC_LOCK and RLIMIT_MEMLOCK is too low.
     """

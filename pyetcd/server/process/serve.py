@@ -180,10 +180,10 @@ def serve(
 def freeze_garbage_collector() -> None:
     """Exclude all existing objects from garbage collection, and then enable the garbage collector.
 
-    The collector then no longer scans the loaded data, so its pauses do not grow with the number of keys.
+    The collector then does not scan the loaded data, so its pauses do not grow with the number of keys.
 
-    cli/serve.py keeps the collector disabled until this function runs. The garbage left over from module imports is
-    therefore excluded as well. That garbage, about half a megabyte, is never freed.
+    The cost is about half a megabyte of garbage from module imports, which is never freed. That garbage still exists
+    when this function runs, because cli/serve.py keeps the collector disabled until then.
     """
     gc.freeze()
     gc.enable()

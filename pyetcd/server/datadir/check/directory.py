@@ -132,9 +132,10 @@ def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
 
 
 class _Pages:
-    """Tracks progress while etcd's bbolt database is copied into RocksDB, where the check runs faster.
+    """Reports on the copying of etcd's bbolt database into RocksDB, where the data directory check runs faster.
 
-    The size of the pages in use goes into the check's report. The number of bytes copied goes to the progress display.
+    ``checked`` adds the total size of the bbolt pages that are in use to the check's report. ``copied`` updates the
+    progress display with the number of bytes that have been copied.
     """
 
     def __init__(self, part: Part, progress: Progress) -> None:
