@@ -21,6 +21,7 @@ from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.key_value_codec import encode_tombstone
 from pyetcd.state.mvcc.revision import main_key, pack, to_key
+from pyetcd.state.mvcc.store import Store
 from pyetcd.storage.bbolt.writer import Image
 from pyetcd.storage.data_directory import DataDirectory
 from pyetcd.storage.file_ops import Files
@@ -212,6 +213,16 @@ def test_each_database_inconsistency_is_reported(data_dir: Path, capsys: pytest.
     change(backend)
     backend.close()
     assert argv in problems(data_dir, capsys)
+
+
+def test_failed_index_check_without_a_message_is_reported_with_its_source_line(
+    data_dir: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def broken(store: Store) -> None:
+        raise AssertionError
+
+    monkeypatch.setattr(Store, "check", broken)
+    assert "(internal check broken failed): raise AssertionError" in problems(data_dir, capsys)
 
 
 def test_corrupt_files_are_reported_by_path(data_dir: Path, capsys: pytest.CaptureFixture[str]) -> None:

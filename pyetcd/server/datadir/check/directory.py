@@ -185,7 +185,7 @@ def _check_store(backend: RocksBackend, part: Part) -> None:
         store.check()
     except AssertionError as error:
         frame = traceback.extract_tb(error.__traceback__)[-1]
-        part.problem(f"the key index is inconsistent (internal check {frame.name} failed): {error or frame.line}")
+        part.problem(f"the key index is inconsistent (internal check {frame.name} failed): {str(error) or frame.line}")
     except ValueError as error:
         part.problem(f"cannot build the key index: {error}")
     else:
