@@ -174,8 +174,8 @@ def _upstream_command() -> str:
         if found := shutil.which(path):
             return shlex.quote(found)
     raise NotRun(
-        "cannot find the upstream etcd binary. Add etcd to PATH, pass its path with --official, or run `make peers` "
-        "to build etcd in a source checkout"
+        "cannot find the upstream etcd binary. Add etcd to PATH, or pass its path with --official. In pyetcd's "
+        "source directory, you can also build etcd with `make peers`"
     )
 
 

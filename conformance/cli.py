@@ -288,9 +288,11 @@ def _add_hunt(group: CommandParser) -> None:
         "--members",
         type=int,
         metavar="N",
-        help="Number of cluster members: 1, or 3 to 7 (default: the number of --server options). A cluster of 2 is "
-        "not allowed, so two --server options require --members. The server commands are assigned to the members in "
-        "round-robin order, and N must be at least the number of commands.",
+        help=(
+            "Number of cluster members: 1, or 3 to 7. The default is the number of --server options. If you pass "
+            "exactly two --server options, you must also set --members. The server commands are assigned to the "
+            "members in round-robin order, and N must be at least the number of commands."
+        ),
     )
     add(
         "--seconds",

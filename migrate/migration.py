@@ -114,8 +114,8 @@ class Migration:
     def _advice(self) -> str:
         if self.journal.state in PRIMARY_STATES:
             return (
-                "Check that --from has the URLs of the old cluster. To replicate to the cluster that is now at those "
-                "URLs instead, pass --overwrite. That option replaces all keys in the cluster at those URLs with the "
+                "Check that --from has the URLs of the old cluster. If you have replaced the old cluster on "
+                "purpose, pass --overwrite. That option overwrites all keys in the cluster at --from with the "
                 "keys of the new member"
             )
         return (

@@ -186,7 +186,8 @@ def check_auth(source: ClusterClient, fence: str) -> Iterator[Finding]:
     if enabled and status is None:
         text = (
             "the source does not report changes to users and roles, so such changes are not replicated "
-            "automatically. To copy such changes to the mirror, run 'pyetcd migrate verify' before the cutover"
+            "automatically. Run 'pyetcd migrate verify' before the cutover. Besides verifying the data, that "
+            "command copies the current users and roles"
         )
         yield Finding("auth", WARNING, text)
     if fence == "auth" and (problem := _auth_fence_problem(source, enabled, status[1] if status else 0)):

@@ -169,9 +169,9 @@ class Recorder:
         self.errors.record(
             f"the system clock jumped {'forward' if milliseconds > 0 else 'back'} by "
             f"{time_format.format_duration(abs(milliseconds))}",
-            f"if the jump is a mistake, correct the system clock within {hold}. Until then, the backup timestamps "
-            "changes as if the clock had not jumped. After that, the backup uses the new time, and stores later "
-            "changes in a new timeline (a separate part of the archive) so that timestamps stay in order",
+            f"if the new time is wrong, correct the system clock within {hold}. During that period, the backup "
+            "ignores the jump. If the clock is not corrected, the backup accepts the new time and starts a new "
+            "timeline (a separate part of the archive)",
         )
 
     def _report_corrupt_end(self, file: ChangeFile, damage: CorruptArchive) -> None:

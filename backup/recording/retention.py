@@ -176,8 +176,8 @@ class _Cleanup:
             if lost.auth != plan.base.auth and is_expired(lost, start) and is_expired(plan.base, lost):
                 raise CorruptArchive(
                     f"cannot delete expired data yet, because the snapshot {self._archive.path_of(lost.name)} is "
-                    "missing. That snapshot has the users and roles that are needed to restore the oldest retained "
-                    "data. The deletion resumes automatically once the next snapshot is older than the retention "
+                    "missing. Without that snapshot, the deletion would lose users and roles that a restore "
+                    "needs. The deletion resumes automatically once the next snapshot is older than the retention "
                     "period"
                 )
         try:

@@ -41,7 +41,7 @@ def events(run: Run) -> None:
     )
     run.say(
         "event-ttl",
-        f"all events expired, the last event after more than half of the TTL: {seconds > EVENT_SECONDS / 2}",
+        f"the last event expired after more than half of the TTL had passed: {seconds > EVENT_SECONDS / 2}",
     )
     run.measure("events gone after s", seconds)
 

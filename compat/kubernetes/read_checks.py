@@ -174,8 +174,8 @@ def watches(run: Run) -> None:
     rising = [number for _, _, number in first]
     run.say("watches", f"revisions strictly increase: {rising == sorted(set(rising))}")
     run.say("watches", f"watches with a bookmark: {sum(bool(each.bookmarks) for each in watchers)}")
-    late = all(each.bookmarks and each.bookmarks[-1] >= rising[-1] for each in watchers)
-    run.say("watches", f"every watch received a bookmark at or after the revision of the last event: {late}")
+    are_current = all(each.bookmarks and each.bookmarks[-1] >= rising[-1] for each in watchers)
+    run.say("watches", f"every watch received a bookmark at or after the revision of the last event: {are_current}")
     run.say("watches", f"errors: {sorted({error for each in watchers for error in each.errors})}")
 
 

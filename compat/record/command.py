@@ -85,9 +85,12 @@ def _add_listener_tls(parser: argparse.ArgumentParser) -> None:
         "--trusted-ca-file",
         default="",
         metavar="FILE",
-        help="Require each client to present a certificate that is signed by a CA in FILE. The proxy then connects to "
-        "etcd with the matching certificate from --client-identity or --cert. Without this option, the proxy cannot "
-        "identify clients, and forwards their traffic to etcd without a certificate, even if you pass --cert.",
+        help=(
+            "Require each client to present a certificate that is signed by a CA in FILE. To connect to etcd for a "
+            "client, the proxy then uses the certificate from --client-identity or --cert that has the client's "
+            "common name and issuer. Without this option, the proxy forwards all client traffic without a "
+            "certificate."
+        ),
     )
     add(
         "--client-crl-file",

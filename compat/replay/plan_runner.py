@@ -60,9 +60,9 @@ class Player:
             self._results.stop(problem)
         elif self._state.has_lost_values and not self._results.differences:
             self._results.stop(
-                "The server under test rejected a write, possibly because the values were too large. Check that "
-                "server's request size limit. The replay had rebuilt the write from watch events, and continued with "
-                "empty values instead."
+                "The server under test rejected a write that the replay had reconstructed from watch events. The "
+                "replay repeated the write with empty values and continued. The original values may be too large, "
+                "so check that server's request size limit."
             )
 
     def _play(self, step: Step) -> None:

@@ -31,9 +31,7 @@ SAME, DIFFERENT, SKIPPED, ENDED = "no difference", "different", "skipped", "clus
 SKIPPED_CASES = {
     "kv/request_size_exact": "the request size depends on server-chosen IDs, which differ between the two clusters",
     "traps/25_error_texts": "the case removes the leader from the cluster, and the next leader is random",
-    "txn/very_deep": (
-        "the responses are nested too deeply to mask the cluster and member IDs, which differ between the two clusters"
-    ),
+    "txn/very_deep": ("the comparison cannot ignore cluster IDs and member IDs in such deeply nested responses"),
     "cluster/member_urls": "etcd members crash when a MemberUpdate request has a missing or invalid URL",
 }
 DEPENDS_ON_MEMBER_IDS = ("Maintenance.Hash", "POST /v3/maintenance/hash")

@@ -19,8 +19,8 @@ FRESH_TERM, FRESH_INDEX = 2, 4
 UNIMPLEMENTED = (grpc.StatusCode.UNIMPLEMENTED,)
 """The status code for a service that the server does not implement."""
 ONLY_KUBERNETES = (
-    "the server does not implement DeleteRange, so it is assumed to support only Kubernetes. Only the requests and "
-    "fields that Kubernetes uses are tested (as with --kubernetes)"
+    "the server does not implement DeleteRange, which is typical of servers that are built only for Kubernetes, "
+    "such as kine. Only the requests and fields that Kubernetes uses are tested (as with --kubernetes)"
 )
 
 Answer = TypeVar("Answer", bound=Message)

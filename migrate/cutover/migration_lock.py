@@ -133,8 +133,8 @@ class Claim:
             self.source.call(TXN, request, rpc.TxnResponse.FromString)
         elif time.monotonic() < self._in_doubt_until:
             raise Unanswered(
-                "cannot release the migration lock yet. An earlier request to acquire the lock got no response, and "
-                "could still take the lock in the next few seconds"
+                "cannot tell yet whether this migration holds the migration lock, because the request to acquire "
+                "the lock got no response. The source may still apply that request in the next few seconds"
             )
 
     def _value(self) -> bytes:

@@ -108,8 +108,8 @@ def check_versions(view: ClusterView) -> Iterator[Finding]:
             )
         elif numbers < STALE_MEMBERS_FIXED:
             text = (
-                f"etcd {version} can keep stale records of removed members, and newer versions would show those "
-                "members in the member list again"
+                f"etcd {version} can keep removed members in its database, so those members could reappear in the "
+                "member list after an upgrade"
             )
             yield Finding(
                 "versions",

@@ -47,9 +47,9 @@ NOT_EXPORTED = (
     "until the lease expires or is revoked in the source)",
     "the atomicity of large transactions (the export splits a transaction that has more than 128 operations; after a "
     "split, the two clusters have different revision numbers)",
-    "the revision history and each key's version, create revision and mod revision (all of these are preserved only "
-    "if the target was restored from a snapshot of the source, and only until the two clusters assign different "
-    "revision numbers)",
+    "the revision history and each key's version, create revision and mod revision. To preserve them, restore the "
+    "target from a snapshot of the source. They are then preserved for as long as both clusters assign the same "
+    "revision numbers",
 )
 REMEDY = (
     "Check the URL, or pass --overwrite to continue with the cluster that is now at that URL. With --overwrite, the "

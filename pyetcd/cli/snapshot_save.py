@@ -33,9 +33,11 @@ def add_save(group: CommandParser) -> None:
     add(
         "--committed-only",
         action="store_true",
-        help="Omit the write-ahead log entries that the member had not yet marked as committed when it stopped. This "
-        "option affects only members of a multi-node cluster. If you pass this option for a member that crashed, the "
-        "snapshot can lack writes that the cluster had acknowledged to clients.",
+        help=(
+            "Omit the write-ahead log entries that are not marked as committed in the data directory. This option "
+            "affects only members of a multi-node cluster. If the member crashed, the snapshot can then lack writes "
+            "that the cluster had acknowledged to clients."
+        ),
     )
     parser.set_defaults(run=_save)
 

@@ -329,9 +329,9 @@ class ClusterIdentity:
 
     def _wrong_cluster(self, endpoint: str, there: rpc.ResponseHeader, found: str) -> WrongCluster:
         return WrongCluster(
-            f"{endpoint} does not belong to the cluster that {self.work} uses (the expected cluster): {found}. The "
-            f"endpoint reports cluster ID {there.cluster_id:x}, and the expected ID is {self.cluster_id or 0:x}. The "
-            f"cluster at {endpoint} was not modified. {self.advice()}"
+            f"{endpoint} does not belong to the cluster that {self.work} uses, because {found}. The endpoint reports "
+            f"cluster ID {there.cluster_id:x}, and the expected ID is {self.cluster_id or 0:x}. The cluster at "
+            f"{endpoint} was not modified. {self.advice()}"
         )
 
     # -- the saved identity ------------------------------------------------------------------------------------------

@@ -100,4 +100,4 @@ def test_migration_mirror_refuses_to_start_if_its_target_is_a_multi_node_cluster
     mirror = Mirror([cluster.source.endpoint], cluster.folder / "a", *cluster.members["a"].flags)
     mirror.launch()
     assert mirror.process is not None and mirror.process.wait(60) == 1
-    assert "this pyetcd member is part of a multi-node cluster" in mirror.log_text(mirror.log_start)
+    assert "the migration's target must be a single-node cluster" in mirror.log_text(mirror.log_start)

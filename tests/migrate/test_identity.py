@@ -240,7 +240,7 @@ def test_overwrite_flag_lets_a_migration_resume_with_a_different_source_cluster(
         assert etcdctl(each.endpoint, "alarm", "disarm").returncode == 0
     run_subcommand("cutover", other.data_dir, "--fence", "corrupt")
     other.kill()
-    refused(right, source.endpoint, "replaces all keys in the cluster at those URLs with the keys of the new member")
+    refused(right, source.endpoint, "overwrites all keys in the cluster at --from with the keys of the new member")
     back = Mirror([source.endpoint], tmp_path / "mirror", "--overwrite")
     back.start()
     try:

@@ -45,8 +45,8 @@ def show_history(args: argparse.Namespace) -> int:
         return NOT_FOUND
     if args.deleted and not args.json:
         print(
-            f"To read the deleted keys, run 'pyetcd backup serve {shlex.quote(args.archive)}' with the options that "
-            "follow 'before:' in the key's line above.",
+            f"To read a deleted key, run 'pyetcd backup serve {shlex.quote(args.archive)}' and add the options "
+            "that are shown after 'before:' for that key.",
             file=sys.stderr,
         )
     return 0

@@ -32,9 +32,9 @@ def restore(args: argparse.Namespace) -> int:
     if not args.bump_revision:
         bump = USUAL_BUMP * (1 + (highest - revision + USUAL_BUMP // 2) // USUAL_BUMP)
         print(
-            f"If the restored cluster replaces a cluster that clients have used, add '--bump-revision {bump} "
-            "--mark-compacted' to that command. Otherwise, a client that has already seen a higher revision will "
-            "miss changes, and a running Kubernetes API server keeps listing objects that no longer exist."
+            f"If clients have used the original cluster, pass '--bump-revision {bump} --mark-compacted' to "
+            "'snapshot restore'. Otherwise, a client that has already seen a higher revision will miss changes, "
+            "and a running Kubernetes API server keeps listing objects that no longer exist."
         )
     elif revision + args.bump_revision <= highest:
         warn(

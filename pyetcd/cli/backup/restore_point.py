@@ -87,8 +87,9 @@ def _latest(archive: Archive) -> ResolvedRevision:
 def describe_early_end(archive: Archive) -> str:
     """Return a message that explains why the archive's change files end before the last revision in its manifest."""
     return (
-        f"the changes in the archive end before revision {archive.timeline.manifest.revisions[-1].last}, which the "
-        "backup process had already recorded. This is normal if the archive was copied while the backup was running"
+        "the latest changes are missing from the archive, although the backup had reached revision "
+        f"{archive.timeline.manifest.revisions[-1].last}. This is normal if the archive was copied while the "
+        "backup was running"
     )
 
 

@@ -58,10 +58,11 @@ class Status(Collector):
             self._due, self._phase = time.monotonic() + LOG_INTERVAL_SECONDS, phase
 
     def report_shutdown(self) -> None:
-        safe = (
-            f"is restorable up to {format_time(self.safe_until)}" if self.safe_until else "has no new restorable data"
-        )
-        self.log.info(f"backup stopped; the archive {self.recorder.storage} {safe}")
+        archive = self.recorder.storage
+        if self.safe_until:
+            self.log.info(f"backup stopped; the archive {archive} is restorable up to {format_time(self.safe_until)}")
+        else:
+            self.log.info(f"backup stopped; the archive {archive} has no new restorable data")
         if self.spool and self.waiting_bytes:
             self.log.warn(
                 f"{human_bytes(self.waiting_bytes)} of data is still queued in {self.spool.local} and will be "

@@ -95,10 +95,11 @@ def _add_start(group: CommandParser) -> None:
     add(
         "--overwrite",
         action="store_true",
-        help="Resume the migration even if a different cluster now runs at the --from URLs. Warning: This option "
-        "discards data. If the cutover has not happened yet, the data of the new pyetcd member is replaced with a "
-        "copy of the cluster at --from. If the cutover has happened, the keys of the cluster at --from are replaced "
-        "with the keys of the new pyetcd member.",
+        help=(
+            "Resume the migration even if a different cluster now runs at the --from URLs. Warning: This option "
+            "discards data. Before the cutover, it overwrites the new pyetcd member with a copy of the cluster at "
+            "--from. After the cutover, it overwrites the cluster at --from with the keys of the new pyetcd member."
+        ),
     )
     add("--ui", default="", metavar="[HOST]:PORT", help=UI_HELP)
     add(
@@ -174,11 +175,13 @@ def _add_cutover(group: CommandParser) -> None:
         "--fence",
         choices=FENCES,
         default="auth",
-        help="How to block writes to the source (default: %(default)s). 'auth' revokes write permissions, and enables "
-        "authentication if necessary. 'nospace' and 'corrupt' raise etcd's NOSPACE or CORRUPT alarm. 'command' runs "
-        "the shell command that you pass with --fence-command. 'none' pauses only the writes that the new pyetcd "
-        "member forwards to the source, so clients can still write to the source directly. Use 'none' only if all "
-        "clients already send their writes to the new member (see --forward-writes in 'pyetcd migrate start --help').",
+        help=(
+            "How to block writes to the source (default: %(default)s). 'auth' revokes write permissions, and enables "
+            "authentication if necessary. 'nospace' and 'corrupt' raise etcd's NOSPACE or CORRUPT alarm during the "
+            "cutover. 'command' runs the shell command that you pass with --fence-command. 'none' does not block the "
+            "source. Use 'none' only if all clients already send their writes through the new pyetcd member (see "
+            "--forward-writes in 'pyetcd migrate start --help'). That member pauses their writes during the cutover."
+        ),
     )
     add(
         "--fence-command",

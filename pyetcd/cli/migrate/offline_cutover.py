@@ -82,8 +82,9 @@ def _source_condition(endpoints: list[str]) -> Condition:
         return Condition(
             False,
             f"a server is still listening at {listening[0]}, so the source may still accept writes. Stop that "
-            "server, and repeat this command. If you cannot stop it, run 'pyetcd migrate start' first, so that "
-            "the migration can check whether the source has lost its quorum",
+            "server, and repeat this command. If you cannot stop the server, keep 'pyetcd migrate start' running "
+            "while you repeat this command. The running migration can check whether the source has lost its "
+            "quorum",
         )
     return Condition(
         True,

@@ -256,11 +256,10 @@ def _prepare_completion(
         )
     if "{command}" not in (settings["run"] or "{command}") and not given.run:
         raise MigrateError(
-            "cannot change the flags of the members, because your earlier --run command has no {command} "
-            "placeholder. To complete the migration, edit each member's configuration yourself and remove "
-            "--compat-release, the flag that makes pyetcd emulate an older etcd version. Then run this command again "
-            "with a --run command that only restarts a member and needs no {command}, such as 'ssh {host} systemctl "
-            "restart {name}'"
+            "cannot remove --compat-release from the members' flags, because the saved --run template has no "
+            "{command} placeholder. That flag makes pyetcd emulate an older etcd version. Remove the flag from "
+            "each member's configuration yourself. Then try again with a --run template that restarts a member, "
+            "such as 'ssh {host} systemctl restart {name}'"
         )
     view = membership.poll()
     exchanges = mark_for_completion(view, resolve_pairs(record, towards, view, given.new))

@@ -174,10 +174,11 @@ def _member_flags(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="NAME=CLIENT_URL,PEER_URL",
-        help="Name and URLs of a new member. Specify this option once for each member to replace. pyetcd pairs each "
-        "new member with an old member, preferably on the same host, and ignores the names when it chooses the pairs. "
-        "The 'rollback' command does not need this option, because by default it reuses the names and URLs of the "
-        "original etcd members.",
+        help=(
+            "Name and URLs of a new member. Specify this option once for each member to replace. pyetcd chooses which "
+            "old member each new member replaces, and prefers an old member on the same host. A rollback uses the "
+            "names and URLs of the original etcd members by default."
+        ),
     )
     add(
         "--program",

@@ -122,8 +122,8 @@ class Start:
             self._restart()
         if closed := leftover_fence_message(self._journal):
             self._log.error(
-                f"mirror: {closed}. To unblock writes, run: pyetcd migrate status --data-dir "
-                f"{shlex.quote(str(self._choices.data_dir))}"
+                f"mirror: {closed}. The status command unblocks writes before it prints the status, so run: pyetcd "
+                f"migrate status --data-dir {shlex.quote(str(self._choices.data_dir))}"
             )
         if self._options.once and status == 0:
             status = self._report_copy()

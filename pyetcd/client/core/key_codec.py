@@ -38,8 +38,8 @@ def _copy_buffer(argument: object) -> bytes:
     except TypeError:
         what = f"{short(argument)} ({type(argument).__name__})"
         raise TypeError(
-            f"convert the argument, because keys and values are str or bytes, not {what}: str(…) or json.dumps(…) "
-            "makes text from other types"
+            f"keys and values are str or bytes, not {what}: str(…) or json.dumps(…) makes text that you can pass "
+            "instead"
         ) from None
 
 

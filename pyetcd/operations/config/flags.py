@@ -659,17 +659,17 @@ _group(
         URLS,
         (),
         S,
-        "Client URLs of an old member that this server replaces. This server also listens on these URLs after the old "
-        "member has left the cluster. Identify the old member with --inherited-from. Specific to pyetcd.",
+        "Client URLs of an old member that this server replaces. When the old member leaves the cluster, this "
+        "server starts to listen on these URLs in addition to its own. Identify the old member with "
+        "--inherited-from. Specific to pyetcd.",
     ),
     (
         "inherited-from",
         URLS,
         (),
         S,
-        "Peer URLs of an old member that this server replaces. This server listens on --inherited-client-urls only "
-        "while these peer URLs are absent from the cluster's member list, that is, after the old member is removed. "
-        "Specific to pyetcd.",
+        "Peer URLs that identify the old member that this server replaces. This server listens on "
+        "--inherited-client-urls only if the cluster has no member with these peer URLs. Specific to pyetcd.",
     ),
     (
         "config-file",

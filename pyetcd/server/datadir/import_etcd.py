@@ -85,8 +85,8 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
             elif check_unchanged(etcd_directory, import_dir):
                 retire_wal(etcd_directory.wal, Files())  # in case the import was interrupted before this step
         log.warn(
-            "copying etcd's database file does not give a current backup, because pyetcd writes only to its own "
-            "database; use 'etcdctl snapshot save' or 'pyetcd backup' instead",
+            "etcd's database file is no longer updated, because pyetcd writes only to its own database. Do not "
+            "copy that file as a backup; use 'etcdctl snapshot save' or 'pyetcd backup' instead",
             path=etcd_database_path(data_dir),
         )
     return DataDirectory(data_dir, os.path.join(wal_dir, IMPORT_DIRECTORY) if wal_dir else "", member=import_dir)

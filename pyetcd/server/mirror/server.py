@@ -15,11 +15,11 @@ from pyetcd.server.mirror.member import MirroredMember
 from pyetcd.server.mirror.migration_interface import MirrorControl
 from pyetcd.server.server import Server
 
+# Upstream etcd members crash on the Raft entries that a migration writes.
 HAS_OTHERS = (
-    "cannot run the migration, because this pyetcd member is part of a multi-node cluster. Upstream etcd members "
-    "crash on the Raft entries that a migration writes. To continue the migration, remove the other members from this "
-    "member's cluster, not from the source cluster. To run this member without the migration, start it with 'pyetcd' "
-    "instead of 'pyetcd migrate start'"
+    "cannot run the migration, because the migration's target must be a single-node cluster, but other members "
+    "have joined it. To continue the migration, remove those members from the target cluster. To keep those "
+    "members and give up the migration, start this member with 'pyetcd' instead of 'pyetcd migrate start'"
 )
 
 
