@@ -16,7 +16,7 @@ from .errors import ArchiveFileMissing, CorruptArchive
 from .file_names import BaseSnapshot, ChangeFile
 from .manifest import MANIFEST, Manifest, decode_manifest
 from .restorable_ranges import IdleMarker, Timeline
-from .storage.cluster_id_check import require_metadata
+from .storage.archive_metadata import require_metadata
 from .storage.storage import Storage
 
 T = TypeVar("T")

@@ -28,10 +28,10 @@ from .copy.auth import AuthReader
 from .copy.full_resync import Recopy
 from .copy.prepare_data_dir import Preparation
 from .cutover.coordinator import MAX_LAG, CutoverCoordinator
-from .cutover.cutover_mutex import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.duplicate_member_check import RENEW_SECONDS
 from .cutover.fence_recovery import UNFENCE_TIMEOUT_SECONDS, leftover_fence_message
 from .cutover.fence_removal import ActiveFence
+from .cutover.in_process_lock import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.options import CutoverOptions
 from .errors import MigrateError
 from .follow.auth_sync import Users
@@ -42,7 +42,7 @@ from .follow.write_forwarding import Forward
 from .journal import Journal
 from .mirror_interface import Builder, FencedMember
 from .options import Options
-from .replication_controller import Replication
+from .replication_direction import Replication
 from .states import PRIMARY_STATES, State
 
 LEASE_SECONDS = 5.0

@@ -14,7 +14,7 @@ from pyetcd.remote_cluster.endpoint_selection import connect
 from .errors import MigrateError
 from .journal import Journal
 from .migration import Migration
-from .replication_controller import Replication
+from .replication_direction import Replication
 from .states import State
 from .status import summarize_data
 

@@ -15,7 +15,7 @@ from .states import PRIMARY_STATES, State
 if TYPE_CHECKING:
     from .migration import Migration
     from .mirror_interface import FencedMember
-    from .replication_controller import Replication
+    from .replication_direction import Replication
 
 SAVED_FIELDS = ("cutover", "rollback", "failure")
 

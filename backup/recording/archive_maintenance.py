@@ -8,7 +8,7 @@ from ..key_index import Rows
 from ..storage.storage import Storage
 from ..time_format import monotonic_now, now
 from .indexing import add_indexes
-from .merge import merge_small_files
+from .merge_change_files import merge_small_files
 from .recorder import ARCHIVE, Recorder
 from .retention import MakeBase, add_base, apply_retention
 from .retention_cutoff import RetentionCutoff

@@ -10,7 +10,7 @@ from ..errors import CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
 from ..key_index import INDEX_PREFIX, Rows, build_index, index_name
 from ..storage.storage import Storage
-from .merge import SMALL_BYTES, is_unmerged
+from .merge_change_files import SMALL_BYTES, is_unmerged
 
 MIN_SNAPSHOT_BYTES = 4 << 20
 MIN_REVISIONS = 1000

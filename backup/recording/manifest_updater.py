@@ -12,7 +12,7 @@ from ..file_names import BaseSnapshot, ChangeFile, parse_name
 from ..key_index import INDEX_PREFIX
 from ..manifest import MANIFEST, Manifest, RevisionSpan, SourcePosition, union
 from ..restorable_ranges import Timeline
-from ..storage.cluster_id_check import require_metadata
+from ..storage.archive_metadata import require_metadata
 from ..storage.storage import Storage
 
 SAVE_SECONDS = 30.0

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from pyetcd.errors import naming
 
+from .archive_metadata import METADATA_FILE, create_cipher, require_metadata
 from .cipher import Cipher
-from .cluster_id_check import METADATA_FILE, create_cipher, require_metadata
 from .directory import DirectoryStorage
 from .storage import Storage, StorageWrapper
 from .temp_snapshots import temporary_copy

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from pyetcd.remote_cluster.error_tracker import ErrorTracker
 
 from ..errors import BackupError
-from .cluster_id_check import check_archive_matches, lock_archive
+from .archive_metadata import check_archive_matches, lock_archive
 from .directory import DirectoryStorage
 from .encrypted import with_decryption
 from .spool import Spool

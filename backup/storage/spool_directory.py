@@ -12,7 +12,7 @@ from pathlib import Path
 
 from ..errors import ArchiveFileMissing, ArchiveMismatch, CorruptArchive
 from ..file_names import parse_name
-from .cluster_id_check import ArchiveMetadata, find_unrelated_file
+from .archive_metadata import ArchiveMetadata, find_unrelated_file
 from .directory import DirectoryStorage
 
 RECORD = "spool.json"

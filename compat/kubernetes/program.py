@@ -17,8 +17,8 @@ from pathlib import Path
 
 from ..result_types import NotRun
 from . import build, cleanup_checks, read_checks, restart_checks, write_checks
+from .api_server_errors import ErrorLogReader
 from .control_plane import ControlPlane
-from .error_log import ErrorLogReader
 from .etcd_backend import Store
 from .scenario_context import Run
 

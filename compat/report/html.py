@@ -6,7 +6,7 @@ from html import escape
 from pathlib import Path
 
 from ..result_types import Cell, Row, Verdict
-from .difference import side_by_side
+from .side_by_side_diff import side_by_side
 from .totals import Report
 
 STYLE = Path(__file__).with_name("style.css")

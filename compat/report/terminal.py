@@ -7,7 +7,7 @@ from rich.table import Table
 from rich.text import Text
 
 from ..result_types import Cell, Row, Verdict
-from .difference import differing
+from .side_by_side_diff import differing
 from .totals import Report
 
 SHOWN_MAX = 12

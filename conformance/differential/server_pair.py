@@ -16,7 +16,7 @@ from ..case_format.case import Case, Step
 from ..execution.runner import select_steps
 from ..targets.external.preflight import Survey
 from ..targets.external.safe_requests import skip_reason
-from ..targets.external.step_filter import StepSelection
+from ..targets.external.skip_unsafe_requests import StepSelection
 from ..targets.target import RemoteTarget, Target
 from ..wire.endpoint_info import CannotTest
 from .compare_servers import SideBySideRunner

@@ -12,7 +12,7 @@ from pyetcd.launch.program import NotReady
 
 from ..case_format.case import Case, Step
 from ..skip_reasons import NEEDS_FLAGS, NEEDS_MANAGED_SERVER, NEEDS_NEW_SERVER, NOT_USED_BY_KUBERNETES
-from ..targets.external.step_filter import StepSelection, filter_steps
+from ..targets.external.skip_unsafe_requests import StepSelection, filter_steps
 from ..targets.server_process import has_placeholders
 from ..targets.target import ManagedTarget, RemoteTarget, Session, Target
 from ..terminal import pluralize

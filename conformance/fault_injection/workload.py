@@ -10,7 +10,7 @@ from random import Random
 
 from ..stress.command import Run, default_watchers
 from ..stress.history import Operation, WatchHistory
-from ..stress.kubernetes import KubernetesClient, kubernetes_watchers
+from ..stress.kubernetes_workload import KubernetesClient, kubernetes_watchers
 from ..stress.watch_checker import Log
 from ..stress.workload import READ_SECONDS, Client, Load, Members, Watcher, read_changes
 from .background_load import BackgroundLoad

@@ -16,14 +16,14 @@ from ..detect_source_clients import observe_usage
 from ..errors import MigrateError
 from ..journal import Journal
 from ..plan import KINE_STEPS, KINE_WARNING, cutover_steps
-from ..replication_controller import Replication
+from ..replication_direction import Replication
 from ..states import State
 from .cutover import Cutover
-from .cutover_mutex import OperationLock
 from .fence_removal import ActiveFence
 from .fences import RESPONSE_TIMEOUT_SECONDS, Fence, make_fence
 from .forced_cutover import STEPS, current_loss, force, source_condition, state_condition
 from .health import is_unavailable
+from .in_process_lock import OperationLock
 from .kine_cutover import can_fence_kine, cut_over_from_kine
 from .options import CutoverOptions
 from .preconditions import (

@@ -22,7 +22,7 @@ from ..background_task_names import FENCE, MIRROR
 from ..compare.hashes import compare_hashes
 from ..errors import MigrateError
 from ..follow.compaction_sync import follow_compaction
-from ..replication_controller import Replication
+from ..replication_direction import Replication
 from ..reverse.leases import renew
 from ..states import State
 from .fences import Fence, HoldFence

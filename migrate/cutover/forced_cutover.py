@@ -18,7 +18,7 @@ from pyetcd.remote_cluster.errors import SourceLost, UnverifiedCluster, WrongClu
 from ..errors import MigrateError
 from ..journal import Journal
 from ..mirror_interface import FencedMember
-from ..replication_controller import Replication
+from ..replication_direction import Replication
 from ..states import PRIMARY_STATES, State
 from ..ui.formatting import count, format_past
 from .preconditions import Condition

@@ -14,7 +14,7 @@ from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..background_task_names import MIRROR
 from ..errors import MigrateError
-from ..replication_controller import Replication
+from ..replication_direction import Replication
 from ..states import State
 from .cutover import timeout_error
 from .fences import Fence

@@ -19,7 +19,7 @@ from .health import TRANSIENT_PREFIXES, is_unavailable
 from .options import CutoverOptions
 
 if TYPE_CHECKING:
-    from ..replication_controller import Replication
+    from ..replication_direction import Replication
 
 
 VERIFY = "run 'pyetcd migrate verify'"

@@ -13,7 +13,7 @@ from pyetcd.remote_cluster.error_tracker import describe_error
 
 from ..compare.hashes import compare_hashes
 from ..errors import MigrateError
-from ..replication_controller import Replication
+from ..replication_direction import Replication
 from ..reverse.reverse_replication import ReverseReplicator
 from ..states import State
 from .cutover import HASH_SECONDS, pause_exceeded

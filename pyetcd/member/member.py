@@ -31,7 +31,7 @@ from pyetcd.member.pending_proposals import Pending
 from pyetcd.member.proposal import Done, LeaderProposal, Proposal
 from pyetcd.member.proposal_pacing import ProposalPacer
 from pyetcd.member.raft_state import Consensus, Successor
-from pyetcd.member.rejection_counters import RejectionCounters
+from pyetcd.member.rejected_request_metrics import RejectionCounters
 from pyetcd.member.timeout_errors import TimeoutErrors
 from pyetcd.pb import raft_pb2
 from pyetcd.state.apply import entry_codec

@@ -40,9 +40,9 @@ from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
 from pyetcd.storage.rocksdb_backend import RocksBackend
-from pyetcd.storage.segment_writer import WalLocked, check_unlocked
 from pyetcd.storage.wal import create_wal
 from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, read_wal
+from pyetcd.storage.wal_segment_writer import WalLocked, check_unlocked
 
 
 class StartError(Exception):

@@ -28,10 +28,10 @@ from collections.abc import Callable
 
 from pyetcd.consensus.raft.wal_records import decode_hard_state
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.segment_reader import read_from_offset
-from pyetcd.storage.segment_writer import repair
 from pyetcd.storage.wal_codec import RecordType, framed_records
 from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, read_wal
+from pyetcd.storage.wal_segment_reader import read_from_offset
+from pyetcd.storage.wal_segment_writer import repair
 
 
 def recover(

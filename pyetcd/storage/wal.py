@@ -29,7 +29,6 @@ from pyetcd.latency_histogram import Histogram
 from pyetcd.pb.varint import varint
 from pyetcd.storage.directory_handle import readable
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.segment_writer import SEGMENT_SIZE, SegmentWriter, next_segment, open_locked
 from pyetcd.storage.wal_codec import RecordEncoder, RecordType
 from pyetcd.storage.wal_reader import (
     CorruptWal,
@@ -41,6 +40,7 @@ from pyetcd.storage.wal_reader import (
     read_wal,
     segment_name,
 )
+from pyetcd.storage.wal_segment_writer import SEGMENT_SIZE, SegmentWriter, next_segment, open_locked
 from pyetcd.storage.worker_thread import Done, Job, Worker
 
 _PREPARE_AT: Final = 0.5  # the fraction of a segment after which the next segment is preallocated

@@ -19,7 +19,7 @@ import google_crc32c
 
 from pyetcd.consensus.raft.wal_records import Entry, HardState, encode_entry, encode_hard_state
 from pyetcd.pb.varint import LOW14, VARINTS, checked_varint, fields, varint
-from pyetcd.storage.segment_reader import Bytes
+from pyetcd.storage.wal_segment_reader import Bytes
 
 extend: Final[Callable[[int, bytes], int]] = google_crc32c.extend
 

@@ -4,8 +4,8 @@ The WAL is append-only, but the Raft log is not.  docs/protocol/files.md#wal-rec
 records discard earlier entries.
 
 The last write before a power loss can be missing or truncated, or any of its sectors can be missing. Such a torn tail
-was never acknowledged, and segment_writer.repair() removes it. Any other unreadable record is reported as corruption
-with its file and offset, because acknowledged writes may follow it.
+was never acknowledged, and wal_segment_writer.repair() removes it. Any other unreadable record is reported as
+corruption with its file and offset, because acknowledged writes may follow it.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from pyetcd.consensus.raft.wal_records import (
 )
 from pyetcd.pb.varint import fields, varint
 from pyetcd.storage.directory_handle import readable
-from pyetcd.storage.segment_reader import read_segment
 from pyetcd.storage.wal_codec import BadRecord, RecordDecoder, RecordType
+from pyetcd.storage.wal_segment_reader import read_segment
 
 EARLIER_ENTRIES: Final = 5000
 """The number of already applied entries that recovery keeps for lagging peers.
@@ -154,7 +154,7 @@ def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
     """Read the WAL, and return the Raft log entries with an index above ``after``, including uncommitted entries.
 
     Raises CorruptWal if the WAL is corrupt. Raises TornTail if the last record is incomplete. After TornTail, call
-    segment_writer.repair(), and then call this function again.
+    wal_segment_writer.repair(), and then call this function again.
 
     Args:
         after: The index after which the returned entries begin. To also read entries that the database already

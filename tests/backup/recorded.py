@@ -10,7 +10,7 @@ from pyetcd.backup.file_names import BaseSnapshot
 from pyetcd.backup.recording.buffer import ChangeBuffer
 from pyetcd.backup.recording.change_file_writer import Writer
 from pyetcd.backup.recording.manifest_updater import ManifestUpdater
-from pyetcd.backup.storage.cluster_id_check import lock_archive
+from pyetcd.backup.storage.archive_metadata import lock_archive
 from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.storage.encrypted import with_decryption
 from pyetcd.backup.time_to_revision import RevisionTimestamp

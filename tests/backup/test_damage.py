@@ -16,7 +16,7 @@ from pyetcd.backup.change_files import FILE_HEADER, iter_frames
 from pyetcd.backup.errors import BackupError, CorruptArchive
 from pyetcd.backup.gaps import GapKind, find_gaps
 from pyetcd.backup.key_history import HistoryQuery, HistoryReader
-from pyetcd.backup.recording import merge
+from pyetcd.backup.recording import merge_change_files
 from pyetcd.backup.recording.resume import repair_end
 from pyetcd.backup.restore_point import open_with_fallback
 from pyetcd.backup.storage.directory import DirectoryStorage
@@ -64,9 +64,9 @@ def record(path: Path, key: bytes) -> Sample:
         recording.second((b"k%d" % (number % 3), b"%d" % number), (b"gone", None if number % 2 else b"1"))
         if number == 4:
             with pytest.MonkeyPatch.context() as patch:
-                patch.setattr(merge, "COUNT", 3)
+                patch.setattr(merge_change_files, "COUNT", 3)
                 for _ in range(2):
-                    merge.merge_small_files(recording.storage)
+                    merge_change_files.merge_small_files(recording.storage)
         if number == 5:
             recording.compacted = source.revision - 1
             recording.base()
@@ -223,18 +223,18 @@ def test_merge_keeps_the_original_change_files_if_an_input_or_its_output_is_corr
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The merge fails with an error that names the corrupt file."""
-    monkeypatch.setattr(merge, "COUNT", 3)
+    monkeypatch.setattr(merge_change_files, "COUNT", 3)
     recording = Recording(Source(), tmp_path / "archive")
     for number in range(7):
         recording.second((b"a", b"%d" % number))
     originals = sorted((tmp_path / "archive").glob("changes_*"))
     originals[2].write_bytes(FILE_HEADER)
     with pytest.raises(CorruptArchive, match=originals[2].name):
-        merge.merge_small_files(recording.storage)
+        merge_change_files.merge_small_files(recording.storage)
     (merged,) = set((tmp_path / "archive").glob("changes_*")) - set(originals)
     merged.write_bytes(merged.read_bytes()[:-1])
     with pytest.raises(CorruptArchive, match=merged.name):
-        merge.merge_small_files(recording.storage)
+        merge_change_files.merge_small_files(recording.storage)
     assert sorted((tmp_path / "archive").glob("changes_*")) == originals
 
 

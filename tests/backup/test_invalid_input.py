@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from pyetcd.backup.errors import ArchiveInUse, ArchiveMismatch
-from pyetcd.backup.storage.cluster_id_check import lock_archive, read_cluster_id
+from pyetcd.backup.storage.archive_metadata import lock_archive, read_cluster_id
 from pyetcd.backup.storage.directory import DirectoryStorage
 
 from pyetcd.cli.main import main

@@ -11,7 +11,7 @@ from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import CorruptArchive
 from pyetcd.backup.key_history import HistoryQuery, HistoryReader, KeyChange
 from pyetcd.backup.key_index import KeyIndex, KeySelector, encode_index
-from pyetcd.backup.recording import indexing, merge
+from pyetcd.backup.recording import indexing, merge_change_files
 
 from pyetcd.cli.main import main
 from pyetcd.server.datadir.state_at_revision import key_rows
@@ -42,7 +42,7 @@ def test_key_index_finds_exactly_the_keys_that_match_a_key_or_prefix(
 @pytest.fixture
 def recording(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Recording:
     """Return a backup with two merged files that are large enough to be indexed."""
-    monkeypatch.setattr(merge, "COUNT", 10)
+    monkeypatch.setattr(merge_change_files, "COUNT", 10)
     monkeypatch.setattr(indexing, "MIN_REVISIONS", 10)
     monkeypatch.setattr(indexing, "MIN_SNAPSHOT_BYTES", 0)
     source = Source()
@@ -51,7 +51,7 @@ def recording(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytes
     for number in range(24):
         made.second((b"k%d" % (number % 12), b"%d" % number), (b"gone", None if number % 2 else b"1"))
     for _ in range(2):
-        merge.merge_small_files(made.storage)
+        merge_change_files.merge_small_files(made.storage)
     return made
 
 

@@ -17,7 +17,7 @@ from pyetcd.backup.recording.retention_cutoff import RetentionCutoff
 from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.backup.time_to_revision import revision_at
 
-from pyetcd.cli.backup.base_snapshot import BaseMaker, make
+from pyetcd.cli.backup.build_base_snapshot import BaseMaker, make
 from pyetcd.cli.backup.check.archive import restored_hash
 from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.cli.backup.run import PlainLog

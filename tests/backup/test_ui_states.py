@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from hypothesis import given, settings
-from pyetcd.backup.recording.merge import merge_small_files
+from pyetcd.backup.recording.merge_change_files import merge_small_files
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.backup.ui.api import ArchiveAPI
 from pyetcd.backup.ui.archive_queries import ArchiveView, Step

@@ -11,7 +11,7 @@ from pyetcd.backup.archive import Archive
 from pyetcd.backup.gaps import find_gaps
 from pyetcd.backup.key_history import HistoryQuery, HistoryReader
 from pyetcd.backup.recording import buffer as drafts
-from pyetcd.backup.recording.merge import COUNT, merge_small_files
+from pyetcd.backup.recording.merge_change_files import COUNT, merge_small_files
 from pyetcd.backup.restore_point import open_restore_point
 
 from pyetcd.pb.rpc_pb2 import WatchResponse

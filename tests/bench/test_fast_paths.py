@@ -32,9 +32,9 @@ from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.stream import WatchStream
 from pyetcd.storage.bbolt_size import SHARES, share
 from pyetcd.storage.rocksdb_backend import RocksBackend
-from pyetcd.storage.segment_reader import Bytes, read_segment
-from pyetcd.storage.segment_writer import SEGMENT_SIZE
 from pyetcd.storage.wal_codec import LogRecord, RecordDecoder, RecordEncoder, RecordType
+from pyetcd.storage.wal_segment_reader import Bytes, read_segment
+from pyetcd.storage.wal_segment_writer import SEGMENT_SIZE
 from tests.state.mvcc.encoding import encode_kv
 
 Implementation = Callable[[], object]

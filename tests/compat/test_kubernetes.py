@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from pyetcd.compat.kubernetes import build, report, storage_suite
-from pyetcd.compat.kubernetes.error_log import ErrorLogReader, kinds
+from pyetcd.compat.kubernetes.api_server_errors import ErrorLogReader, kinds
 from pyetcd.compat.kubernetes.etcd_backend import Store
 from pyetcd.compat.result_types import Cell, NotRun, Row
 

@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 from pyetcd.migrate.cutover.rollback import Rollback
 from pyetcd.migrate.errors import MigrateError
-from pyetcd.migrate.replication_controller import Replication
+from pyetcd.migrate.replication_direction import Replication
 from pyetcd.migrate.reverse.reverse_replication import ReverseReplicator
 from pyetcd.migrate.states import State
 

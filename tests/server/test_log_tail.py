@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pyetcd.server.peers.log_retention import LogTail
+from pyetcd.server.peers.raft_log_retention import LogTail
 
 
 def test_raft_log_is_not_compacted_while_a_lagging_member_loads_a_snapshot() -> None:

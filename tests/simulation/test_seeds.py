@@ -10,7 +10,7 @@ import pytest
 from pyetcd.state.lease.lessor import Lessor
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.state.watch.hub import WatchHub
-from pyetcd.storage.segment_writer import SegmentWriter
+from pyetcd.storage.wal_segment_writer import SegmentWriter
 from tests.simulation import seeds
 from tests.simulation.disk import Disk
 from tests.simulation.node import ObservedWal

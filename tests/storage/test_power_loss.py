@@ -15,8 +15,8 @@ from pyetcd.consensus.raft import Entry, HardState
 from pyetcd.errors import DiskFailure
 from pyetcd.storage.file_ops import Files
 from pyetcd.storage.recovery import recover
-from pyetcd.storage.segment_writer import WalLocked
 from pyetcd.storage.wal_reader import CorruptWal, list_segments
+from pyetcd.storage.wal_segment_writer import WalLocked
 from tests.storage.stepped import SteppedLog
 
 pytestmark = pytest.mark.usefixtures("process_exit")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pyetcd.storage.segment_reader import end_of_data, read_segment
+from pyetcd.storage.wal_segment_reader import end_of_data, read_segment
 
 MB = 1 << 20
 

@@ -13,11 +13,11 @@ import pytest
 from pyetcd.consensus.raft import ConfState, Entry, HardState, Ready, SoloEngine
 from pyetcd.consensus.raft.wal_records import EntryType, decode_entry, decode_hard_state
 from pyetcd.storage.file_ops import Files
-from pyetcd.storage.segment_writer import WalLocked
 from pyetcd.storage.snap_files import decode_snap, purge_snaps, write_snap
 from pyetcd.storage.wal import WriteAheadLog
 from pyetcd.storage.wal_codec import RecordDecoder, RecordType
 from pyetcd.storage.wal_reader import CorruptWal, SnapshotRecord, list_segments, read_wal
+from pyetcd.storage.wal_segment_writer import WalLocked
 from tests.storage.stepped import METADATA, SteppedLog
 
 pytestmark = pytest.mark.usefixtures("process_exit")

@@ -51,7 +51,7 @@ from pyetcd.go_compat.json import go_json
 from pyetcd.log_interface import NO_LOG, LineLog
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
-from pyetcd.member.rejection_counters import UNKNOWN_SENDER
+from pyetcd.member.rejected_request_metrics import UNKNOWN_SENDER
 from pyetcd.pb import lease_pb2 as leases
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply.result import MembershipResult

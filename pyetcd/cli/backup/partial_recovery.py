@@ -16,11 +16,11 @@ import grpc
 from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.errors import BackupError
 from pyetcd.backup.kubernetes.encryption import read_encryption_keys
-from pyetcd.backup.partial_recovery.etcd_keys import KeyRecovery
 from pyetcd.backup.partial_recovery.kubeconfig import read_kubeconfig
 from pyetcd.backup.partial_recovery.kubernetes_api import KubernetesAPI
-from pyetcd.backup.partial_recovery.kubernetes_objects import ObjectRecovery
 from pyetcd.backup.partial_recovery.object_selection import ObjectQuery, ObjectSelector
+from pyetcd.backup.partial_recovery.recover_keys import KeyRecovery
+from pyetcd.backup.partial_recovery.recover_kubernetes_objects import ObjectRecovery
 from pyetcd.backup.partial_recovery.results import RecoveryAction, RecoveryOutcome
 from pyetcd.backup.value_format import escape_unprintable, format_key
 from pyetcd.cli.backup.open_archive import open_storage

@@ -19,7 +19,7 @@ from pyetcd.backup.recording.recorder import Recorder
 from pyetcd.backup.recording.restorability_check import Auditor
 from pyetcd.backup.storage.location import ArchiveLocation, Writable
 from pyetcd.backup.time_format import format_duration, parse_retention
-from pyetcd.cli.backup.base_snapshot import BaseMaker
+from pyetcd.cli.backup.build_base_snapshot import BaseMaker
 from pyetcd.cli.backup.logger import PlainLog
 from pyetcd.cli.backup.open_archive import read_encryption_key
 from pyetcd.cli.backup.status import Status

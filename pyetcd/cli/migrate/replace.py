@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pyetcd.cli.migrate.replacement_flags import build_replace_parser
-from pyetcd.cli.migrate.replacement_restart import restart
 from pyetcd.cli.migrate.replacement_status import connect_membership, show_status
+from pyetcd.cli.migrate.restart_member import restart
 from pyetcd.launch.module_command_line import python_module
 from pyetcd.launch.shell_words import words_of
 

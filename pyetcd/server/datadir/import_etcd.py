@@ -15,7 +15,7 @@ data or the imported data.
 
 A member of a multi-node cluster keeps its identity. The cluster could lose data if etcd later started as that member
 from the outdated WAL. The old WAL files are therefore moved, unmodified, to a subdirectory in which etcd does not find
-them (disable_etcd_restart.py).
+them (hide_wal_from_etcd.py).
 """
 
 from __future__ import annotations
@@ -33,7 +33,6 @@ from pyetcd.operations.config.initial_cluster import format_id
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, PARTIAL, DirKind, classify_directory
-from pyetcd.server.datadir.disable_etcd_restart import require_raft_extension, retire_wal
 from pyetcd.server.datadir.etcd_directory import (
     EtcdDirectory,
     ImportedMemberInfo,
@@ -42,6 +41,7 @@ from pyetcd.server.datadir.etcd_directory import (
     etcd_database_path,
 )
 from pyetcd.server.datadir.force_new_cluster import members_after, standalone_changes
+from pyetcd.server.datadir.hide_wal_from_etcd import require_raft_extension, retire_wal
 from pyetcd.server.datadir.offline_wal import OfflineWal
 from pyetcd.state.apply.v2_requests import translate_entry
 from pyetcd.state.cluster.membership import MemberInfo, keep_members

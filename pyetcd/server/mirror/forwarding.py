@@ -3,7 +3,7 @@
 This member is a mirror, which means that it replicates the source cluster. The mirror delays the response to each write
 until the mirror has replicated that write, so a client can read its own writes. The mirror also replaces the source
 cluster's response header with its own header. Linearizable reads on the mirror are as current as reads from the source
-cluster (source_reads.py).
+cluster (linearizable_reads.py).
 
 Writes are not forwarded while authentication is enabled, because this member's tokens are not valid in the source
 cluster.
@@ -23,7 +23,7 @@ from pyetcd.errors import Fenced
 from pyetcd.event_loop_interface import for_call
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
-from pyetcd.server.mirror.source_reads import SourceCluster, SourceReads
+from pyetcd.server.mirror.linearizable_reads import SourceCluster, SourceReads
 from pyetcd.server.server_loop import ServerLoop
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Code

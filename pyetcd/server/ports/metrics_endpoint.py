@@ -10,7 +10,7 @@ from pyetcd.api.http.member_interface import HealthCounters
 from pyetcd.consensus.rafthttp.incoming_snapshot import UNKNOWN_SENDER_ID
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.transport import Transport
-from pyetcd.member.rejection_counters import UNKNOWN_SENDER
+from pyetcd.member.rejected_request_metrics import UNKNOWN_SENDER
 from pyetcd.operations.config import feature_gates
 from pyetcd.operations.metrics import collectors, duration_collectors, server_collectors
 from pyetcd.operations.metrics.endpoint import Metrics

@@ -14,9 +14,9 @@ from pyetcd.backup.key_index import build_index, index_name
 from pyetcd.backup.recording.buffer import ChangeBuffer
 from pyetcd.backup.recording.indexing import needs_index
 from pyetcd.backup.recording.manifest_updater import ManifestUpdater
-from pyetcd.backup.recording.merge import COUNT
+from pyetcd.backup.recording.merge_change_files import COUNT
 from pyetcd.backup.recording.retention import BASE_REVISIONS
-from pyetcd.backup.storage.cluster_id_check import lock_archive
+from pyetcd.backup.storage.archive_metadata import lock_archive
 from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 

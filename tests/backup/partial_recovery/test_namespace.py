@@ -13,8 +13,8 @@ import pytest
 from pyetcd.backup.kubernetes.protobuf_objects import MAGIC, decode_object
 from pyetcd.backup.partial_recovery.kubeconfig import read_kubeconfig
 from pyetcd.backup.partial_recovery.kubernetes_api import KubernetesAPI, ObjectID
-from pyetcd.backup.partial_recovery.kubernetes_objects import UNFINISHED, ObjectRecovery, _without_nulls
 from pyetcd.backup.partial_recovery.object_selection import ArchivedObject
+from pyetcd.backup.partial_recovery.recover_kubernetes_objects import UNFINISHED, ObjectRecovery, _without_nulls
 
 from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.launch.kube_apiserver import KubeAPIServer

@@ -15,7 +15,7 @@ from pyetcd.backup.storage import cipher as ciphers
 from pyetcd.backup.storage.cipher import CHUNK_BYTES, FILE_HEADER, Cipher
 from pyetcd.backup.storage.temp_snapshots import OpenFileCache
 
-from pyetcd.cli.backup.base_snapshot import BaseMaker
+from pyetcd.cli.backup.build_base_snapshot import BaseMaker
 from pyetcd.cli.main import main
 from pyetcd.encryption_keys import KeyFileError, read_key
 from tests.backup.archiver import KEY, key_flags

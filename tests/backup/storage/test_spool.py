@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from pyetcd.backup.errors import ArchiveMismatch, BackupError
 from pyetcd.backup.file_names import BaseSnapshot, ChangeFile
-from pyetcd.backup.storage.cluster_id_check import ArchiveMetadata
+from pyetcd.backup.storage.archive_metadata import ArchiveMetadata
 from pyetcd.backup.storage.directory import DirectoryStorage
 from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.spool import Spool

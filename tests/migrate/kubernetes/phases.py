@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from pyetcd.compat.kubernetes.error_log import ErrorLogReader
+from pyetcd.compat.kubernetes.api_server_errors import ErrorLogReader
 from pyetcd.compat.kubernetes.processes import wait_until
 
 from tests.migrate.kubernetes.apiserver import Counters, counters

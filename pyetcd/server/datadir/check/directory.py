@@ -16,8 +16,8 @@ from pyetcd.server.datadir.check.report import Part, Progress, Report
 from pyetcd.server.datadir.check.revisions import check_rows
 from pyetcd.server.datadir.check.wal import check_position, check_snapshots, check_wal
 from pyetcd.server.datadir.classify import DirKind, classify_directory
-from pyetcd.server.datadir.disable_etcd_restart import find_segment_directory
 from pyetcd.server.datadir.etcd_directory import EtcdDirectory, InUse, UnusableDirectory, etcd_database_path
+from pyetcd.server.datadir.hide_wal_from_etcd import find_segment_directory
 from pyetcd.server.datadir.import_etcd import copy_rows
 from pyetcd.server.datadir.offline_reader import lock_member, wal_path
 from pyetcd.state.cluster.membership import MemberInfo

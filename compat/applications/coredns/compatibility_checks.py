@@ -1,6 +1,6 @@
 """Write DNS records to the keys that the CoreDNS etcd plugin reads, and resolve their names through CoreDNS.
 
-usage: test_program.py COREDNS
+usage: compatibility_checks.py COREDNS
 """
 
 from __future__ import annotations

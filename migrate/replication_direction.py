@@ -10,9 +10,9 @@ from pyetcd.remote_cluster.supervised_thread import until_done
 
 from .background_task_names import JOURNAL
 from .compare.hashes import same_history
-from .cutover.cutover_mutex import OperationLock
 from .cutover.fence_removal import ActiveFence
 from .cutover.health import Health
+from .cutover.in_process_lock import OperationLock
 from .follow.source_replicator import Follower
 from .reverse.reverse_replication import ReverseReplicator
 from .states import State

@@ -6,7 +6,7 @@ nothing is migrated, and the output is the baseline for the comparison.
 
 If $COMPAT_LOGS names a directory, the logs are copied to that directory.
 
-usage: test_program.py ENVIRONMENT
+usage: compatibility_checks.py ENVIRONMENT
 """
 
 from __future__ import annotations

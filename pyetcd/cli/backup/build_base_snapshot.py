@@ -3,10 +3,10 @@
 A base snapshot is a full copy of the data. A restore starts from a base snapshot and applies the later changes. The
 child process keeps the CPU and memory usage of the build from delaying the backup.
 
-The child process runs ``python -m pyetcd.cli.backup.base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE``. HISTORY is
-the number of a timeline in the archive (see ``make``), and MOMENT is the snapshot's timestamp. The process reads the
-encryption key from standard input, in hex. The process then writes the snapshot to FILE, and prints the snapshot's
-compact revision.
+The child process runs ``python -m pyetcd.cli.backup.build_base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE``.
+HISTORY is the number of a timeline in the archive (see ``make``), and MOMENT is the snapshot's timestamp. The process
+reads the encryption key from standard input, in hex. The process then writes the snapshot to FILE, and prints the
+snapshot's compact revision.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Test etcdctl with the commands in scenarios.py, and then test the features that need concurrent etcdctl processes.
 
-usage: test_program.py ETCDCTL
+usage: compatibility_checks.py ETCDCTL
 """
 
 from __future__ import annotations

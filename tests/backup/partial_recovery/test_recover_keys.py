@@ -4,7 +4,7 @@ import json
 from contextlib import closing
 
 import pytest
-from pyetcd.backup.partial_recovery.etcd_keys import KeyRecovery
+from pyetcd.backup.partial_recovery.recover_keys import KeyRecovery
 
 from pyetcd.cli.backup.command import build_parser
 from pyetcd.cli.backup.partial_recovery import recover
