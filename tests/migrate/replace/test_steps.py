@@ -160,7 +160,7 @@ def test_finalizing_a_replacement_fails_while_etcd_members_remain_or_a_member_is
     fake = _fake(3)
     while "remove" not in fake.acts:
         fake.turn()
-    with pytest.raises(MigrateError, match="etcd members remain: a, c"):
+    with pytest.raises(MigrateError, match="have not been replaced with pyetcd yet: a, c"):
         mark_for_completion(fake.view, fake.exchanges)
     fake = _over()
     fake.change(fake.view.members[0].id, answers=False)
