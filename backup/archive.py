@@ -10,7 +10,7 @@ from typing import TypeVar
 
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
-from .change_files import decode_file
+from .change_file_format import decode_file
 from .checksummed_json import CHECKSUM, decode_json
 from .errors import ArchiveFileMissing, CorruptArchive
 from .file_names import BaseSnapshot, ChangeFile

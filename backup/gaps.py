@@ -157,7 +157,7 @@ def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableR
 
 
 def _damage(timeline: Timeline, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
-    """Return the kind of lost file that held any of the revisions ``first`` to ``last``, or None if there is none.
+    """Check whether a missing file affects the revisions ``first`` to ``last``.
 
     Args:
         timeline: The catalog of all files in the archive.

@@ -10,8 +10,8 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 
 from .archive import Archive
-from .change_file_sequence import Segment, list_segments
-from .change_files import timestamped_changes
+from .change_file_format import timestamped_changes
+from .change_file_order import Segment, list_segments
 from .file_names import BaseSnapshot, ChangeFile
 from .key_index import DELETED, KeyIndex, KeySelector, Rows, read_index
 

@@ -20,7 +20,7 @@ from pyetcd.pb.backup_pb2 import ArchiveBlock
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 
 from .archive import Archive
-from .change_files import FILE_HEADER, decode_block, decode_file, frame, iter_frames, timestamped_changes
+from .change_file_format import FILE_HEADER, decode_block, decode_file, frame, iter_frames, timestamped_changes
 from .errors import ArchiveFileMissing, CorruptArchive
 from .file_names import BaseSnapshot, ChangeFile
 

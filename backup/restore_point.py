@@ -10,7 +10,7 @@ from pathlib import Path
 from pyetcd.pb.backup_pb2 import ArchiveBlock
 
 from .archive import Archive
-from .change_files import Change, iter_changes
+from .change_file_format import Change, iter_changes
 from .errors import CorruptArchive
 from .manifest import MANIFEST
 from .restorable_ranges import RestorePlan

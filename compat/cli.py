@@ -15,8 +15,8 @@ from pathlib import Path
 
 from pyetcd.command_line.parser import CommandParser
 from pyetcd.errors import sentence
-from pyetcd.launch.module_command_line import python_module
 from pyetcd.launch.proxies import exceptions
+from pyetcd.launch.python_subprocess import python_module
 from pyetcd.launch.shell_words import words_of
 
 from .record import command as record

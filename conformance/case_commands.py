@@ -35,7 +35,7 @@ from .targets.target import (
 )
 from .terminal import terminal
 from .wire.client import connect
-from .wire.endpoint_info import ONLY_KUBERNETES, CannotTest, probe, serves_only_kubernetes
+from .wire.probe_endpoint import ONLY_KUBERNETES, CannotTest, probe, serves_only_kubernetes
 
 MAX_UNRESPONSIVE_CASES = 3
 """A run is aborted after this many consecutive cases without any response."""

@@ -27,7 +27,7 @@ def main(argv: Sequence[str]) -> int:
     with suppress(ValueError):  # Only the main thread can install signal handlers.
         _treat_signals_as_interrupts()
     from .case_commands import BadCertificate, CaseError
-    from .wire.endpoint_info import CannotTest
+    from .wire.probe_endpoint import CannotTest
 
     handler: Callable[[argparse.Namespace], int] = arguments.handler
     try:

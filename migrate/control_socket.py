@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
+from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from .errors import MigrateError

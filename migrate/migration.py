@@ -19,7 +19,7 @@ from typing import Any
 import grpc
 from pyetcd.remote_cluster.client import RETRY_SECONDS, ClusterClient, details
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
-from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, Log
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, Log
 from pyetcd.remote_cluster.supervised_thread import Supervised, until_done
 
 from .background_task_names import FENCE, HEALTH_CHECK, IDENTIFIERS, MIRROR_STARTUP, PRIMARY_LEASE, SOURCE_IDENTITY
@@ -28,11 +28,11 @@ from .copy.auth import AuthReader
 from .copy.full_resync import Recopy
 from .copy.prepare_data_dir import Preparation
 from .cutover.coordinator import MAX_LAG, CutoverCoordinator
-from .cutover.duplicate_member_check import RENEW_SECONDS
-from .cutover.fence_recovery import UNFENCE_TIMEOUT_SECONDS, leftover_fence_message
+from .cutover.copied_data_dir_check import RENEW_SECONDS
 from .cutover.fence_removal import ActiveFence
 from .cutover.in_process_lock import SHUTDOWN_TIMEOUT_SECONDS, OperationLock
 from .cutover.options import CutoverOptions
+from .cutover.unblock_source_after_crash import UNFENCE_TIMEOUT_SECONDS, leftover_fence_message
 from .errors import MigrateError
 from .follow.auth_sync import Users
 from .follow.compaction_sync import follow_compaction

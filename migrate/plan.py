@@ -17,7 +17,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.auth import is_auth_enabled
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.endpoint_selection import choose_endpoint, connect, probe_endpoints
-from pyetcd.remote_cluster.error_tracker import describe_error
+from pyetcd.remote_cluster.recent_errors import describe_error
 
 from . import source_checks as checks
 from .detect_source_clients import SourceUsage, fence_effect, observe_usage

@@ -3,7 +3,7 @@
 There are three implementations, all on top of ``transport/net/reactor``:
 
 - ``transport/net/twisted_event_loop.py`` wraps any reactor as an ``EventLoop``. Connections use this wrapper.
-- ``server/server_loop.py`` belongs to one server, and its timers are cancelled when that server stops.
+- ``server/twisted_event_loop.py`` belongs to one server, and its timers are cancelled when that server stops.
 - ``testing/fake_clock.py`` adds a clock that a test can advance.
 
 Unit tests use their own event loops, which they advance manually.

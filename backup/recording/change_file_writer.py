@@ -6,7 +6,7 @@ from collections.abc import Callable
 from threading import Lock
 
 from ..archive import LATEST
-from ..change_files import encode
+from ..change_file_format import encode
 from ..checksummed_json import encode_json
 from ..file_names import ChangeFile
 from ..restorable_ranges import IdleMarker

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ..archive import Archive
-from ..change_files import join
+from ..change_file_format import join
 from ..errors import CorruptArchive
 from ..file_names import ChangeFile
 from ..manifest import RevisionSpan, union

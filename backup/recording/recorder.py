@@ -11,7 +11,7 @@ from pathlib import Path
 from threading import Event
 
 from pyetcd.remote_cluster.change_stream import WatchCompacted
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 from .. import time_format
 from ..archive import Archive
@@ -24,9 +24,9 @@ from ..time_to_revision import RevisionTimestamp
 from .buffer import FULL_BYTES, ChangeBuffer
 from .change_file_writer import Writer
 from .cluster_id_guard import PinnedClient
+from .jump_tolerant_clock import BACKWARD_HOLD_MILLISECONDS, FORWARD_HOLD_MILLISECONDS, RecordingClock
 from .manifest_updater import ManifestUpdater
 from .resume import repair_end, resume_point
-from .timestamp_clock import BACKWARD_HOLD_MILLISECONDS, FORWARD_HOLD_MILLISECONDS, RecordingClock
 from .watch_session import Session, SessionContext, SnapshotInfo
 
 WRITE_SECONDS = 1.0

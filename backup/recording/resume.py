@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from ..archive import Archive
-from ..change_files import decode_file
+from ..change_file_format import decode_file
 from ..errors import CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
 from ..time_to_revision import RevisionTimestamp, read_marks

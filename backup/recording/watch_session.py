@@ -16,9 +16,9 @@ import grpc
 from pyetcd.pb.kv_pb2 import Event
 from pyetcd.remote_cluster.auth import AuthPoller
 from pyetcd.remote_cluster.change_stream import ChangeStream, WatchCompacted
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError, TimelineChanged
 from pyetcd.remote_cluster.progress_meter import Progress
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.snapshot import download
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
@@ -29,8 +29,8 @@ from ..manifest import SourcePosition
 from ..storage.storage import Storage
 from .buffer import ChangeBuffer
 from .cluster_id_guard import PinnedClient
-from .cluster_polling import SourcePoller, minor_version
 from .detect_cluster_restore import SourceGuard
+from .poll_cluster_state import SourcePoller, minor_version
 
 POLL_SECONDS = 1.0
 STOP_SECONDS = 1.0

@@ -16,7 +16,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from ..archive import Archive
-from ..change_file_sequence import Segment, list_segments
+from ..change_file_order import Segment, list_segments
 from ..errors import BackupError, CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
 from ..gaps import find_gaps

@@ -17,8 +17,8 @@ from typing import NamedTuple
 
 from pyetcd.pb.kv_pb2 import KeyValue
 
-from ..change_file_sequence import Segment
-from ..change_files import iter_changes
+from ..change_file_format import iter_changes
+from ..change_file_order import Segment
 from ..errors import BackupError, CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
 from ..key_index import DELETED, KeyIndex, KeySelector

@@ -20,7 +20,7 @@ from typing import Any
 
 from pyetcd.encryption_keys import read_key
 from pyetcd.go_compat.sizes import human_bytes
-from pyetcd.launch.module_command_line import python_module
+from pyetcd.launch.python_subprocess import python_module
 from pyetcd.remote_cluster.connection_flags import access_from_args
 from pyetcd.traffic_recording.records import RecordingError
 from pyetcd.transport.net.address import BACKLOG, bind, host_port

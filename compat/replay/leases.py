@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .comparison import extended_ttl
-from .plan.timeline import Timeline
+from .plan.recording_index import Timeline
 from .server_under_test.connection import Candidate
 
 

@@ -13,7 +13,7 @@ from pyetcd.traffic_recording.records import FinalHash, UnaryCall
 
 from ..traffic_analysis.client_identity import ClientIdentity
 from ..traffic_analysis.decoded_call import DecodedCall
-from . import outcomes
+from . import infer_cluster_state
 from .leases import Leases
 from .plan.ordering import RACED_WITH_WRITE
 from .plan.planner import Plan
@@ -119,7 +119,7 @@ class Player:
         elif self._requests.can_wait(exchange):
             self._postponed.append(exchange)
         else:
-            reason = RACED_WITH_WRITE if exchange.rpc in outcomes.WAITING_RPCS else RACED_WITH_LEASE
+            reason = RACED_WITH_WRITE if exchange.rpc in infer_cluster_state.WAITING_RPCS else RACED_WITH_LEASE
             self._results.settle(exchange.call.origin, exchange.rpc, reason)
 
     def _send(self, exchange: DecodedCall, expected: int) -> None:

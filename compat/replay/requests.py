@@ -6,12 +6,12 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.traffic_recording.records import UnaryCall
 
 from ..traffic_analysis.decoded_call import DecodedCall
-from . import outcomes
+from . import infer_cluster_state
 from .comparison import extended_ttl, message_differences, normalize, recorded_status, status_differences
 from .leases import Leases
 from .plan.ordering import RACED_WITH_COMPACTION, RACED_WITH_WRITE, needed_compaction
+from .plan.recording_index import Timeline
 from .plan.steps import Undecided
-from .plan.timeline import Timeline
 from .replay_state import AUTH_UNKNOWN, ReplayState
 from .server_under_test.connection import Candidate, Outcome, user_of
 from .verdict_counts import Verdict
@@ -43,8 +43,8 @@ class Requests:
         Return False if that response is not possible at the current revision. This happens if a lease has different
         keys than in the recording, or if a lock has a different holder.
         """
-        leases, is_success = outcomes.leases_of(exchange), exchange.response is not None
-        if outcomes.reports_missing_lease(exchange) or (exchange.rpc == "Lease.LeaseGrant" and is_success):
+        leases, is_success = infer_cluster_state.leases_of(exchange), exchange.response is not None
+        if infer_cluster_state.reports_missing_lease(exchange) or (exchange.rpc == "Lease.LeaseGrant" and is_success):
             return self._leases.end_if_empty(leases)
         if exchange.rpc == "Lease.LeaseLeases" and is_success:
             listed = {lease.ID for lease in exchange.response.leases}
@@ -53,7 +53,7 @@ class Requests:
         self._leases.ensure(leases)
         if exchange.rpc == "Lease.LeaseTimeToLive" and is_success and exchange.request.keys and self.can_wait(exchange):
             return self._leases.keys(exchange.request.ID) in (None, sorted(exchange.response.keys))
-        return not (exchange.rpc in outcomes.WAITING_RPCS and is_success) or self._holds_lock(exchange)
+        return not (exchange.rpc in infer_cluster_state.WAITING_RPCS and is_success) or self._holds_lock(exchange)
 
     def can_wait(self, exchange: DecodedCall) -> bool:
         """Return whether the replay may postpone this request until a later revision.
@@ -92,7 +92,7 @@ class Requests:
         if not differences:
             return []
         verdict = self._race(exchange, outcome, {each.where for each in differences}) or self._state.excuse(differences)
-        if outcomes.changes_auth(exchange.rpc) and (exchange.response is None) != (outcome.response is None):
+        if infer_cluster_state.changes_auth(exchange.rpc) and (exchange.response is None) != (outcome.response is None):
             self._has_auth_diverged = True
         return verdict
 
@@ -106,8 +106,10 @@ class Requests:
             return NO_SUCH_USER
         if exchange.rpc == "Auth.Authenticate" and not (call.code or self._candidate.has_auth):
             return AUTH_UNKNOWN
-        if outcomes.is_auth_error(call.error) and not exchange.rpc.startswith("Auth."):
-            if not self._candidate.has_auth or (outcomes.could_write(exchange) and not self.is_auth_certain(call)):
+        if infer_cluster_state.is_auth_error(call.error) and not exchange.rpc.startswith("Auth."):
+            if not self._candidate.has_auth or (
+                infer_cluster_state.could_write(exchange) and not self.is_auth_certain(call)
+            ):
                 return AUTH_UNKNOWN
         elif "has been compacted" in call.error and needed_compaction(exchange) > compacted:
             return RACED_WITH_COMPACTION
@@ -123,11 +125,11 @@ class Requests:
         name, response = exchange.rpc, exchange.response
         if name == "Lease.LeaseGrant" and response is not None:
             return rpc.LeaseGrantRequest(ID=response.ID, TTL=extended_ttl(response.TTL)).SerializeToString()
-        if name not in WITH_PASSWORD and not (name in outcomes.WAITING_RPCS and response is not None):
+        if name not in WITH_PASSWORD and not (name in infer_cluster_state.WAITING_RPCS and response is not None):
             return exchange.call.request
         request = type(exchange.request).FromString(exchange.call.request)
-        if name in outcomes.WAITING_RPCS:
-            (request.lease,) = outcomes.leases_of(exchange)
+        if name in infer_cluster_state.WAITING_RPCS:
+            (request.lease,) = infer_cluster_state.leases_of(exchange)
         elif name == "Auth.Authenticate":
             request.password = "wrong" if "authentication failed" in exchange.call.error else self._candidate.password
         else:  # Users with a client certificate also need a password, because the candidate runs without TLS.
@@ -142,7 +144,7 @@ class Requests:
             self._leases.ttls.pop(exchange.request.ID, None)
         elif name == "KV.Compact":
             self._state.compacted = max(self._state.compacted, exchange.request.revision)
-        elif outcomes.changes_auth(name):
+        elif infer_cluster_state.changes_auth(name):
             self._candidate.note_auth_change(name)
 
     def _race(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> Undecided | None:
@@ -151,13 +153,13 @@ class Requests:
         ``fields`` names the fields in which the recorded and the replayed responses differ.
         """
         name, call, actual, error = exchange.rpc, exchange.call, outcome.response, outcome.status.text or ""
-        is_about_auth = name.startswith("Auth.") or outcomes.is_auth_error(call.error + error)
+        is_about_auth = name.startswith("Auth.") or infer_cluster_state.is_auth_error(call.error + error)
         if is_about_auth and not self.is_auth_certain(call):
             return AUTH_UNKNOWN
         if name == "Maintenance.HashKV" and self._hashed_other_history(exchange, outcome, fields):
             return RACED_WITH_COMPACTION
         if actual is None or exchange.response is None:
-            oldest = min(outcomes.requested_revisions(exchange), default=0)
+            oldest = min(infer_cluster_state.requested_revisions(exchange), default=0)
             if "has been compacted" in error and 0 < oldest < self._state.compacted + (name == "KV.Compact"):
                 return RACED_WITH_COMPACTION
             depends_on_keys = is_about_auth and name.startswith("Lease.")

@@ -13,7 +13,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.traffic_recording.records import Origin, UnaryCall
 
 from ..traffic_analysis.decoded_call import decode
-from . import outcomes
+from . import infer_cluster_state
 from .comparison import OK, message_differences, normalize, status_differences
 from .plan.planner import Plan
 from .plan.steps import CloseStream, CreateWatcher, EndWatcher, Progress, Undecided, WatchAction
@@ -167,8 +167,8 @@ class Watches:
         if not (differences := message_differences(recorded, actual, self._state.show_values)):
             return
         # The stream keeps its first token, whereas a client certificate is checked again for each watcher.
-        is_stale = any(text in actual.cancel_reason for text in outcomes.STALE_TOKEN)
-        is_denied = outcomes.is_auth_error(recorded.cancel_reason + actual.cancel_reason)
+        is_stale = any(text in actual.cancel_reason for text in infer_cluster_state.STALE_TOKEN)
+        is_denied = infer_cluster_state.is_auth_error(recorded.cancel_reason + actual.cancel_reason)
         if is_stale or (is_denied and not (self._is_auth_certain(call) and stream.has_identity)):
             watcher.comparison.undecided = AUTH_UNKNOWN
         else:

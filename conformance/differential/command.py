@@ -18,9 +18,9 @@ from ..case_format.text_format import TextError
 from ..case_format.write import render_outcome
 from ..targets.target import ManagedTarget, Target, remote_targets, restore_external_servers
 from ..terminal import pluralize, terminal
-from ..wire.endpoint_info import CannotTest
+from ..wire.probe_endpoint import CannotTest
 from .compare_servers import Divergence, SideBySideRunner, parse_lines
-from .recorded_cases import run_recorded_cases
+from .compare_test_cases import run_recorded_cases
 from .server_pair import ServerPair, UnexpectedElection, retry_after_election, script_case
 from .shrink import Blocks, shrink, split
 from .step_generator import GROUPS, ScriptGenerator

@@ -16,7 +16,9 @@ NEEDS_ALL_MEMBERS = {
     "Cluster.MemberAdd": (
         "the case adds a member that never starts, so killing another member could cause a loss of quorum"
     ),
-    "Cluster.MemberRemove": "the case could leave only two members, so killing a member could cause a loss of quorum",
+    "Cluster.MemberRemove": (
+        "the case might shrink the cluster to two members, and killing one of them would cause a loss of quorum"
+    ),
 }
 """The requests that rule out killing a member during their case, with the reasons."""
 

@@ -18,7 +18,7 @@ from ..targets.external.preflight import Survey
 from ..targets.external.safe_requests import skip_reason
 from ..targets.external.skip_unsafe_requests import StepSelection
 from ..targets.target import RemoteTarget, Target
-from ..wire.endpoint_info import CannotTest
+from ..wire.probe_endpoint import CannotTest
 from .compare_servers import SideBySideRunner
 
 TRIES = 5

@@ -9,7 +9,7 @@ from typing import Any
 
 from ..case_format.case import Outcome, Step, StepKind
 from ..case_format.schema import rpc_for
-from ..wire.endpoint_info import CannotTest
+from ..wire.probe_endpoint import CannotTest
 from .admin_requests import auth, cluster, maintenance, members
 from .compare_servers import parse_lines
 from .generator_state import STREAMS, Lines, RequestGenerator

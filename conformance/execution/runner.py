@@ -17,8 +17,8 @@ from ..targets.server_process import has_placeholders
 from ..targets.target import ManagedTarget, RemoteTarget, Session, Target
 from ..terminal import pluralize
 from ..wire.client import to_status
-from ..wire.endpoint_info import ServerInUse
-from .kubernetes_subset import ignore_unread_fields
+from ..wire.probe_endpoint import ServerInUse
+from .kubernetes_requests_only import ignore_unread_fields
 from .stall_detection import MachinePause
 from .step_runner import StepResult, StepRunner
 

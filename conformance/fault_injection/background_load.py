@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from itertools import count, takewhile
 
 import grpc
-from pyetcd.launch.module_command_line import python_module
+from pyetcd.launch.python_subprocess import python_module
 from pyetcd.pb import rpc_pb2
 
 from ..wire.client import connect

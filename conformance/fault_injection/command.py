@@ -11,7 +11,7 @@ from pyetcd.launch.shell_words import words_of
 from ..report.write_reports import check_reports_writable, write_reports
 from ..targets.server_process import has_placeholders
 from ..terminal import terminal
-from ..wire.endpoint_info import ONLY_KUBERNETES, CannotTest
+from ..wire.probe_endpoint import ONLY_KUBERNETES, CannotTest
 from .faults.registry import FAULTS
 from .known_violations import KnownViolations
 from .plan import Plan

@@ -5,7 +5,7 @@ from __future__ import annotations
 import codecs
 from pathlib import Path
 
-from ..wire.endpoint_info import CannotTest
+from ..wire.probe_endpoint import CannotTest
 from .faults.registry import FAULTS
 from .guarantees import MEANINGS
 
@@ -15,7 +15,7 @@ class KnownViolations:
 
     Each line names a guarantee, and optionally the fault after which the guarantee may be violated.
 
-    Raises CannotTest for an unknown name, and OSError.
+    Raises CannotTest if the file has an unknown name, and OSError if the file cannot be read.
     """
 
     def __init__(self, file: str) -> None:

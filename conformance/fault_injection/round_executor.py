@@ -10,7 +10,7 @@ import grpc
 from pyetcd.launch.program import NotReady
 
 from ..targets.target import uninterrupted
-from ..wire.endpoint_info import CannotTest, is_unimplemented, serves_only_kubernetes
+from ..wire.probe_endpoint import CannotTest, is_unimplemented, serves_only_kubernetes
 from .fault_round import Round
 from .faults.registry import FAULTS, NONE
 from .plan import Plan

@@ -18,7 +18,7 @@ from ..case_format.parse import parse_step
 from ..targets.target import ManagedTarget, Target, remote_targets, restore_external_servers
 from ..terminal import terminal
 from ..wire.client import Credentials
-from ..wire.endpoint_info import CannotTest
+from ..wire.probe_endpoint import CannotTest
 from .history import Operation, WatchHistory
 from .linearizability import find_violation
 from .watch_checker import GUARANTEES, Log, check_watch, replay

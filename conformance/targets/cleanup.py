@@ -9,7 +9,7 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ..case_format.requests import compare_and_swap_txn
-from ..wire.endpoint_info import UNIMPLEMENTED, call_rpc, is_unimplemented
+from ..wire.probe_endpoint import UNIMPLEMENTED, call_rpc, is_unimplemented
 
 ROOT_PASSWORD = re.compile(r'"?name"?: *"root",? *"?password"?: *"([^"]*)"')
 SEPARATOR = b"\xfe\xfd"

@@ -20,7 +20,7 @@ from ..case_format.case import Step, StepKind
 from ..case_format.id_mapping import NumberMapping
 from ..case_format.text_format import MEMBER_ID
 from ..wire.client import Credentials, close_channel, connect
-from ..wire.endpoint_info import Answer, call_rpc
+from ..wire.probe_endpoint import Answer, call_rpc
 from .cleanup import ROOT_PASSWORD, root_token
 
 ELECTION = ("--heartbeat-interval=200", "--election-timeout=2000")

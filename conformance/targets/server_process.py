@@ -9,7 +9,7 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.pb import rpc_pb2
 
 from ..wire.client import connect
-from ..wire.endpoint_info import CannotTest, call_rpc
+from ..wire.probe_endpoint import CannotTest, call_rpc
 
 PLACEHOLDER = re.compile(r"\{(port|peer|data|host|name|cluster)\}")
 

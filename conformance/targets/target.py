@@ -21,7 +21,7 @@ from ..case_format.case import Case, Step
 from ..case_format.id_mapping import NumberMapping
 from ..terminal import terminal
 from ..wire.client import PLAIN, Credentials, connect
-from ..wire.endpoint_info import CannotTest, Probe, probe
+from ..wire.probe_endpoint import CannotTest, Probe, probe
 from .external.preflight import survey
 from .external.safe_requests import skip_reason
 from .external.server import ExternalServer

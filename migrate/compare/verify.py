@@ -12,8 +12,8 @@ from functools import partial
 from typing import Any
 
 from pyetcd.durable_files import write_atomically
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceLost
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised, until_done
 
 from ..background_task_names import VERIFICATION_FILE

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ..background_task_names import REPEATED_COPY

@@ -9,9 +9,9 @@ from functools import partial
 
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.endpoint_selection import connect
-from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
 from pyetcd.remote_cluster.errors import UnverifiedCluster, WrongCluster
 from pyetcd.remote_cluster.progress_meter import Progress
+from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 
 from ..background_task_names import JOURNAL
 from ..errors import MigrateError

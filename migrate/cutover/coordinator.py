@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, describe_error
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import until_done
 
 from ..background_task_names import JOURNAL

@@ -16,7 +16,7 @@ from typing import Any
 import grpc
 from pyetcd.errors import EtcdError
 from pyetcd.remote_cluster.client import RETRY_SECONDS, details
-from pyetcd.remote_cluster.error_tracker import describe_error
+from pyetcd.remote_cluster.recent_errors import describe_error
 
 from ..background_task_names import FENCE, MIRROR
 from ..compare.hashes import compare_hashes

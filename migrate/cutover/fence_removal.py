@@ -15,13 +15,13 @@ from typing import Any
 
 from pyetcd.command_line.redact_args import program_only
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 from ..background_task_names import FENCE
 from ..journal import Journal
 from ..options import Options
 from ..states import PRIMARY_STATES, State
-from .duplicate_member_check import PrimaryLease
+from .copied_data_dir_check import PrimaryLease
 from .fences import PASSWORD, RESPONSE_TIMEOUT_SECONDS, ROOT, CommandFence, Fence, make_fence
 from .migration_lock import Claim
 

@@ -7,7 +7,7 @@ import time
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient, is_unimplemented
-from pyetcd.remote_cluster.error_tracker import describe_error
+from pyetcd.remote_cluster.recent_errors import describe_error
 
 from ..errors import MigrateError
 from ..mirror_interface import FencedMember
@@ -67,11 +67,11 @@ class Health:
         """Advance ``synced_at``, the latest time up to which the mirror is known to have all writes of the source.
 
         The arguments are the result of one poll: the source was at ``revision`` at the Unix time ``now``. If the mirror
-        already has that revision, ``synced_at`` becomes ``now``. Otherwise, the method remembers the poll, unless the
-        mirror has yet to reach an earlier remembered poll. When a later call finds that the mirror has reached the
-        remembered revision, ``synced_at`` becomes the time of the remembered poll.
+        already has that revision, ``synced_at`` becomes ``now``.
+
+        While the mirror lags, one poll is saved as a target. When the mirror reaches the target's revision,
+        ``synced_at`` becomes the target's time, and the current poll becomes the next target.
         """
-        # While the mirror is behind, remember only one (time, revision) pair, until the mirror reaches that revision.
         self.source_revision, unreached = revision, self._unreached
         if self.member.revision >= revision:
             self.synced_at, self._unreached = now, None

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from threading import Event, Lock, RLock
 
 from pyetcd.remote_cluster.client import ClusterClient
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import until_done
 
 from ..background_task_names import SWITCH

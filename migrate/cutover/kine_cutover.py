@@ -10,7 +10,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from pyetcd.remote_cluster.error_tracker import describe_error
+from pyetcd.remote_cluster.recent_errors import describe_error
 
 from ..background_task_names import MIRROR
 from ..errors import MigrateError

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 from ..compare.verify import Verification
 from ..errors import MigrateError

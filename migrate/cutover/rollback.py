@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from pyetcd.remote_cluster.error_tracker import describe_error
+from pyetcd.remote_cluster.recent_errors import describe_error
 
 from ..compare.hashes import compare_hashes
 from ..errors import MigrateError

@@ -9,8 +9,8 @@ from __future__ import annotations
 import shutil
 
 from pyetcd.errors import DamagedState, DiskFailure
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import Diverged, SourceCompacted
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..background_task_names import MIRROR

@@ -8,8 +8,8 @@ from typing import Any
 
 import grpc
 from pyetcd.remote_cluster.client import ClusterClient, details, is_retryable
-from pyetcd.remote_cluster.error_tracker import describe_error
 from pyetcd.remote_cluster.leases import KEEP_ALIVE
+from pyetcd.remote_cluster.recent_errors import describe_error
 
 UNAVAILABLE = 14
 OnResponse = Callable[[bytes, int, str], object]

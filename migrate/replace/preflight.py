@@ -18,11 +18,11 @@ from ..host_checks import DEFAULT_QUOTA, free_space
 from ..preflight_results import BLOCKER, OK, WARNING, Finding
 from ..ui.formatting import size
 from .launch import is_local_host
-from .member_command import oldest_release
 from .member_http import clock_offset
 from .member_pairing import peer_host
 from .membership import Membership
 from .membership_model import ClusterView, MemberAddress, MemberPair, MemberView
+from .start_command_line import oldest_release
 
 OLDEST = (3, 5, 0)
 NEWEST = (3, 8, 0)

@@ -9,15 +9,15 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, describe_error
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, describe_error
 
 from ..errors import MigrateError
 from .finalize import restart_prefix
 from .launch import Launcher
-from .member_command import Program, command_line
 from .member_pairing import correct_pairs
 from .membership import Membership
 from .membership_model import ClusterView, MemberPair
+from .start_command_line import Program, command_line
 from .state_file import ReplaceRecord
 from .status import summary
 from .steps import Action, next_pair, next_step, successor

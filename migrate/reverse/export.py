@@ -20,8 +20,8 @@ from pyetcd.remote_cluster.client import ClusterClient, details
 from pyetcd.remote_cluster.cluster_identity import ClusterIdentity
 from pyetcd.remote_cluster.compaction import compact
 from pyetcd.remote_cluster.endpoint_check import AnyCluster
-from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker, Log
 from pyetcd.remote_cluster.errors import Diverged, SourceCompacted, Unanswered, WrongCluster
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker, Log
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..background_task_names import IDENTIFIERS, JOURNAL
@@ -32,8 +32,8 @@ from ..follow.compaction_sync import follow_compaction
 from ..follow.lag import Lag
 from ..follow.watch_session import FollowSession
 from ..journal import Journal
-from .export_source import SourceMember, check_same_prefix, prefix_range
 from .leases import ReverseLeases
+from .read_source_cluster import SourceMember, check_same_prefix, prefix_range
 from .reconcile import reconcile
 from .target_writer import IN_DOUBT_SECONDS, Changes, write_merged
 from .transaction_pipeline import LockstepWriter

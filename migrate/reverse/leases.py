@@ -14,8 +14,8 @@ from typing import Any
 import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import ClusterClient, details
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.leases import GRANT, KEEP_ALIVE, REVOKE, describe_leases, lease_ids
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..background_task_names import REVERSE_LEASES
@@ -176,7 +176,7 @@ def primary_lease_id(claim: dict[str, Any] | None) -> int:
     """Compute the ID of the primary's lease from ``claim``, the value of the migration lock. Return 0 for None.
 
     The new member renews this lease in the old cluster to signal that it is running as the primary. See
-    cutover/duplicate_member_check.py.
+    cutover/copied_data_dir_check.py.
     """
     return int(claim["id"], 16) >> 1 if claim else 0
 

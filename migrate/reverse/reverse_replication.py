@@ -21,8 +21,8 @@ from pyetcd.durable_files import append_line
 from pyetcd.errors import Compacted
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.compaction import compact
-from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS, ErrorTracker
 from pyetcd.remote_cluster.errors import Unanswered
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS, ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import RETRY_INTERVAL_SECONDS, Supervised
 
 from ..background_task_names import JOURNAL, REVERSE_REPLICATION

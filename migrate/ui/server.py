@@ -25,7 +25,7 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any, ClassVar
 
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import Supervised
 from pyetcd.webui.address import PageError, create_access_check, page_url
 from pyetcd.webui.page import Page
@@ -35,7 +35,7 @@ from ..background_task_names import WEB_UI
 from ..errors import MigrateError
 from .access_token import load_or_create_token
 from .actions import Actions
-from .status_feed import Feed
+from .status_polling import Feed
 
 MAX_STREAMS = 24
 BODY_BYTES = 4096

@@ -11,8 +11,8 @@ import sys
 from collections.abc import Callable, Sequence
 from importlib import import_module
 
-from pyetcd.cli.argv_secrets import original_arguments
 from pyetcd.cli.command_table import SUB_COMMANDS
+from pyetcd.cli.hide_secrets_from_ps import original_arguments
 
 FAILED = 1
 INTERRUPTED, BROKEN_PIPE = 130, 141  # The statuses that a shell reports after SIGINT and SIGPIPE.

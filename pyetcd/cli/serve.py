@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Sequence
 
-from pyetcd.cli.etcd_alias import is_etcd_alias, show_as_etcd
+from pyetcd.cli.etcd_process_name import is_etcd_alias, show_as_etcd
 from pyetcd.cli.server_help import USAGE, help_text, overview_text, version_text
 from pyetcd.cli.startup_error import (
     describe_unknown_command,
@@ -20,7 +20,7 @@ from pyetcd.cli.startup_error import (
 from pyetcd.emulated_versions import RELEASES
 from pyetcd.operations.config.command_line import HelpRequested, UsageError, parse_command_line
 from pyetcd.operations.config.experimental_flags import current_flag
-from pyetcd.operations.config.settings import FatalExit, Settings
+from pyetcd.operations.config.unvalidated_flags import FatalExit, Settings
 
 
 def run_server(program: str, arguments: Sequence[str]) -> int:

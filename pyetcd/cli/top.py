@@ -12,7 +12,7 @@ from pyetcd.command_line.parser import CommandParser
 from pyetcd.remote_cluster.connection_flags import access_flags, access_from_args, split_endpoints
 
 if TYPE_CHECKING:
-    from pyetcd.backup.writes_by_prefix import WriteCounter, WriteStats
+    from pyetcd.backup.live_write_counters import WriteCounter, WriteStats
 
 FAILED = 1
 RETRY_SECONDS = 1.0  # how long a failed first connection is retried
@@ -30,12 +30,12 @@ def main(arguments: Sequence[str]) -> int:
     import grpc
 
     from pyetcd.backup.errors import BackupError
+    from pyetcd.backup.live_write_counters import WriteCounter, WriteMetrics
     from pyetcd.backup.metrics_server import serve_metrics
-    from pyetcd.backup.writes_by_prefix import WriteCounter, WriteMetrics
     from pyetcd.remote_cluster.client import ClusterClient
     from pyetcd.remote_cluster.endpoint_selection import connect
-    from pyetcd.remote_cluster.error_tracker import describe_error
     from pyetcd.remote_cluster.errors import SourceError
+    from pyetcd.remote_cluster.recent_errors import describe_error
 
     try:
         with serve_metrics(args.metrics) as metrics:
@@ -122,7 +122,7 @@ def table(seconds: float, counts: dict[str, WriteStats], lines: int) -> str:
     ``seconds`` is the length of the interval. The table shows at most ``lines`` prefixes, starting with the prefix that
     had the most writes and deletes.
     """
-    from pyetcd.backup.writes_by_prefix import total
+    from pyetcd.backup.live_write_counters import total
     from pyetcd.go_compat.sizes import human_bytes
 
     def row(name: str, churn: WriteStats) -> str:

@@ -8,9 +8,9 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import NamedTuple
 
-from pyetcd.launch.module_command_line import python_module
 from pyetcd.launch.ports import free_port
 from pyetcd.launch.program import Program
+from pyetcd.launch.python_subprocess import python_module
 
 NAME = "default"
 PYETCD = python_module("pyetcd.cli.main")

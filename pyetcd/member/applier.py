@@ -16,7 +16,7 @@ from pyetcd.consensus.raft.conf_change import decode_conf_change
 from pyetcd.consensus.raft.wal_records import Entry, EntryType
 from pyetcd.errors import DiskFailure, EtcdError, NoSpace
 from pyetcd.log_interface import LineLog
-from pyetcd.member.injected_dependencies import State
+from pyetcd.member.constructor_arguments import State
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.lifecycle import Availability, Event
 from pyetcd.member.membership_logging import log_applied, log_requested

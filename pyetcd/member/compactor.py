@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final, Protocol
 
 from pyetcd.errors import EtcdError
-from pyetcd.member.injected_dependencies import Loop
+from pyetcd.member.constructor_arguments import Loop
 from pyetcd.state.mvcc.backend import Backend
 from pyetcd.state.mvcc.compaction import BATCH_LIMIT
 

@@ -33,8 +33,8 @@ from typing import Any, Final, Protocol
 from pyetcd.errors import ApplyWaitTimeout, EtcdError, NotPrimaryLessor, Timeout
 from pyetcd.event_loop_interface import WaitingCall
 from pyetcd.log_interface import LineLog
+from pyetcd.member.constructor_arguments import Limits, Loop
 from pyetcd.member.election_logging import ElectionLog
-from pyetcd.member.injected_dependencies import Limits, Loop
 from pyetcd.member.lease_revoker import LeaseRevoker
 from pyetcd.member.linearizable_reads import Action, QuorumCheck
 from pyetcd.member.pending_proposals import Pending

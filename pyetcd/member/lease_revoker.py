@@ -13,7 +13,7 @@ from functools import partial
 from math import inf
 from typing import Final
 
-from pyetcd.member.injected_dependencies import Loop
+from pyetcd.member.constructor_arguments import Loop
 from pyetcd.member.proposal import Done
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.lease.lessor import Lessor

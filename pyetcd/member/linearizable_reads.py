@@ -14,7 +14,7 @@ from pyetcd.errors import EtcdError, LeaderChanged, NoLeader, Timeout
 from pyetcd.event_loop_interface import WaitingCall
 from pyetcd.go_compat.flag_values import format_duration
 from pyetcd.log_interface import NO_LOG, LineLog
-from pyetcd.member.injected_dependencies import Loop
+from pyetcd.member.constructor_arguments import Loop
 from pyetcd.member.raft_state import Consensus
 
 Action = Callable[[EtcdError | None], object]

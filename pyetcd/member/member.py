@@ -20,8 +20,8 @@ from pyetcd.consensus.raft.ready import Ready
 from pyetcd.errors import DiskFailure, EtcdError, NotPrimaryLessor, RequestTooLarge, Stopped
 from pyetcd.event_loop_interface import WaitingCall, for_call
 from pyetcd.member.applier import Applier
-from pyetcd.member.commit_broadcast import CommitBroadcaster
-from pyetcd.member.injected_dependencies import Events, Limits, Loop, State, Wal
+from pyetcd.member.commit_index_broadcast import CommitBroadcaster
+from pyetcd.member.constructor_arguments import Events, Limits, Loop, State, Wal
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.leadership import Leadership
 from pyetcd.member.lifecycle import Availability, Event

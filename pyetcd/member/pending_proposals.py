@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 
 from pyetcd.errors import DeadlineExceeded, EtcdError, LeaderFailed, NoLeader, NotPrimaryLessor, Timeout
-from pyetcd.member.injected_dependencies import Loop
+from pyetcd.member.constructor_arguments import Loop
 from pyetcd.member.latency_metrics import RequestTimings
 from pyetcd.member.proposal import LeaderProposal, Proposal, Result
 from pyetcd.member.raft_state import Consensus

@@ -12,8 +12,8 @@ from pyetcd.grpc_client.batched_stream import BatchedStream
 from pyetcd.pb import rpc_pb2 as rpc
 
 from .client import RANGE, WATCH, ClusterClient, details, is_compacted
-from .error_tracker import ErrorTracker
 from .errors import SourceError, SourceLost, TimelineChanged, WrongCluster
+from .recent_errors import ErrorTracker
 from .supervised_thread import Supervised
 
 EVERYTHING = b"\0"

@@ -10,7 +10,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
-from .error_tracker import ErrorTracker
+from .recent_errors import ErrorTracker
 
 RETRY_INTERVAL_SECONDS = 0.3
 

@@ -21,12 +21,12 @@ from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.datadir.classify import classify_directory, missing_wal_message
 from pyetcd.server.disk_storage import DiskStorage, Storage
-from pyetcd.server.joining.concurrent_lookups import Lookups
 from pyetcd.server.joining.discovery import with_discovered_cluster
+from pyetcd.server.joining.dns_and_peer_lookups import Lookups
 from pyetcd.server.memory_storage import MemoryStorage
 from pyetcd.server.peers.raft_engine_selection import first_engine, next_engine
-from pyetcd.server.server_loop import ServerLoop
 from pyetcd.server.startup_log import starting_fields
+from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.state.auth.records import REVISION_KEY
 from pyetcd.state.cluster.alarms import Alarms
 from pyetcd.state.cluster.membership import MemberInfo, Membership

@@ -8,11 +8,11 @@ from typing import Protocol
 from pyetcd.consensus.raft.wal_records import ConfState
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.latency_histogram import Histogram
-from pyetcd.member.injected_dependencies import Wal
+from pyetcd.member.constructor_arguments import Wal
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.logger import Logger, Seconds
-from pyetcd.server.server_loop import ServerLoop
+from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.state.mvcc.backend import Backend
 from pyetcd.storage.checkpoint import ENTRIES, Checkpointer
 from pyetcd.storage.data_directory import DataDirectory

@@ -29,10 +29,10 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import added_member
 from pyetcd.operations.debug import http2_header_log
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.operations.request_telemetry.observers import RequestObservers, times_every_call
+from pyetcd.operations.request_telemetry.telemetry_setup import RequestObservers, times_every_call
 from pyetcd.server.interceptors import Layer
-from pyetcd.server.server_loop import ServerLoop
 from pyetcd.server.storage_usage import StorageUsage
+from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.storage.worker_thread import ThreadWorker
 from pyetcd.transport.http2.grpc_method import Code, Method

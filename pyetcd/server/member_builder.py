@@ -11,7 +11,7 @@ from pyetcd.errors import EtcdError
 from pyetcd.go_compat.sizes import human_bytes
 from pyetcd.member.compaction_timings import CompactionTimings
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.injected_dependencies import Events, Limits, State
+from pyetcd.member.constructor_arguments import Events, Limits, State
 from pyetcd.member.member import Member
 from pyetcd.member.request_id import request_ids
 from pyetcd.operations.config.config import Config
@@ -20,10 +20,10 @@ from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.authentication import open_auth
 from pyetcd.server.bootstrap import LoadedState, StartError
 from pyetcd.server.grpc_services import Services, build_services
-from pyetcd.server.server_loop import ServerLoop
 from pyetcd.server.startup_log import compaction_fields
 from pyetcd.server.status import MemberStatus
 from pyetcd.server.storage_usage import StorageUsage
+from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.state.apply.quota import Quota
 from pyetcd.state.apply.state_machine import StateMachine
 from pyetcd.state.auth.jwt_keys import BadTokenOptions
@@ -31,7 +31,7 @@ from pyetcd.state.mvcc.compaction import Compaction
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.limits import UNLIMITED_STREAMS, ConnectionSettings
-from pyetcd.transport.tls.identity import peer_common_name
+from pyetcd.transport.tls.client_identity import peer_common_name
 
 GRPC_OVERHEAD_BYTES = 512 * 1024  # the number of bytes by which a gRPC request may be larger than its log entry
 

@@ -10,7 +10,7 @@ from pyetcd.consensus.raft.wal_records import ConfState
 from pyetcd.latency_histogram import Histogram
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
-from pyetcd.storage.bbolt_size import COUNTED, PageAccount, share
+from pyetcd.storage.bbolt_size_estimate import COUNTED, PageAccount, share
 from pyetcd.storage.worker_thread import Done, Job
 
 Rows = list[tuple[bytes, bytes]]

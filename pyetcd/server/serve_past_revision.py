@@ -16,7 +16,7 @@ from pyetcd.server.datadir.state_at_revision import PastState
 from pyetcd.server.memory_storage import MemoryState, MemoryStorage
 from pyetcd.server.peers.raft_engine_selection import first_engine
 from pyetcd.server.server import Load, Server
-from pyetcd.server.server_loop import ServerLoop
+from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.state.lease.lease import MAX_TTL, Lease, from_record
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.compaction import FINISHED, SCHEDULED

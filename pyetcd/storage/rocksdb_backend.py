@@ -30,12 +30,12 @@ from rocksdict import AccessType, CompactOptions, Rdict, WriteBatch, WriteOption
 from pyetcd.errors import DamagedState, DiskFailure
 from pyetcd.latency_histogram import Histogram
 from pyetcd.state.mvcc.backend import Batch, Bucket, Rows, scan_columns, take_batch
-from pyetcd.storage.bbolt_size import COUNTED, SHARES, SMALL, PageAccount, share, shares
+from pyetcd.storage.bbolt_size_estimate import COUNTED, SHARES, SMALL, PageAccount, share, shares
 from pyetcd.storage.directory_handle import readable
+from pyetcd.storage.large_batch_writer import RocksEarlyBatch
 from pyetcd.storage.rocksdb_file_links import LinkedDirectory, link_tables
 from pyetcd.storage.rocksdb_options import options
 from pyetcd.storage.rocksdb_reader import RocksReader, Row
-from pyetcd.storage.staged_batch import RocksEarlyBatch
 
 _PREFIX: Final = {bucket: bytes((n,)) for n, bucket in enumerate(Bucket, start=1)}
 _AFTER: Final = {bucket: bytes((n + 1,)) for n, bucket in enumerate(Bucket, start=1)}
@@ -269,8 +269,8 @@ class RocksBackend:
         """Add ``rows``, the last rows of a large batch, to the next commit.
 
         The other rows of the batch are already in RocksDB, together with a marker that makes crash recovery discard
-        them (staged_batch.py). This method also makes the next commit delete the marker, so the whole batch becomes
-        valid at once.
+        them (large_batch_writer.py). This method also makes the next commit delete the marker, so the whole batch
+        becomes valid at once.
 
         ``size`` is the number of bytes that the entire batch adds to the estimated database size.
         """

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from operator import attrgetter
 
-from pyetcd.server.server_loop import ServerLoop
+from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.transport.net.twisted_event_loop import Reactor
 
 

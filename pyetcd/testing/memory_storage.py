@@ -12,7 +12,7 @@ from pyetcd.operations.logs.logger import Logger
 from pyetcd.server.bootstrap import LoadedState, first_members, initialize, load_state
 from pyetcd.server.memory_storage import MemoryState, MemoryStorage, MemoryWal, NoCheckpoints
 from pyetcd.server.peers.raft_engine_selection import first_engine, next_engine
-from pyetcd.server.server_loop import ServerLoop
+from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.storage.worker_thread import Done
 

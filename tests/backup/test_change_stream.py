@@ -18,7 +18,7 @@ from pyetcd.launch.etcd_process import EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event, KeyValue
 from pyetcd.remote_cluster.change_stream import ChangeStream, WatchCompacted
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from tests.backup.archiver import BackupProcess, contents
 from tests.backup.load import delete, put
 from tests.migrate.workload import KV, Client
@@ -108,7 +108,7 @@ def wait_for(is_true: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_backup_discards_past_watch_events_that_a_compaction_may_have_made_incomplete(
+def test_backup_discards_old_events_if_a_compaction_may_have_removed_some_of_them(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))

@@ -9,7 +9,7 @@ from pyetcd.backup import time_format
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import NotRestorable
 from pyetcd.backup.gaps import GapKind, find_gaps
-from pyetcd.backup.recording.timestamp_clock import (
+from pyetcd.backup.recording.jump_tolerant_clock import (
     BACKWARD_HOLD_MILLISECONDS,
     FORWARD_HOLD_MILLISECONDS,
     RecordingClock,

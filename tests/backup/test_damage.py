@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.change_files import FILE_HEADER, iter_frames
+from pyetcd.backup.change_file_format import FILE_HEADER, iter_frames
 from pyetcd.backup.errors import BackupError, CorruptArchive
 from pyetcd.backup.gaps import GapKind, find_gaps
 from pyetcd.backup.key_history import HistoryQuery, HistoryReader

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 from pyetcd.backup.recording.buffer import ChangeBuffer
-from pyetcd.backup.recording.cluster_polling import SourcePoller
+from pyetcd.backup.recording.poll_cluster_state import SourcePoller
 from pyetcd.backup.time_to_revision import RevisionTimestamp
 
 from pyetcd.pb import rpc_pb2 as rpc

@@ -22,7 +22,7 @@ from pyetcd.cli.backup.check.archive import restored_hash
 from pyetcd.cli.backup.restore_point import to_server_state
 from pyetcd.cli.backup.run import PlainLog
 from pyetcd.pb.backup_pb2 import SourceHash
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.server.datadir.state_at_revision import key_rows
 from pyetcd.state.lease.lease import from_record
 from tests.backup.recorded import NOON, Recording, Source

@@ -30,7 +30,7 @@ from pyetcd.state.mvcc.store import Store
 from pyetcd.state.watch.hub import WatchHub
 from pyetcd.state.watch.responses import SharedEvent
 from pyetcd.state.watch.stream import WatchStream
-from pyetcd.storage.bbolt_size import SHARES, share
+from pyetcd.storage.bbolt_size_estimate import SHARES, share
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.wal_codec import LogRecord, RecordDecoder, RecordEncoder, RecordType
 from pyetcd.storage.wal_segment_reader import Bytes, read_segment

@@ -1,7 +1,7 @@
 """Benchmarks of the fast path for each common request, compared with the general path.
 
-`make micro` prints both times. simple_put.py, compare_and_put.py and KVService.range state the times that justify each
-fast path.
+`make micro` prints both times. put_fast_path.py, compare_and_put.py and KVService.range state the times that justify
+each fast path.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.nesting_limit import parse_txn
 from pyetcd.pb.varint import varint
 from pyetcd.pb.varint_overflow import overflows
-from pyetcd.state.apply import compare_and_put, simple_put, txn
+from pyetcd.state.apply import compare_and_put, put_fast_path, txn
 from pyetcd.state.apply.kv import KVApplier
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.lease.lessor import Lessor
@@ -53,7 +53,7 @@ def decoded_txn(body: bytes) -> Txn:
     return r
 
 
-@pytest.mark.parametrize("read", [simple_put.parse, decoded_put], ids=["fast", "plain"])
+@pytest.mark.parametrize("read", [put_fast_path.parse, decoded_put], ids=["fast", "plain"])
 def test_benchmark_put_request(benchmark: Any, read: Any) -> None:
     benchmark.group = "put"
     writes, body = applier(), rpc.PutRequest(key=KEY, value=VALUE).SerializeToString()
@@ -62,7 +62,7 @@ def test_benchmark_put_request(benchmark: Any, read: Any) -> None:
 
 
 @pytest.mark.parametrize("read", [compare_and_put.parse, decoded_txn], ids=["fast", "plain"])
-def test_benchmark_transaction_with_one_comparison_and_one_put(benchmark: Any, read: Any) -> None:
+def test_benchmark_the_time_to_apply_a_compare_and_put_transaction(benchmark: Any, read: Any) -> None:
     benchmark.group = "compare_and_put"
     writes = applier()
     body = rpc.TxnRequest(

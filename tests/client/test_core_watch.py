@@ -75,7 +75,7 @@ def test_watch_resumes_from_its_last_event_even_if_the_response_header_has_a_lat
     assert streams.starts == [0, 10]
 
 
-def test_watch_without_events_resumes_after_the_revision_at_which_the_watch_started() -> None:
+def test_watch_that_disconnects_before_its_first_event_misses_no_event() -> None:
     streams = Streams([CREATED], [CREATED, events(8)])
     assert run(watching(streams).next()).revision == 8  # type: ignore[union-attr]
     assert streams.starts == [0, 8]

@@ -64,7 +64,7 @@ def test_client_warns_if_a_campaign_is_created_but_never_started(server: Etcd, i
     assert len(issued) == 1
 
 
-def test_put_is_not_sent_if_the_lock_not_acquired_warning_is_configured_as_an_error(server: Etcd) -> None:
+def test_put_is_not_sent_if_an_unused_lock_causes_a_warning_and_warnings_are_errors(server: Etcd) -> None:
     client = server.client()
     lock = client.lock("jobs")
     with warnings.catch_warnings(), pytest.raises(LockNotAcquiredWarning):
@@ -83,7 +83,7 @@ def test_client_does_not_warn_about_a_lock_that_the_program_tried_to_acquire(ser
     assert not issued
 
 
-def test_write_from_another_thread_warns_of_an_unacquired_lock_only_after_a_grace_period(
+def test_client_delays_the_unused_lock_warning_if_another_thread_created_the_lock(
     server: Etcd, issued: Warnings, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The thread that created the lock may be about to acquire the lock."""

@@ -14,7 +14,7 @@ from pyetcd.conformance.case_format.case_files import load_all
 from pyetcd.conformance.cli import main
 from pyetcd.conformance.targets import cleanup
 from pyetcd.conformance.wire.client import connect
-from pyetcd.conformance.wire.endpoint_info import call_rpc
+from pyetcd.conformance.wire.probe_endpoint import call_rpc
 
 from pyetcd.launch.etcd_process import LOCALHOST, EtcdProcess
 from pyetcd.pb import rpc_pb2 as rpc

@@ -21,7 +21,7 @@ from pyetcd.conformance.cli import main
 from pyetcd.conformance.targets.external.safe_requests import TABLE, unclassified
 from pyetcd.conformance.targets.target import RemoteTarget
 from pyetcd.conformance.wire.client import connect
-from pyetcd.conformance.wire.endpoint_info import CannotTest, ServerInUse, call_rpc
+from pyetcd.conformance.wire.probe_endpoint import CannotTest, ServerInUse, call_rpc
 
 from pyetcd.pb import rpc_pb2 as rpc
 from tests.clusters.conftest import programs

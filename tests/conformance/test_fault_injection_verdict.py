@@ -26,7 +26,7 @@ from pyetcd.conformance.fault_injection.sandbox.exit_reason import extract_exit_
 from pyetcd.conformance.fault_injection.shrink import minimize_plan
 from pyetcd.conformance.fault_injection.verdict import HuntResult
 from pyetcd.conformance.fault_injection.write_downtime import InjectedFault
-from pyetcd.conformance.wire.endpoint_info import CannotTest
+from pyetcd.conformance.wire.probe_endpoint import CannotTest
 
 from pyetcd.launch.program import NotReady
 from tests.upstream_tools import ROOT

@@ -15,7 +15,7 @@ def test_variables_are_expanded() -> None:
     assert expand('lease: $l key: "a/${l:x}" name: "$l"', {"l": 255}) == 'lease: 255 key: "a/ff" name: "$l"'
 
 
-def test_negative_variable_in_a_hex_placeholder_expands_to_its_twos_complement() -> None:
+def test_negative_number_is_formatted_in_hex_as_its_twos_complement() -> None:
     assert expand('"${l:x}"', {"l": -1}) == '"ffffffffffffffff"'
 
 
@@ -34,7 +34,7 @@ def test_error_for_an_unknown_field_names_the_type_that_was_being_parsed() -> No
         parse("kee: 5", rpc_pb2.PutRequest)
 
 
-def test_text_format_replaces_the_usual_cluster_and_member_ids_with_one_placeholder() -> None:
+def test_formatted_response_shows_a_placeholder_for_the_cluster_id_and_member_id() -> None:
     """The placeholder ``$ids`` stands for the two IDs of the server that the cases were recorded on."""
     header = rpc_pb2.ResponseHeader(cluster_id=CLUSTER_ID, member_id=MEMBER_ID, revision=7, raft_term=2)
     assert format_message(rpc_pb2.PutResponse(header=header)) == "header { $ids revision: 7 raft_term: 2 }"

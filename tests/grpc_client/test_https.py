@@ -44,6 +44,6 @@ def test_encrypted_private_key_raises_an_error_instead_of_prompting_for_a_passwo
         https_context(None, pair.cert, pair.key)
 
 
-def test_only_clients_of_kube_apiserver_create_a_default_ssl_context() -> None:
+def test_only_the_allowed_modules_call_ssl_create_default_context() -> None:
     found = {str(path.relative_to(ROOT)) for path, _ in modules() if "create_default_context" in path.read_text()}
     assert found == OWN_AUTHORITY

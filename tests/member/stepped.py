@@ -15,7 +15,7 @@ from pyetcd.consensus.raft.single_node_engine import SoloEngine
 from pyetcd.consensus.raft.wal_records import Entry, HardState
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.injected_dependencies import Events, Limits, State
+from pyetcd.member.constructor_arguments import Events, Limits, State
 from pyetcd.member.lifecycle import Phase
 from pyetcd.member.member import Member
 from pyetcd.pb import rpc_pb2 as rpc

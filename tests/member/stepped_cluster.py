@@ -14,7 +14,7 @@ from pyetcd.api.http.response_writer import Request, Response
 from pyetcd.api.rpc.lease import LeaseService
 from pyetcd.consensus.raft import bootstrap_entries
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.injected_dependencies import Events, Limits, State
+from pyetcd.member.constructor_arguments import Events, Limits, State
 from pyetcd.member.member import Member
 from pyetcd.member.peer_interface import Answered, NoPeers, Reply
 from pyetcd.pb import rpc_pb2 as rpc

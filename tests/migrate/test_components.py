@@ -23,8 +23,8 @@ from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.key_value_codec import body_of
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
+from pyetcd.state.mvcc.mirrored_transactions import replay_revision
 from pyetcd.state.mvcc.range_types import Change
-from pyetcd.state.mvcc.source_cluster_txns import replay_revision
 from pyetcd.state.mvcc.store import Store
 
 keys = st.sampled_from([b"a", b"b", b"c", b"ab"])

@@ -18,7 +18,7 @@ ENDS_SLOWLY = """
 import sys, threading, time
 from pathlib import Path
 from pyetcd.migrate.control_socket import ControlSocket
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 asked = threading.Event()
 control = ControlSocket(Path(sys.argv[1]), {"stop": lambda _: asked.set() or {"state": "stopping"}}, ErrorTracker(None))

@@ -9,7 +9,7 @@ import pytest
 from pyetcd.migrate.control_socket import NotRunning, ask
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.journal import Journal
-from pyetcd.migrate.reverse.export_source import check_same_prefix, prefix_range
+from pyetcd.migrate.reverse.read_source_cluster import check_same_prefix, prefix_range
 
 from tests.migrate.workload import Client, Writer, until
 from tests.servers import ADVERTISED_PEER, UPSTREAM_ETCD, Server, command_under_test, etcdctl

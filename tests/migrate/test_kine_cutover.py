@@ -9,7 +9,7 @@ from pyetcd.migrate.cutover.kine_cutover import cut_over_from_kine
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.states import State
 
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 
 
 @pytest.mark.parametrize(

@@ -115,7 +115,7 @@ class Recognised(AnyCluster):
 
 
 @given(st.lists(st.lists(operation, min_size=1, max_size=3), max_size=40))
-def test_cluster_other_than_the_intended_target_rejects_every_replicated_transaction(
+def test_replicated_transactions_fail_if_they_reach_the_wrong_cluster(
     transactions: list[list[tuple[bytes, bool]]],
 ) -> None:
     """The connection can switch to a copy between two transactions, so the copy must reject each one on its own."""

@@ -12,7 +12,7 @@ import pytest
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.journal import Journal
 
-from pyetcd.cli.migrate import member_defaults
+from pyetcd.cli.migrate import choose_ports_and_data_dir
 from pyetcd.cli.migrate.config import quiet_member_config
 from pyetcd.cli.migrate.find_migration import command_for, find_migration
 from pyetcd.launch.ports import free_port
@@ -32,12 +32,14 @@ def _empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def taken(monkeypatch: pytest.MonkeyPatch) -> set[int]:
     """Return the set of ports that count as being in use."""
     ports: set[int] = set()
-    monkeypatch.setattr(member_defaults, "_is_free", lambda port: port not in ports)
+    monkeypatch.setattr(choose_ports_and_data_dir, "_is_free", lambda port: port not in ports)
     return ports
 
 
-def choose(*flags: str, source: str = SOURCE, data_dir: str = "", once: bool = False) -> member_defaults.Choices:
-    return member_defaults.choose(argparse.Namespace(source=source, data_dir=data_dir, once=once), flags)
+def choose(
+    *flags: str, source: str = SOURCE, data_dir: str = "", once: bool = False
+) -> choose_ports_and_data_dir.Choices:
+    return choose_ports_and_data_dir.choose(argparse.Namespace(source=source, data_dir=data_dir, once=once), flags)
 
 
 def migration(name: str, state: str = "following", **values: Any) -> None:
@@ -114,11 +116,11 @@ def test_explicit_peer_listen_url_is_not_overridden_and_is_also_advertised(
 
 def test_port_is_not_considered_free_while_another_socket_is_bound_to_it_or_listens_on_it() -> None:
     port = free_port()
-    with member_defaults.reserved([port]):
-        assert not member_defaults._is_free(port)
-    assert member_defaults._is_free(port)
+    with choose_ports_and_data_dir.reserved([port]):
+        assert not choose_ports_and_data_dir._is_free(port)
+    assert choose_ports_and_data_dir._is_free(port)
     with socket.create_server(("127.0.0.1", port)):
-        assert not member_defaults._is_free(port)
+        assert not choose_ports_and_data_dir._is_free(port)
 
 
 def test_migrate_commands_default_to_the_running_migration_if_several_migrations_exist() -> None:

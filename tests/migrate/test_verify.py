@@ -20,7 +20,7 @@ from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.pb import kv_pb2 as kv
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from tests.migrate.migration_process import Mirror, run_subcommand, upstream_server
 from tests.migrate.workload import Client, Writer, until
 from tests.upstream_tools import require_tool

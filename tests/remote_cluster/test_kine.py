@@ -7,7 +7,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster import kine
 
 
-def test_range_request_for_the_next_page_uses_the_stored_name_of_the_kine_compaction_key() -> None:
+def test_pagination_continues_correctly_if_a_page_ends_at_the_internal_key_of_kine() -> None:
     """The previous page ended at compact_rev_key, the key in which Kine records its last compaction.
 
     Kine stores this key under a different name than the name that it returns.

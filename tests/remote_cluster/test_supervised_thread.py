@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pyetcd.operations.logs.logger import Logger, LogOutput
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import Supervised, until_done
 from tests.migrate.workload import until
 

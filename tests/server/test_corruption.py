@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from pyetcd.errors import DamagedState, DiskFailure
-from pyetcd.member.injected_dependencies import Limits
+from pyetcd.member.constructor_arguments import Limits
 from pyetcd.server.corruption.checks import CorruptionChecks
 from pyetcd.state.cluster.alarms import CORRUPT
 from pyetcd.state.mvcc.hashes import HashResult

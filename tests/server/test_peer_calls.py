@@ -12,7 +12,7 @@ from twisted.internet.task import Clock
 from pyetcd.consensus.rafthttp.http_client import HTTPResponse
 from pyetcd.errors import NoLeader, Timeout
 from pyetcd.log_interface import NO_LOG
-from pyetcd.member.injected_dependencies import Limits
+from pyetcd.member.constructor_arguments import Limits
 from pyetcd.member.peer_interface import Reply
 from pyetcd.server.peers.peer_requests import PeerCalls
 

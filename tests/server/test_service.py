@@ -16,11 +16,11 @@ from twisted.internet.selectreactor import SelectReactor
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.errors import Stopped
 from pyetcd.launch.ports import free_port
-from pyetcd.operations.config.settings import FatalExit
+from pyetcd.operations.config.unvalidated_flags import FatalExit
 from pyetcd.service import EtcdService
 from pyetcd.storage.data_directory import lock_directory
-from pyetcd.transport.net import app_reactor_adapter
-from pyetcd.transport.net.app_reactor_adapter import ApplicationReactor
+from pyetcd.transport.net import host_application_reactor
+from pyetcd.transport.net.host_application_reactor import ApplicationReactor
 from tests.transport.net.on_reactor import run
 from tests.upstream_tools import ROOT, require_raft_extension
 
@@ -115,7 +115,7 @@ def test_twistd_prints_the_configuration_error_and_exits_with_status_1(tmp_path,
 @pytest.fixture
 def on_select_reactor(monkeypatch):
     """Return a function that runs a coroutine on a SelectReactor."""
-    monkeypatch.setattr(app_reactor_adapter, "IDLE_SECONDS", 0.0)
+    monkeypatch.setattr(host_application_reactor, "IDLE_SECONDS", 0.0)
     reactor, results = SelectReactor(), []
     reactor._registerAsIOThread = False
 

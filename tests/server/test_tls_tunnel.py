@@ -8,7 +8,7 @@ import threading
 from pathlib import Path
 
 from pyetcd.launch.certificates import Authority
-from pyetcd.server.joining.tls_tunnel import TLSTunnel
+from pyetcd.server.joining.skip_tls_verification import TLSTunnel
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.settings import TLSInfo
 

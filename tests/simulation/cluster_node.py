@@ -7,7 +7,7 @@ from functools import partial
 from random import Random
 from typing import Any
 
-from pyetcd.consensus.rafthttp.append_reorder import EarlyAppends
+from pyetcd.consensus.rafthttp.out_of_order_appends import EarlyAppends
 from pyetcd.log_interface import NO_LOG
 from pyetcd.member.single_node_peer_stub import SingleNodePeers
 from pyetcd.pb import raft_pb2 as raftpb

@@ -22,12 +22,12 @@ from pyetcd.consensus.raft import Engine, Entry, HardState, Ready
 from pyetcd.errors import DiskFailure, EtcdError
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.injected_dependencies import Events, Limits, State
+from pyetcd.member.constructor_arguments import Events, Limits, State
 from pyetcd.member.member import Member
 from pyetcd.member.proposal import Result
 from pyetcd.member.request_id import request_ids
 from pyetcd.operations.config.config import build_config
-from pyetcd.operations.config.settings import Settings
+from pyetcd.operations.config.unvalidated_flags import Settings
 from pyetcd.pb import membership_pb2 as membership
 from pyetcd.pb import metadata_pb2 as metadata
 from pyetcd.server.bootstrap import initialize

@@ -17,17 +17,17 @@ from pyetcd.state.mvcc import (
     compaction,
     hashes,
     history,
+    incremental_write,
     key_tree,
-    pending_revision,
+    mirrored_transactions,
     range,
     range_sorting,
     rebuild_index,
     response_chunks,
     sorted_keys,
-    source_cluster_txns,
     watch_history,
 )
-from pyetcd.state.watch import incremental_delivery
+from pyetcd.state.watch import large_revision_delivery
 
 Sizes = Mapping[ModuleType, Mapping[str, int]]
 
@@ -48,15 +48,15 @@ ONE_KEY_AT_A_TIME: Sizes = {
     large_txn: {"NOTED": 1},
     txn: {"AT_ONCE": 0, "COMPARED": 0, "OPERATIONS": 1},
     bulk_delete: {"SLICE": 1, "SORTED": 1},
-    pending_revision: {"LEAVES": 1},
+    incremental_write: {"LEAVES": 1},
 }
 ONE_KEY_A_TURN: Sizes = {
     bulk_delete: {"SLICE": 2, "SORTED": 2},
     large_requests: {"AT_ONCE": 1, "DETACHED": 2},
     txn: {"AT_ONCE": 1},
     key_tree: {"FULL": 2, "LOADED": 1, "SPARSE": 1},
-    source_cluster_txns: {"SLICE": 2},
-    incremental_delivery: {"SLICE_WORK": 2},
+    mirrored_transactions: {"SLICE": 2},
+    large_revision_delivery: {"SLICE_WORK": 2},
     applier: {"SLICES": 1},
 }
 

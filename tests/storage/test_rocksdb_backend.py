@@ -21,7 +21,7 @@ from rocksdict import Options
 from pyetcd.state.mvcc.backend import Bucket
 from pyetcd.state.mvcc.memory_backend import MemoryBackend
 from pyetcd.storage import rocksdb_backend
-from pyetcd.storage.bbolt_size import PAGE, PageAccount
+from pyetcd.storage.bbolt_size_estimate import PAGE, PageAccount
 from pyetcd.storage.rocksdb_backend import RocksBackend
 from pyetcd.storage.rocksdb_options import options
 from tests.examples import examples

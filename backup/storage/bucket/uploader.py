@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ...errors import ArchiveInUse

@@ -28,7 +28,7 @@ from pyetcd.launch.shell_words import words_of
 from .cluster import Cluster, MigratingCluster
 from .locks import is_kept, read_lock
 from .postgresql import Patroni
-from .postgresql_account import Account, unprivileged_account
+from .unprivileged_os_user import Account, unprivileged_account
 from .vault import Vault
 
 Application = Vault | Patroni

@@ -11,12 +11,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from pyetcd.compat.kubernetes.processes import Process
-from pyetcd.launch.module_command_line import python_module
 from pyetcd.launch.ports import free_port
+from pyetcd.launch.python_subprocess import python_module
 
 from .json_http import request
 from .polling import wait_for
-from .postgresql_account import Account
+from .unprivileged_os_user import Account
 
 BOOTSTRAP = {
     "dcs": {"ttl": 30, "loop_wait": 2, "retry_timeout": 10},

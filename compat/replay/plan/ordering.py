@@ -11,7 +11,7 @@ from typing import Protocol
 from pyetcd.conformance.case_format.schema import RPCS
 
 from ...traffic_analysis.decoded_call import DecodedCall
-from .. import outcomes
+from .. import infer_cluster_state
 from .steps import Phase, Place, Skipped, Undecided, after
 
 EXACT_HEADERS = {
@@ -69,7 +69,7 @@ def place_request(exchange: DecodedCall, history: History) -> Place | Skipped | 
     """Return the position of a request in the replay, or the reason why the request cannot be replayed."""
     if skipped := reason_to_skip(exchange):
         return skipped
-    if exchange.response is None or outcomes.reports_missing_lease(exchange):
+    if exchange.response is None or infer_cluster_state.reports_missing_lease(exchange):
         place = _place_error(exchange, history)
     else:
         place = _place_response(exchange, history)
@@ -94,16 +94,16 @@ def reason_to_skip(exchange: DecodedCall) -> Skipped | None:
         return Skipped("membership changes and maintenance operations are not replayed")
     if exchange.rpc in ("Election.Observe", "Health.Watch"):
         return Skipped("the stream is not replayed, because its responses depend on timing")
-    if outcomes.is_transient(call):
+    if infer_cluster_state.is_transient(call):
         return NO_OUTCOME
-    if call.origin.credential == "token" and not call.origin.user and outcomes.is_auth_error(call.error):
+    if call.origin.credential == "token" and not call.origin.user and infer_cluster_state.is_auth_error(call.error):
         return UNKNOWN_USER
     return None
 
 
 def _place_response(exchange: DecodedCall, history: History) -> Place:
     name, revision, began, ended = exchange.rpc, exchange.revision, exchange.call.began, exchange.call.time
-    if outcomes.has_written(exchange):
+    if infer_cluster_state.has_written(exchange):
         return Place(revision, Phase.WRITE, began)
     if name in EXACT_HEADERS:
         return after(revision, began)
@@ -113,7 +113,7 @@ def _place_response(exchange: DecodedCall, history: History) -> Place:
         return history.compaction_place(exchange.request.revision) or after(revision, ended)
     if name == "Election.Campaign":  # Its header has the revision at which the wait began.
         return after(max(revision, history.seen(ended)), ended)
-    if name in ("Lock.Lock", "Lease.LeaseGrant", "KV.Compact") or outcomes.changes_auth(name):
+    if name in ("Lock.Lock", "Lease.LeaseGrant", "KV.Compact") or infer_cluster_state.changes_auth(name):
         return after(revision or history.seen(began), ended)
     return after(history.seen(began), began)
 
@@ -143,7 +143,7 @@ def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
     write.
     """
     error, began, ended = exchange.call.error, exchange.call.began, exchange.call.time
-    revisions = outcomes.requested_revisions(exchange)
+    revisions = infer_cluster_state.requested_revisions(exchange)
     place = after(history.seen(ended), ended)
     if "future revision" in error and revisions:
         place = after(min(history.seen(began), min(revisions) - 1), began)
@@ -154,7 +154,7 @@ def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
             if (cause := history.compaction_place(needed)) is None:
                 return RACED_WITH_COMPACTION
             place = max(place, cause.moved(+1))
-    if outcomes.error_depends_on_keys(exchange) and not (
+    if infer_cluster_state.error_depends_on_keys(exchange) and not (
         history.seen(began) == place.revision == history.latest_possible(ended)
     ):
         return RACED_WITH_WRITE  # At another revision, the request might succeed and shift all later revisions.
@@ -167,7 +167,7 @@ def needed_compaction(exchange: DecodedCall) -> int:
     Let N be the highest revision that the request names. For a read, the result is N + 1, because a compaction at N
     leaves revision N readable. For a Compact request, the result is N, because a revision cannot be compacted twice.
     """
-    return max(outcomes.requested_revisions(exchange), default=0) + (exchange.rpc != "KV.Compact")
+    return max(infer_cluster_state.requested_revisions(exchange), default=0) + (exchange.rpc != "KV.Compact")
 
 
 def order_compactions(descending: Iterable[tuple[int, Place]]) -> Iterator[tuple[int, Place]]:

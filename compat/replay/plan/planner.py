@@ -16,8 +16,8 @@ from ...traffic_analysis.decoded_call import DecodedCall
 from ...traffic_analysis.stream_assembly import WatchRecord, assemble
 from ..verdict_counts import Results
 from .ordering import place_request
+from .recording_index import Timeline
 from .steps import Compaction, Delivery, Place, Skipped, Step, after
-from .timeline import Timeline
 from .watch_ordering import WatchOrdering
 
 SCHEMA = """

@@ -10,7 +10,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.traffic_recording.records import Origin, StreamMessage, UnaryCall
 
 from ...traffic_analysis.decoded_call import decode
-from .. import outcomes
+from .. import infer_cluster_state
 from .ordering import AFTER_LAST_REVISION, MALFORMED, NO_OUTCOME, UNKNOWN_USER, History
 from .steps import CloseStream, CreateWatcher, Delivery, EndWatcher, Progress, Skipped, Step, WatchAction, after
 
@@ -84,9 +84,9 @@ class WatchOrdering:
         revision, reason = response.header.revision, response.cancel_reason
         if revision > self._history.last:
             return AFTER_LAST_REVISION
-        if any(text in reason for text in outcomes.STALE_TOKEN):
+        if any(text in reason for text in infer_cluster_state.STALE_TOKEN):
             return NO_OUTCOME
-        if outcomes.is_auth_error(reason) and self._origin.credential == "token" and not self._origin.user:
+        if infer_cluster_state.is_auth_error(reason) and self._origin.credential == "token" and not self._origin.user:
             return UNKNOWN_USER
         self._count += 1
         if not response.canceled:

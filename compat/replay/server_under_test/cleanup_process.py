@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from pyetcd.launch.module_command_line import python_module
+from pyetcd.launch.python_subprocess import python_module
 
 DELETE_ATTEMPTS = 20
 

@@ -14,7 +14,7 @@ from pyetcd.traffic_recording.records import Origin
 
 from ...traffic_analysis.decoded_call import decode_response
 from ..comparison import OK, shown_text
-from ..outcomes import STALE_TOKEN
+from ..infer_cluster_state import STALE_TOKEN
 from ..replay_state import ReplayStopped
 from .process import CandidateProcess
 

@@ -13,9 +13,9 @@ from typing import NamedTuple
 from pyetcd.conformance.case_format.schema import RPCS
 from pyetcd.conformance.targets.server_process import PLACEHOLDER, ServerProcess, has_placeholders
 from pyetcd.conformance.wire.client import call_unary, connect
-from pyetcd.conformance.wire.endpoint_info import CannotTest
+from pyetcd.conformance.wire.probe_endpoint import CannotTest
 from pyetcd.launch.etcd_process import ANSWER_SECONDS, NAME, PYETCD
-from pyetcd.launch.module_command_line import python_module
+from pyetcd.launch.python_subprocess import python_module
 from pyetcd.launch.shell_words import words_of
 
 from ...result_types import NotRun

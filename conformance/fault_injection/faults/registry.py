@@ -13,7 +13,7 @@ from . import (
     disk_stalls,
     leader_changes,
     partitions,
-    processes,
+    process_and_disk_faults,
     slow_readers,
     snapshots,
 )
@@ -39,20 +39,20 @@ class Fault(NamedTuple):
 FAULTS = {
     fault.hurt.__name__: fault
     for fault in (
-        Fault(processes.kill, times=5),
-        Fault(processes.power_cut, (Requirement.POWER,), times=6),
-        Fault(processes.restart),
-        Fault(processes.pause),
-        Fault(processes.fill_disk, (Requirement.DISK,)),
+        Fault(process_and_disk_faults.kill, times=5),
+        Fault(process_and_disk_faults.power_cut, (Requirement.POWER,), times=6),
+        Fault(process_and_disk_faults.restart),
+        Fault(process_and_disk_faults.pause),
+        Fault(process_and_disk_faults.fill_disk, (Requirement.DISK,)),
         Fault(disk_stalls.stall_disk, (Requirement.STALLS,), times=2),
-        Fault(processes.defragment, (Requirement.DEFRAGMENT,)),
-        Fault(processes.kill_in_defragmentation, (Requirement.DEFRAGMENT,), times=4),
+        Fault(process_and_disk_faults.defragment, (Requirement.DEFRAGMENT,)),
+        Fault(process_and_disk_faults.kill_in_defragmentation, (Requirement.DEFRAGMENT,), times=4),
         Fault(compactions.compact),
         Fault(compactions.kill_in_compaction),
         Fault(compactions.compact_at_a_delete),
         Fault(compactions.kill_behind_a_compacted_delete, times=3),
         Fault(slow_readers.slow_readers),
-        Fault(processes.kill_all, (Requirement.MEMBERS,)),
+        Fault(process_and_disk_faults.kill_all, (Requirement.MEMBERS,)),
         Fault(compactions.compacted_read_in_transaction, (Requirement.MEMBERS, Requirement.ALL_CALLS)),
         Fault(admin_operations.move_leader, (Requirement.MEMBERS, Requirement.ALL_CALLS)),
         Fault(admin_operations.replace, (Requirement.MEMBERS, Requirement.ETCD_FLAGS)),
@@ -74,6 +74,6 @@ FAULTS = {
         Fault(leader_changes.slow_first_commit, (*LEASES, Requirement.NETWORK, Requirement.THIN_LINE)),
         Fault(leader_changes.pause_leader, LEASES),
         Fault(leader_changes.busy_leader, LEASES, times=4),
-        Fault(processes.none),
+        Fault(process_and_disk_faults.none),
     )
 }

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from collections.abc import Sequence
 
-from pyetcd.launch.module_command_line import python_module
+from pyetcd.launch.python_subprocess import python_module
 
 MARK = "PYETCD_OWN_NAMESPACES"
 FIRST_PROCESS = ("setpriv", "--pdeathsig=KILL", "unshare", "--mount-proc")

@@ -19,7 +19,7 @@ from pyetcd.pb import rpc_pb2
 
 from ...targets.server_process import ServerProcess
 from ...wire.client import close_channel, connect
-from ...wire.endpoint_info import Answer, call_rpc
+from ...wire.probe_endpoint import Answer, call_rpc
 from .exit_reason import extract_exit_reason
 from .network import Machine
 from .provisioning import MemberSandbox

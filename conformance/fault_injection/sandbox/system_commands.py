@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import subprocess
 
-from ...wire.endpoint_info import CannotTest
+from ...wire.probe_endpoint import CannotTest
 
 
 class UnsupportedHost(CannotTest):

@@ -11,7 +11,7 @@ from google.protobuf.text_format import MessageToString
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ...terminal import pluralize
-from ...wire.endpoint_info import UNIMPLEMENTED, call_rpc, list_members
+from ...wire.probe_endpoint import UNIMPLEMENTED, call_rpc, list_members
 
 Descriptions = Mapping[str, str]
 """Maps the name of each item to its description, which must not change."""

@@ -15,7 +15,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from ...terminal import pluralize
 from ...wire.auth import Login
 from ...wire.client import Credentials, connect, to_status
-from ...wire.endpoint_info import UNIMPLEMENTED, CannotTest, Probe, call_rpc, describe_probe_failure, probe
+from ...wire.probe_endpoint import UNIMPLEMENTED, CannotTest, Probe, call_rpc, describe_probe_failure, probe
 from .initial_state import ServerBaseline, read_baseline
 
 ROOT_ADVICE = "Pass --user NAME[:PASSWORD] or a client certificate for a user with the root role"

@@ -15,7 +15,7 @@ from ...case_format.case import Step
 from ...case_format.id_mapping import NumberMapping
 from ...case_format.requests import decode_request
 from ...wire.client import connect, to_status
-from ...wire.endpoint_info import CannotTest, ServerInUse, probe
+from ...wire.probe_endpoint import CannotTest, ServerInUse, probe
 from ..cleanup import ROOT_PASSWORD, delete_users, disable_auth, disarm, empty_store, list_roles, list_users
 from .created_resources import CreatedResources
 from .initial_state import changes, read_baseline, read_store

@@ -58,8 +58,8 @@ def _without_effect(step: Step) -> bool:
     Only two kinds of steps can be skipped:
 
     - An HTTP request that etcd rejected, according to the case's recorded response.
-    - A ``StepKind.CALL`` step that etcd rejected, or whose RPC changes nothing that later steps can observe. The step
-      must have a recorded outcome and must not capture a variable.
+    - A gRPC request (``StepKind.CALL``) that has a recorded outcome and captures no variable. In addition, either etcd
+      rejected the request, or the RPC changes nothing that later steps can observe.
     """
     if step.verb is StepKind.HTTP:
         responses = step.outcome.answers if step.outcome is not None else ()

@@ -15,7 +15,6 @@ from typing import Any, TypeVar
 
 from google.protobuf.message import DecodeError, Message
 
-from pyetcd.api.http.member_interface import StatusSource
 from pyetcd.api.http.raft_endpoints import RaftMessages, RaftSnapshots, RaftStreams
 from pyetcd.api.http.response_writer import (
     TEXT,
@@ -30,6 +29,7 @@ from pyetcd.api.http.response_writer import (
     method_not_allowed,
 )
 from pyetcd.api.http.router import HTTPRouter, version_handler
+from pyetcd.api.http.status_source import StatusSource
 from pyetcd.api.http.twisted_site import GatewayFactory
 from pyetcd.api.rpc.authorization import caller_with
 from pyetcd.api.rpc.errors import status

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Collection, Mapping
 
-from pyetcd.api.http.member_interface import StatusSource
 from pyetcd.api.http.response_writer import (
     BeginUpload,
     Done,
@@ -18,9 +17,10 @@ from pyetcd.api.http.response_writer import (
     method_not_allowed,
     not_found,
 )
+from pyetcd.api.http.status_source import StatusSource
 from pyetcd.go_compat import url_paths
 from pyetcd.log_interface import LineLog
-from pyetcd.transport.tls.identity import SecurePeer
+from pyetcd.transport.tls.client_identity import SecurePeer
 
 _CORS = {
     "Access-Control-Allow-Headers": "accept, content-type, authorization",

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from google.protobuf.message import Message
 
-from pyetcd.api.rpc.decode import decode
+from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import fail
 from pyetcd.api.rpc.proposal_result import answer
 from pyetcd.emulated_versions import CURRENT, Release

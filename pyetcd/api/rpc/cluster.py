@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from pyetcd.api.rpc.authorization import Guard
-from pyetcd.api.rpc.decode import decode
+from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.learner_promotion import count_rejection, promote
 from pyetcd.consensus.raft.conf_change import ConfChange

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final
 
 from pyetcd.api.rpc.authorization import Guard
-from pyetcd.api.rpc.decode import decode
+from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.cluster_version import ClusterVersion, parse_stored, parse_target
 from pyetcd.errors import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from pyetcd.api.rpc.decode import STREAM, decode
+from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.pb import health_pb2 as health
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Code, Kind, Method

@@ -10,7 +10,7 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError
 
 from pyetcd.api.rpc.authorization import Guard
-from pyetcd.api.rpc.decode import decode
+from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.quota import fits_quota
 from pyetcd.api.rpc.range_stream import range_stream
@@ -25,7 +25,7 @@ from pyetcd.member.proposal import Result
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.nesting_limit import parse_txn
 from pyetcd.pb.varint_overflow import overflows
-from pyetcd.state.apply import compare_and_put, simple_put, txn
+from pyetcd.state.apply import compare_and_put, put_fast_path, txn
 from pyetcd.state.apply.kv import query, range_tail
 from pyetcd.state.apply.result import ApplyResult, LongApplyResult
 from pyetcd.state.auth.caller_identity import Caller
@@ -213,7 +213,7 @@ class KVService:
         Most Put requests contain only a key and a value. Such a request is parsed directly, without the protobuf
         library.
         """
-        r = simple_put.parse(body)
+        r = put_fast_path.parse(body)
         if r is None or self.quota.near:
             self._put(call, body)
         elif self.auth.enabled:

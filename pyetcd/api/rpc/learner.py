@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from pyetcd.api.rpc.decode import decode
+from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import LearnerRefuses
 from pyetcd.member.member import Member

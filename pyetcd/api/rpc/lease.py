@@ -11,7 +11,7 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError
 
 from pyetcd.api.rpc.authorization import Guard
-from pyetcd.api.rpc.decode import STREAM, decode
+from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.lease_forwarding import LeaderLeases
 from pyetcd.api.rpc.lease_renewal import LATER, Renewal, renew_immediately

@@ -89,9 +89,8 @@ class Renewal:
     def start_when_current(self) -> int:
         """Start the renewal after all committed entries have been applied.
 
-        Always return LATER, which means that the ``done`` callback receives the result.
-
-        Raises NotPrimaryLessor.
+        Return LATER, which means that the ``done`` callback receives the result. Raises NotPrimaryLessor if this member
+        is not the leader.
         """
         self._member.leadership.when_current(self._caught_up, self._call)
         return LATER

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from pyetcd.api.rpc.authorization import Guard
-from pyetcd.api.rpc.decode import STREAM, decode
+from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import fail, status
 from pyetcd.api.rpc.proposal_result import answer
 from pyetcd.api.rpc.snapshot import Rows, SnapshotStream

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 from pyetcd.api.rpc.authorization import Guard
-from pyetcd.api.rpc.decode import decode
+from pyetcd.api.rpc.decode_requests import decode
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import BadLeaderTransferee, NotLeader
 from pyetcd.event_loop_interface import for_call

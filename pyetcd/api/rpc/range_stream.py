@@ -7,7 +7,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from pyetcd.api.rpc.decode import STREAM, decode
+from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import check_or_fail, fail
 from pyetcd.api.rpc.request_validation import check_range
 from pyetcd.errors import EtcdError

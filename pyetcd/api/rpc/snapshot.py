@@ -36,8 +36,8 @@ Rows = Callable[[str], Iterable[Row]]
 class SnapshotStream:
     """Sends a snapshot to one client.
 
-    The argument ``rows`` is a function that reads the database. This object releases that function when the transfer
-    succeeds, fails or is canceled.
+    The argument ``rows`` is a function that reads the database. The callback ``ended`` is called once, when the
+    transfer succeeds, fails or is canceled.
     """
 
     def __init__(

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection
 from math import floor
 from typing import Final
 
-from pyetcd.api.rpc.decode import STREAM, decode
+from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.api.rpc.errors import status
 from pyetcd.event_loop_interface import INTERNAL_ERROR, for_call
 from pyetcd.member.member import Member

@@ -27,7 +27,7 @@ from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.backup.storage.location import ArchiveLocation
 from pyetcd.backup.storage.storage import Storage
 from pyetcd.cli.backup.restore_point import to_server_state
-from pyetcd.launch.module_command_line import python_module
+from pyetcd.launch.python_subprocess import python_module
 from pyetcd.server.datadir.state_at_revision import write_past
 
 NICE = 10

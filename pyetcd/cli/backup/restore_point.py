@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.change_files import Change
+from pyetcd.backup.change_file_format import Change
 from pyetcd.backup.errors import BackupError, CorruptArchive, NotRestorable
 from pyetcd.backup.file_names import BaseSnapshot
 from pyetcd.backup.gaps import find_gaps

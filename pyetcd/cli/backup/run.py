@@ -28,8 +28,8 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.remote_cluster.client import AUTH_ADVICE, ClusterClient, details
 from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints
 from pyetcd.remote_cluster.endpoint_selection import connect
-from pyetcd.remote_cluster.error_tracker import ErrorTracker
 from pyetcd.remote_cluster.errors import SourceError, SourceLost
+from pyetcd.remote_cluster.recent_errors import ErrorTracker
 from pyetcd.server.datadir.state_at_revision import describe_snapshot, key_rows
 
 

@@ -68,11 +68,11 @@ def _run(given: argparse.Namespace, server_flags: list[str]) -> int:
 
 
 def _plan(given: argparse.Namespace, server_flags: list[str]) -> int:
+    from pyetcd.cli.migrate.choose_ports_and_data_dir import choose
     from pyetcd.cli.migrate.config import data_dir_problem, quiet_member_config, without_ports
     from pyetcd.cli.migrate.find_migration import remove_leftover_fence
-    from pyetcd.cli.migrate.member_defaults import choose
     from pyetcd.migrate.plan import make_plan
-    from pyetcd.operations.config.settings import FatalExit
+    from pyetcd.operations.config.unvalidated_flags import FatalExit
     from pyetcd.remote_cluster.client import ClusterClient
 
     choices = choose(given, server_flags)

@@ -26,7 +26,7 @@ def export(given: argparse.Namespace) -> int:
     from pyetcd.operations.logs.logger import Logger
     from pyetcd.remote_cluster.client import ClusterClient
     from pyetcd.remote_cluster.endpoint_selection import connect
-    from pyetcd.remote_cluster.error_tracker import describe_error
+    from pyetcd.remote_cluster.recent_errors import describe_error
     from pyetcd.server.datadir.classify import EXPORTED
 
     source = ClusterClient(split_endpoints(given.source), access_from_args(given))

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from pyetcd.migrate.control_socket import NAME, NotRunning, RequestInterrupted, ask
-from pyetcd.migrate.cutover.fence_recovery import leftover_fence_message, unfence_source
+from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message, unfence_source
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.journal import STATE_DIR, Journal
 from pyetcd.migrate.states import State

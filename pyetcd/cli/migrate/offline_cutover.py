@@ -16,7 +16,7 @@ from pyetcd.migrate.cutover.preconditions import Condition, conditions_as_json, 
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.mirror_interface import FencedMember
-from pyetcd.operations.config.settings import FatalExit
+from pyetcd.operations.config.unvalidated_flags import FatalExit
 from pyetcd.operations.logs.logger import Level, Logger
 from pyetcd.remote_cluster.client import normalize_endpoint
 from pyetcd.server.datadir.classify import MIGRATED, classify_directory

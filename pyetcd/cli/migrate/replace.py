@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING, Any
 from pyetcd.cli.migrate.replacement_flags import build_replace_parser
 from pyetcd.cli.migrate.replacement_status import connect_membership, show_status
 from pyetcd.cli.migrate.restart_member import restart
-from pyetcd.launch.module_command_line import python_module
+from pyetcd.launch.python_subprocess import python_module
 from pyetcd.launch.shell_words import words_of
 
 if TYPE_CHECKING:
-    from pyetcd.migrate.replace.member_command import Program
     from pyetcd.migrate.replace.membership import Membership
     from pyetcd.migrate.replace.membership_model import MemberPair
     from pyetcd.migrate.replace.replacement_loop import Replacement
+    from pyetcd.migrate.replace.start_command_line import Program
     from pyetcd.migrate.replace.state_file import ReplaceRecord
     from pyetcd.migrate.ui.server import WebServer
 
@@ -42,7 +42,7 @@ def replace_members(arguments: Sequence[str]) -> int:
     import grpc
 
     from pyetcd.migrate.errors import MigrateError
-    from pyetcd.remote_cluster.error_tracker import describe_error
+    from pyetcd.remote_cluster.recent_errors import describe_error
 
     if arguments[:1] == ["restart"]:  # Used by `complete`. The arguments are a member's command line.
         return restart(arguments[1:])
@@ -80,8 +80,8 @@ def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberP
     """
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.launch import is_local_host
-    from pyetcd.migrate.replace.member_command import Program
     from pyetcd.migrate.replace.member_pairing import peer_host
+    from pyetcd.migrate.replace.start_command_line import Program
     from pyetcd.migrate.replace.state_file import TO_PYETCD
 
     is_ours, argv = towards == TO_PYETCD, words_of(settings["program"])
@@ -161,7 +161,7 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     from pyetcd.migrate.replace.replacement_loop import Replacement
     from pyetcd.migrate.replace.state_file import TO_PYETCD, read_replacement
     from pyetcd.migrate.ui.progress_bar import bar
-    from pyetcd.remote_cluster.error_tracker import ErrorTracker
+    from pyetcd.remote_cluster.recent_errors import ErrorTracker
     from pyetcd.server.datadir.classify import REPLACED
 
     data_dir = Path(given.data_dir)

@@ -11,7 +11,7 @@ from pyetcd.cli.shutdown_signals import on_shutdown
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.remote_cluster.error_tracker import describe_error
+from pyetcd.remote_cluster.recent_errors import describe_error
 from pyetcd.server.process.unused_libraries import leave_out_unused_libraries
 
 if TYPE_CHECKING:

@@ -17,15 +17,15 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pyetcd.cli.argv_secrets import reexecute
+from pyetcd.cli.hide_secrets_from_ps import reexecute
 from pyetcd.cli.migrate import terminal_output
+from pyetcd.cli.migrate.choose_ports_and_data_dir import Choices, choose, reserved
 from pyetcd.cli.migrate.config import lock_data_dir, member_config, without_ports
-from pyetcd.cli.migrate.member_defaults import Choices, choose, reserved
 from pyetcd.cli.migrate.run_new_member import FinalTask, serve_mirror
 from pyetcd.cli.shutdown_signals import exit_on_next_signal, terminate_after_close
 from pyetcd.cli.startup_error import report_fatal_exit
 from pyetcd.migrate.control_socket import CommandHandler, ControlSocket
-from pyetcd.migrate.cutover.fence_recovery import leftover_fence_message
+from pyetcd.migrate.cutover.unblock_source_after_crash import leftover_fence_message
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.journal import Journal
 from pyetcd.migrate.migration import Migration
@@ -36,10 +36,10 @@ from pyetcd.migrate.status import build_status, summarize_data
 from pyetcd.migrate.ui.progress_bar import bar, copy_progress, verify_progress
 from pyetcd.migrate.ui.reports import format_verification_result, table
 from pyetcd.operations.config.config import Config
-from pyetcd.operations.config.settings import FatalExit
+from pyetcd.operations.config.unvalidated_flags import FatalExit
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.remote_cluster.connection_flags import access_from_args, split_endpoints, with_credentials
-from pyetcd.remote_cluster.error_tracker import EXPECTED_ERRORS
+from pyetcd.remote_cluster.recent_errors import EXPECTED_ERRORS
 from pyetcd.server.datadir.classify import MIGRATED
 from pyetcd.server.datadir.import_snapshot import MirrorBuilder
 from pyetcd.server.process.signals import end_process

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from pyetcd.consensus.rafthttp.headers import Refusal
 from pyetcd.consensus.rafthttp.message import MessageType, read_header
 from pyetcd.consensus.rafthttp.peer_status import Transfers
+from pyetcd.consensus.rafthttp.shared_transport_state import Raft, SnapshotSink
 from pyetcd.consensus.rafthttp.snapshot_body import SnapshotBody, Write
-from pyetcd.consensus.rafthttp.transport_context import Raft, SnapshotSink
 
 WRONG_TYPE = Refusal(400, "wrong raft message type")
 

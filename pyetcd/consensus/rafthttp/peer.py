@@ -12,11 +12,11 @@ from pyetcd.consensus.rafthttp.peer_exit_detection import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.pipeline import Pipeline, check_accepted
 from pyetcd.consensus.rafthttp.prober import Prober
+from pyetcd.consensus.rafthttp.shared_transport_state import TransportContext
 from pyetcd.consensus.rafthttp.snapshot_body import encode_snapshot_message
 from pyetcd.consensus.rafthttp.stream_reader import StreamReader
 from pyetcd.consensus.rafthttp.stream_writer import StreamWriter
 from pyetcd.consensus.rafthttp.task_group import TaskGroup
-from pyetcd.consensus.rafthttp.transport_context import TransportContext
 from pyetcd.consensus.rafthttp.urls import Urls
 from pyetcd.pb import raft_pb2
 

@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 from pyetcd.consensus.rafthttp.http_client import HTTPResponse, PeerConnection
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
+from pyetcd.consensus.rafthttp.shared_transport_state import TransportContext
 from pyetcd.consensus.rafthttp.task_group import TaskGroup
-from pyetcd.consensus.rafthttp.transport_context import TransportContext
 from pyetcd.consensus.rafthttp.urls import Urls
 
 MAX_QUEUED_MESSAGES = 64

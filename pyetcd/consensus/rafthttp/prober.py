@@ -10,7 +10,7 @@ from twisted.internet.task import deferLater
 
 from pyetcd.consensus.rafthttp.http_client import PeerConnection
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
-from pyetcd.consensus.rafthttp.transport_context import TransportContext
+from pyetcd.consensus.rafthttp.shared_transport_state import TransportContext
 from pyetcd.consensus.rafthttp.urls import Urls
 
 INTERVAL = 4.0

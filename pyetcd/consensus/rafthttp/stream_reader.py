@@ -20,8 +20,8 @@ from pyetcd.consensus.rafthttp.http_client import PROGRESS_TIMEOUT, HTTPResponse
 from pyetcd.consensus.rafthttp.peer_exit_detection import PeerProcess
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus
 from pyetcd.consensus.rafthttp.read_buffer import Decoder, ReadBuffer
+from pyetcd.consensus.rafthttp.shared_transport_state import TransportContext
 from pyetcd.consensus.rafthttp.stream_codecs import decode_appends, decode_messages
-from pyetcd.consensus.rafthttp.transport_context import TransportContext
 from pyetcd.consensus.rafthttp.urls import Urls
 from pyetcd.transport.net.disconnect_reason import describe_cause
 from pyetcd.transport.net.twisted_event_loop import Reactor, cancel

@@ -25,8 +25,8 @@ from pyetcd.consensus.rafthttp.incoming_snapshot import UNKNOWN_SENDER_ID, Incom
 from pyetcd.consensus.rafthttp.message import read_header
 from pyetcd.consensus.rafthttp.peer import Peer
 from pyetcd.consensus.rafthttp.peer_status import PeerStatus, Transfers
+from pyetcd.consensus.rafthttp.shared_transport_state import TransportContext
 from pyetcd.consensus.rafthttp.stream_writer import BEAT, Channel, StreamWriter
-from pyetcd.consensus.rafthttp.transport_context import TransportContext
 from pyetcd.transport.net.twisted_event_loop import cancel
 
 MAX_REMOTES = 64

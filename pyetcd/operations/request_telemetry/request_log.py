@@ -17,7 +17,7 @@ from pyetcd.member.latency_metrics import TRACE_THRESHOLD, RequestTimings
 from pyetcd.member.proposal import Proposal
 from pyetcd.operations.logs import messages
 from pyetcd.operations.logs.logger import Logger, Seconds, timestamp
-from pyetcd.operations.logs.suppress_logging_errors import log_exceptions
+from pyetcd.operations.logs.safe_log_callbacks import log_exceptions
 from pyetcd.operations.request_telemetry.request_format import entry_text, put_text, text, txn_text
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import read_varint, varint

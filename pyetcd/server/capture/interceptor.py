@@ -13,7 +13,7 @@ from pyetcd.server.member_builder import MemberParts
 from pyetcd.traffic_recording.records import Origin
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Inbound, Kind, Metadata, Method, Start
-from pyetcd.transport.tls.identity import peer_common_name
+from pyetcd.transport.tls.client_identity import peer_common_name
 
 MAX_CACHED: Final = 4096
 MAX_HEADER_BYTES: Final = 256

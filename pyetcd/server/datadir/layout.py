@@ -7,7 +7,7 @@ import stat
 
 from pyetcd.errors import sentence
 from pyetcd.operations.config.config import Config
-from pyetcd.operations.config.settings import FatalExit
+from pyetcd.operations.config.unvalidated_flags import FatalExit
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.operations.logs.messages import START_FAILED
 from pyetcd.server.datadir.classify import IMPORT_DIRECTORY, MIGRATION, PARTIAL, SERVED, classify_directory

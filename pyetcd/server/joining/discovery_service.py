@@ -24,7 +24,7 @@ from pyetcd.operations.config.initial_cluster import format_id
 from pyetcd.operations.config.urls import split_host_port
 from pyetcd.operations.logs.logger import Logger
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.server.joining.tls_tunnel import TLSTunnel
+from pyetcd.server.joining.skip_tls_verification import TLSTunnel
 from pyetcd.transport.tls.certificate_files import TLSError, authorities, read_pair
 from pyetcd.transport.tls.client_contexts import ClientContexts
 from pyetcd.transport.tls.contexts import check_settings

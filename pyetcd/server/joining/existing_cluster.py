@@ -20,7 +20,7 @@ from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import Resolver, parse_initial_cluster, resolve_host, same_urls
 from pyetcd.operations.config.peer_tls import peer_contexts
 from pyetcd.operations.config.urls import Url
-from pyetcd.server.joining.concurrent_lookups import Lookups, addresses, run_concurrently
+from pyetcd.server.joining.dns_and_peer_lookups import Lookups, addresses, run_concurrently
 from pyetcd.state.cluster.membership import MemberInfo
 from pyetcd.transport.tls.client_contexts import ClientContexts
 

@@ -17,7 +17,7 @@ import dns.rdatatype
 from pyetcd.operations.config.config import Config
 from pyetcd.operations.config.initial_cluster import Resolver
 from pyetcd.operations.logs.logger import Logger
-from pyetcd.server.joining.concurrent_lookups import Lookups
+from pyetcd.server.joining.dns_and_peer_lookups import Lookups
 from pyetcd.server.joining.resolvers import Resolvers, read_resolvers
 
 RESOLVERS = "/etc/resolv.conf"

@@ -24,7 +24,7 @@ from pyetcd.event_loop_interface import for_call
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.varint import without_header
 from pyetcd.server.mirror.linearizable_reads import SourceCluster, SourceReads
-from pyetcd.server.server_loop import ServerLoop
+from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Code
 

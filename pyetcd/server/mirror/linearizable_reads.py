@@ -14,7 +14,7 @@ from typing import Protocol
 
 from pyetcd.api.rpc.errors import fail
 from pyetcd.errors import Timeout
-from pyetcd.server.server_loop import ServerLoop
+from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.transport.http2.call_interface import Call
 from pyetcd.transport.http2.grpc_method import Code
 

@@ -22,7 +22,7 @@ from pyetcd.consensus.raft.wal_records import decode_conf_state
 from pyetcd.log_interface import LineLog
 from pyetcd.member.applier import CONSISTENT_INDEX
 from pyetcd.member.compactor import Compactor
-from pyetcd.member.injected_dependencies import CompactionQueue
+from pyetcd.member.constructor_arguments import CompactionQueue
 from pyetcd.member.member import Member
 from pyetcd.pb import raft_pb2
 from pyetcd.server.bootstrap import attachments

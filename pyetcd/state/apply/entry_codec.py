@@ -18,7 +18,7 @@ from google.protobuf.message import DecodeError
 from pyetcd.pb import raft_internal_pb2 as internal
 from pyetcd.pb.nesting_limit import parse_deep, submessages
 from pyetcd.pb.varint import LOW14, WIRE_BYTES, varint
-from pyetcd.state.apply import compare_and_put, simple_put
+from pyetcd.state.apply import compare_and_put, put_fast_path
 from pyetcd.state.auth.caller_identity import ANONYMOUS, Caller
 
 _FIELDS: Final = {f.name: f for f in internal.InternalRaftRequest.DESCRIPTOR.fields}
@@ -109,7 +109,7 @@ def decode_to_apply(data: bytes) -> tuple[str, Any, Caller]:
     if header is None or end + 3 + data[end + 2] != size:
         return decode(data)
     is_put = data[0] == _PUT
-    request = simple_put.parse(data[start:end]) if is_put else compare_and_put.parse(data[start:end])
+    request = put_fast_path.parse(data[start:end]) if is_put else compare_and_put.parse(data[start:end])
     if request is None:
         return decode(data)
     after_id = header.end()

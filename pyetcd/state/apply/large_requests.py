@@ -17,7 +17,7 @@ from pyetcd.pb.varint import varint
 from pyetcd.state.apply.result import ApplyResult, LongApplyResult, SlicedWork
 from pyetcd.state.mvcc import bulk_delete
 from pyetcd.state.mvcc.bulk_delete import Deletions
-from pyetcd.state.mvcc.pending_revision import RevisionDraft, free_tree
+from pyetcd.state.mvcc.incremental_write import RevisionDraft, free_tree
 from pyetcd.state.mvcc.range import exclusive_end
 
 if TYPE_CHECKING:

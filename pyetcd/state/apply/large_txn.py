@@ -22,7 +22,7 @@ from pyetcd.state.apply.requests import Txn
 from pyetcd.state.apply.result import ApplyResult, LongApplyResult, SlicedWork
 from pyetcd.state.mvcc import bulk_delete
 from pyetcd.state.mvcc.bulk_delete import Deletions
-from pyetcd.state.mvcc.pending_revision import RevisionDraft, free_tree
+from pyetcd.state.mvcc.incremental_write import RevisionDraft, free_tree
 from pyetcd.state.mvcc.range import range_steps
 from pyetcd.state.mvcc.store import WriteTxn
 
@@ -114,7 +114,7 @@ def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
 class LongExecution(txn.Execution):
     """Executes a large transaction in short steps.
 
-    The changes go to ``draft``, an unfinished revision that readers cannot see yet (mvcc/pending_revision.py).
+    The changes go to ``draft``, an unfinished revision that readers cannot see yet (mvcc/incremental_write.py).
     """
 
     def __init__(self, writes: KVApplier, draft: RevisionDraft) -> None:

@@ -18,10 +18,10 @@ from pyetcd.pb.varint import varint
 from pyetcd.state.apply import large_requests, large_txn, txn
 from pyetcd.state.apply.auth import AuthApplier, PermissionChecks
 from pyetcd.state.apply.kv import KVApplier, compact, query, range_tail
+from pyetcd.state.apply.mirrored_changes import MirrorApplier
 from pyetcd.state.apply.quota import NO_QUOTA, Quota, cost
 from pyetcd.state.apply.requests import Put, Txn
 from pyetcd.state.apply.result import ApplyResult, MembershipResult, SlicedWork
-from pyetcd.state.apply.source_cluster_changes import MirrorApplier
 from pyetcd.state.auth.caller_identity import ANONYMOUS, Caller
 from pyetcd.state.auth.store import AuthStore
 from pyetcd.state.cluster import membership_changes

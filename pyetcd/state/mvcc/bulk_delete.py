@@ -4,7 +4,7 @@ In a benchmark that puts 2,000 keys and then deletes them (`make micro`), the to
 deletion and 11 µs with individual deletions.
 
 The functions whose names end in ``_steps`` are generators that yield periodically. Readers must never see a partial
-deletion, so run these functions on ``RevisionDraft.store`` (pending_revision.py). That Store is a working copy whose
+deletion, so run these functions on ``RevisionDraft.store`` (incremental_write.py). That Store is a working copy whose
 changes stay invisible until the revision is complete.
 """
 

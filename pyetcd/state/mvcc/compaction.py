@@ -20,10 +20,10 @@ from typing import Final
 
 from pyetcd.errors import Compacted, FutureRevision
 from pyetcd.state.mvcc.backend import Bucket
+from pyetcd.state.mvcc.compaction_key_set import RevisionKeySet
 from pyetcd.state.mvcc.hashes import HashCache, Hasher, HashResult, live_at
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.revision import after, from_key, main_key
-from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 
 SCHEDULED: Final = b"scheduledCompactRev"
 FINISHED: Final = b"finishedCompactRev"
@@ -118,8 +118,8 @@ class Compaction:
         The method never blocks. In two cases, the method returns False without doing any work:
 
         - A read that began before the compaction is still running.
-        - A large write is being applied in several steps (pending_revision.py). The history already contains changes of
-          that write, and must not be compacted until the write is complete.
+        - A large write is being applied in several steps (incremental_write.py). The history already contains changes
+          of that write, and must not be compacted until the write is complete.
         """
         if self._index.drafting:
             return False

@@ -14,9 +14,9 @@ import google_crc32c
 
 from pyetcd.errors import Compacted, FutureRevision
 from pyetcd.state.mvcc.backend import Bucket, in_batches
+from pyetcd.state.mvcc.compaction_key_set import RevisionKeySet
 from pyetcd.state.mvcc.index import Index
 from pyetcd.state.mvcc.revision import MAIN_SHIFT, TOMBSTONE, after, main_key, to_key
-from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 
 BATCH: Final = 1000
 LEAVES: Final = 50  # the number of leaves searched per slice

@@ -124,7 +124,7 @@ class History:
                     self.supersede(key, rev)
 
     def draft(self) -> History:
-        """Return a draft of this History for a large write that is applied in short steps (pending_revision.py).
+        """Return a draft of this History for a large write that is applied in short steps (incremental_write.py).
 
         Only the set of deleted keys is private to the draft (copy-on-write). The draft and the original share
         everything else, including the earlier revisions of all keys and the list of changes.

@@ -11,11 +11,11 @@ from typing import TypeVar
 from pyetcd.errors import Compacted, DamagedState, FutureRevision
 from pyetcd.state.mvcc.active_reads import Readers
 from pyetcd.state.mvcc.backend import Backend, Bucket
+from pyetcd.state.mvcc.compaction_key_set import RevisionKeySet
 from pyetcd.state.mvcc.history import History
 from pyetcd.state.mvcc.key_tree import LiveTree
 from pyetcd.state.mvcc.key_value_codec import frame
 from pyetcd.state.mvcc.revision import text, to_key
-from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 
 T = TypeVar("T")
 
@@ -28,8 +28,8 @@ class Index:
         compact_revision: The revision of the last compaction, or -1 if there was none.
         dropping: For each running compaction, oldest first, the backend keys that the compaction has removed from the
             index but not yet from the backend.
-        drafting: True while a large write is being applied over several event loop iterations (pending_revision.py). No
-            other write is allowed during that time.
+        drafting: True while a large write is being applied over several event loop iterations (incremental_write.py).
+            No other write is allowed during that time.
         generation: The number of times that a snapshot has replaced the contents.
         keys_only_shows_lease: Whether keys_only responses include the lease, as in etcd before 3.7.
     """

@@ -1,6 +1,6 @@
 """The state that all watchers of a member share: the store, the synced watchers and the service's callbacks.
 
-hub.py uses this state for live events, catch_up.py for unsynced watchers, and incremental_delivery.py for very large
+hub.py uses this state for live events, catch_up.py for unsynced watchers, and large_revision_delivery.py for very large
 revisions.
 """
 

@@ -68,7 +68,7 @@ from pyetcd.transport.http2.limits import (
 )
 from pyetcd.transport.http2.message_sender import take
 from pyetcd.transport.http2.method_lookup import RequestResolver
-from pyetcd.transport.http2.request_head import CallPhase
+from pyetcd.transport.http2.parsed_request_headers import CallPhase
 from pyetcd.transport.http2.send_buffer import Piece, Traffic
 from pyetcd.transport.http2.send_state import Output
 from pyetcd.transport.http2.stream_states import StreamState

@@ -15,7 +15,7 @@ from pyetcd.transport.http2.frames import (
 )
 from pyetcd.transport.http2.grpc_framing import GrpcStatusError
 from pyetcd.transport.http2.grpc_method import Code, Kind
-from pyetcd.transport.http2.request_head import CallPhase
+from pyetcd.transport.http2.parsed_request_headers import CallPhase
 from pyetcd.transport.http2.send_state import Stream
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState
 from pyetcd.transport.http2.streams import (

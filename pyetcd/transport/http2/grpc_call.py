@@ -13,7 +13,7 @@ from pyetcd.transport.http2.call_interface import BACKLOG_BYTES
 from pyetcd.transport.http2.frames import MIN_MAX_FRAME, pack_message, pack_u32
 from pyetcd.transport.http2.grpc_method import Code
 from pyetcd.transport.http2.message_sender import send_headers, send_messages, send_pieces, send_rope
-from pyetcd.transport.http2.request_head import CallPhase, RequestHead
+from pyetcd.transport.http2.parsed_request_headers import CallPhase, RequestHead
 from pyetcd.transport.http2.send_state import Output, Stream
 from pyetcd.transport.http2.status import OK_BLOCK, OK_LEAD, trailer_block
 from pyetcd.transport.http2.stream_states import StreamState

@@ -7,7 +7,7 @@ from typing import Any, Final
 from pyetcd.transport.http2.binary_headers import decode_timeout
 from pyetcd.transport.http2.headers import Field, HeaderDecoder
 from pyetcd.transport.http2.method_lookup import RequestResolver
-from pyetcd.transport.http2.request_head import RequestHead
+from pyetcd.transport.http2.parsed_request_headers import RequestHead
 
 _MAX_BLOCKS: Final = 256
 _MAX_BLOCK_SIZE: Final = 512

@@ -22,7 +22,7 @@ from pyetcd.transport.http2.grpc_call import GrpcCall
 from pyetcd.transport.http2.grpc_method import Code, Kind
 from pyetcd.transport.http2.header_assembly import BlockAssembly
 from pyetcd.transport.http2.method_lookup import Malformed, check_trailers
-from pyetcd.transport.http2.request_head import CallPhase, RequestHead
+from pyetcd.transport.http2.parsed_request_headers import CallPhase, RequestHead
 from pyetcd.transport.http2.status import trailer_block
 from pyetcd.transport.http2.stream_states import StreamInput, StreamState
 from pyetcd.transport.http2.streams import apply_input, end_of_requests, open_stream, stream_error

@@ -12,7 +12,7 @@ from typing import Final
 from pyetcd.transport.http2.frames import FRAME, MIN_MAX_FRAME, PREFIX, ErrorCode, header_frames
 from pyetcd.transport.http2.grpc_framing import framed
 from pyetcd.transport.http2.grpc_method import Code
-from pyetcd.transport.http2.request_head import CallPhase
+from pyetcd.transport.http2.parsed_request_headers import CallPhase
 from pyetcd.transport.http2.send_buffer import COMPRESSION_SLICE, Piece, SendBuffer
 from pyetcd.transport.http2.send_state import Output, Stream
 

@@ -20,7 +20,7 @@ from pyetcd.transport.http2.grpc_framing import MessageReader, decompressor_miss
 from pyetcd.transport.http2.grpc_method import Code, Inbound, Kind, Metadata, Method, Router
 from pyetcd.transport.http2.headers import Field, list_size
 from pyetcd.transport.http2.limits import ConnectionSettings
-from pyetcd.transport.http2.request_head import CallPhase, RequestHead
+from pyetcd.transport.http2.parsed_request_headers import CallPhase, RequestHead
 from pyetcd.transport.http2.status import CONTENT_TYPE, response_block, trailer_block
 
 _NAME: Final = re.compile(rb"[!#$%&'*+\-.^_`|~0-9a-z]+")

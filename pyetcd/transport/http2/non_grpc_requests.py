@@ -17,7 +17,7 @@ from pyetcd.transport.http2.headers import Field
 from pyetcd.transport.http2.limits import ConnectionSettings
 from pyetcd.transport.http2.message_sender import send_data
 from pyetcd.transport.http2.method_lookup import RequestResolver
-from pyetcd.transport.http2.request_head import CallPhase, RequestHead
+from pyetcd.transport.http2.parsed_request_headers import CallPhase, RequestHead
 from pyetcd.transport.http2.status import literal
 
 _GRPC: Final = b"application/grpc"

@@ -22,7 +22,7 @@ from pyetcd.transport.http2.frames import (
     reset_frame,
 )
 from pyetcd.transport.http2.grpc_method import Inbound, Metadata, Method
-from pyetcd.transport.http2.request_head import BodyReader, CallPhase, RequestHead
+from pyetcd.transport.http2.parsed_request_headers import BodyReader, CallPhase, RequestHead
 from pyetcd.transport.http2.send_buffer import Piece, SendBuffer, Traffic
 from pyetcd.transport.http2.status import OK_BLOCK, OK_LEAD
 from pyetcd.transport.http2.stream_states import StreamState

@@ -7,7 +7,7 @@ from typing import Final
 from pyetcd.transport.http2.connection_state import ConnectionState
 from pyetcd.transport.http2.frames import ErrorCode, HTTP2ConnectionError
 from pyetcd.transport.http2.grpc_method import Code, Kind
-from pyetcd.transport.http2.request_head import CallPhase
+from pyetcd.transport.http2.parsed_request_headers import CallPhase
 from pyetcd.transport.http2.send_state import Stream
 from pyetcd.transport.http2.stream_states import TABLE, StreamInput, StreamState, Verdict
 

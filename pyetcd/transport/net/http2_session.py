@@ -12,7 +12,7 @@ from twisted.internet.protocol import Protocol
 from zope.interface import classImplements
 
 from pyetcd.transport.http2.connection import Connection
-from pyetcd.transport.net.connections import Connections
+from pyetcd.transport.net.open_connections import Connections
 
 LINGER: Final = 1.0
 """Seconds for which a closing connection keeps reading, as in gRPC-Go.

@@ -8,7 +8,7 @@ from twisted.internet.interfaces import IHalfCloseableProtocol
 from twisted.internet.protocol import Protocol
 from zope.interface import classImplements
 
-from pyetcd.transport.net.connections import Connections
+from pyetcd.transport.net.open_connections import Connections
 
 
 class HTTPConnection(Protocol):

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, Final
 from twisted.internet.defer import Deferred
 
 from pyetcd.event_loop_interface import EventLoop
-from pyetcd.transport.net.connections import Connections
 from pyetcd.transport.net.handshake_limiter import HandshakeQueue
 from pyetcd.transport.net.http2_session import ConnectionFactory
 from pyetcd.transport.net.http_connection import HTTPConnection
+from pyetcd.transport.net.open_connections import Connections
 
 if TYPE_CHECKING:  # plain ports do not need the certificate libraries
     from pyetcd.transport.tls.listener_policy import Security

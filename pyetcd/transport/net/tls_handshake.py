@@ -21,8 +21,8 @@ from pyetcd.transport.net.port import Port, TLSOptions
 from pyetcd.transport.net.tls_transport import TLSTransport
 from pyetcd.transport.tls.cipher_suites import forbidden_for_http2
 from pyetcd.transport.tls.client_hello import ClientHello, hello_size, looks_like_tls, read_hello
+from pyetcd.transport.tls.client_identity import SecurePeer
 from pyetcd.transport.tls.go_errors import EOF, NOT_TLS, handshake_error
-from pyetcd.transport.tls.identity import SecurePeer
 from pyetcd.transport.tls.listener_policy import ClientRejected, Rejection
 
 HANDSHAKE_TIMEOUT: Final = 10.0

@@ -132,7 +132,7 @@ def test_many_keepalives_in_one_http_body_are_processed_over_many_event_loop_ite
     assert client.answers[-1] == "end"
 
 
-def test_server_pauses_keepalive_requests_while_the_client_does_not_read_responses() -> None:
+def test_server_pauses_lease_renewals_while_the_client_does_not_read_the_responses() -> None:
     world = World()
     Client.pending = 1 << 24
     try:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pyetcd.api.rpc.token_propagation import MAX_BUFFERED_BYTES, wait_for_token
+from pyetcd.api.rpc.wait_for_auth_token import MAX_BUFFERED_BYTES, wait_for_token
 from pyetcd.member.linearizable_reads import Action, Reads
 from pyetcd.pb import election_pb2, raft_internal_pb2
 from pyetcd.pb import rpc_pb2 as rpc

@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.change_files import encode, join
+from pyetcd.backup.change_file_format import encode, join
 from pyetcd.backup.file_names import BaseSnapshot, ChangeFile
 from pyetcd.backup.key_index import build_index, index_name
 from pyetcd.backup.recording.buffer import ChangeBuffer

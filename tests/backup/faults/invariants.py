@@ -7,7 +7,7 @@ from contextlib import suppress
 from pyetcd.backup.archive import Archive
 from pyetcd.backup.errors import NotRestorable
 from pyetcd.backup.gaps import find_gaps
-from pyetcd.backup.recording.cluster_polling import FAST_RESPONSE_MILLISECONDS
+from pyetcd.backup.recording.poll_cluster_state import FAST_RESPONSE_MILLISECONDS
 from pyetcd.backup.time_to_revision import MAX_ARRIVAL_DELAY_MILLISECONDS, revision_at
 
 from pyetcd.cli.backup.check.archive import is_comparable, restored_hash

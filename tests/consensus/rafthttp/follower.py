@@ -12,11 +12,11 @@ from types import SimpleNamespace
 from typing import Any
 
 from pyetcd.api.http.peer_port import peer_site
-from pyetcd.consensus.rafthttp.append_reorder import EarlyAppends
 from pyetcd.consensus.rafthttp.dialer import Dialer
 from pyetcd.consensus.rafthttp.headers import MemberIdentity
+from pyetcd.consensus.rafthttp.out_of_order_appends import EarlyAppends
+from pyetcd.consensus.rafthttp.shared_transport_state import TransportContext
 from pyetcd.consensus.rafthttp.transport import Transport
-from pyetcd.consensus.rafthttp.transport_context import TransportContext
 from pyetcd.pb import raft_pb2
 from pyetcd.state.cluster.membership import Membership
 from pyetcd.state.mvcc.memory_backend import MemoryBackend

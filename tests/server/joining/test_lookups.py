@@ -16,7 +16,7 @@ from pyetcd.operations.config.initial_cluster import Resolver
 from pyetcd.operations.config.load import load_config
 from pyetcd.operations.logs.logger import Logger, LogOutput
 from pyetcd.server.joining import existing_cluster
-from pyetcd.server.joining.concurrent_lookups import Lookups, addresses, run_concurrently
+from pyetcd.server.joining.dns_and_peer_lookups import Lookups, addresses, run_concurrently
 
 SOON = 0.2
 OWN, SILENT = "http://127.0.0.1:1", "http://silent.test:2"

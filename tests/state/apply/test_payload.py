@@ -9,7 +9,7 @@ from pyetcd.pb import raft_internal_pb2 as internal
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.state.apply import entry_codec
 from pyetcd.state.apply.compare_and_put import CompareAndPut
-from pyetcd.state.apply.simple_put import SimplePut
+from pyetcd.state.apply.put_fast_path import SimplePut
 from pyetcd.state.auth.caller_identity import ANONYMOUS, Caller
 
 ids = st.integers(1, (1 << 64) - 1) | st.sampled_from([n + d for n in (1 << 7, 1 << 14, 1 << 28) for d in (-1, 0, 1)])

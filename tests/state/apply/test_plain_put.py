@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.pb import rpc_pb2 as rpc
-from pyetcd.state.apply.simple_put import parse
+from pyetcd.state.apply.put_fast_path import parse
 
 FIELDS = ("key", "value", "lease", "prev_kv", "ignore_value", "ignore_lease")
 values = st.binary(min_size=1, max_size=40) | st.sampled_from([bytes(n) for n in (127, 128, 129, 16383, 16384)])

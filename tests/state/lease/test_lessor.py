@@ -122,7 +122,7 @@ def test_renewal_of_an_expired_lease_waits_for_revocation_and_then_finds_no_leas
     assert heard == [None]
 
 
-def test_renewal_stops_waiting_for_revocation_when_the_member_loses_leadership() -> None:
+def test_renewal_of_an_expired_lease_stops_waiting_when_the_member_loses_leadership() -> None:
     """A renewal of an expired lease normally waits until the lease is revoked."""
     lessor = primary()
     lessor.grant(1, 5, 0.0)

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyetcd.storage.bbolt.tree import Tree
-from pyetcd.storage.bbolt_size import PAGE, SHARES, SMALL, PageAccount, share
+from pyetcd.storage.bbolt_size_estimate import PAGE, SHARES, SMALL, PageAccount, share
 
 KEY = 17
 

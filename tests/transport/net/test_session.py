@@ -9,8 +9,8 @@ from twisted.internet.testing import StringTransport
 
 from pyetcd.transport.http2 import frames as f
 from pyetcd.transport.http2.connection import Connection
-from pyetcd.transport.net.connections import Connections
 from pyetcd.transport.net.http2_session import Session
+from pyetcd.transport.net.open_connections import Connections
 from pyetcd.transport.net.twisted_event_loop import ReactorLoop
 from tests.transport.http2.peer import EchoRouter
 

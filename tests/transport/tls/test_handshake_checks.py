@@ -17,8 +17,8 @@ from pyetcd.transport.tls.certificate_files import TLSError
 from pyetcd.transport.tls.cipher_suites import DEFAULT_SUITES, OPENSSL_NAMES, forbidden_for_http2, openssl_names
 from pyetcd.transport.tls.client_certificate import Certificate, read_certificate
 from pyetcd.transport.tls.client_hello import ClientHello, hello_size, looks_like_tls, read_hello
+from pyetcd.transport.tls.client_identity import SecurePeer, peer_common_name
 from pyetcd.transport.tls.contexts import ServerContexts
-from pyetcd.transport.tls.identity import SecurePeer, peer_common_name
 from pyetcd.transport.tls.settings import TLSInfo
 from pyetcd.transport.tls.verify_client import check_address, check_allowed, check_names, check_revoked
 

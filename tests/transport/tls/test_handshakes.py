@@ -25,8 +25,8 @@ from pyetcd.transport.net.port import Port, TLSOptions
 from pyetcd.transport.net.reactor.reactor import LoopReactor
 from pyetcd.transport.net.tls_handshake import ServerHandshake
 from pyetcd.transport.net.twisted_event_loop import ReactorLoop
+from pyetcd.transport.tls.client_identity import peer_common_name
 from pyetcd.transport.tls.contexts import ServerContexts
-from pyetcd.transport.tls.identity import peer_common_name
 from pyetcd.transport.tls.listener_policy import Rejection, Security
 from pyetcd.transport.tls.settings import TLSInfo
 from tests.plugins.cleanup import after_test

@@ -17,7 +17,7 @@ from pyetcd.api.rpc.concurrency.internal_client import (
     waiter_key,
 )
 from pyetcd.api.rpc.concurrency.observe import LeaderObserver, leader_response
-from pyetcd.api.rpc.decode import STREAM, decode
+from pyetcd.api.rpc.decode_requests import STREAM, decode
 from pyetcd.errors import EtcdError
 from pyetcd.pb import election_pb2 as election
 from pyetcd.pb import rpc_pb2 as rpc

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from pyetcd.backup.archive import Archive
-from pyetcd.backup.change_files import iter_changes
+from pyetcd.backup.change_file_format import iter_changes
 from pyetcd.backup.errors import CorruptArchive, NotRestorable
 from pyetcd.backup.file_names import BaseSnapshot, ChangeFile
 from pyetcd.backup.gaps import Gap, find_gaps

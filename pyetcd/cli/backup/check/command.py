@@ -10,7 +10,7 @@ from pyetcd.backup.archive import Archive, with_archive
 from pyetcd.backup.compressed_snapshots import open_snapshot
 from pyetcd.backup.errors import BackupError, CorruptArchive, NotRestorable
 from pyetcd.backup.kubernetes.api_server import IsolatedAPIServer
-from pyetcd.backup.kubernetes.list_objects import count_objects
+from pyetcd.backup.kubernetes.verify_with_api_server import count_objects
 from pyetcd.backup.restore_point import open_restore_point
 from pyetcd.cli.backup.check.archive import check_archive
 from pyetcd.cli.backup.check.findings import Findings

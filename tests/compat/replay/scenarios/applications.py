@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pyetcd.compat.applications import vault_patroni
 from pyetcd.compat.applications.vault_patroni.postgresql import Patroni
-from pyetcd.compat.applications.vault_patroni.postgresql_account import unprivileged_account
+from pyetcd.compat.applications.vault_patroni.unprivileged_os_user import unprivileged_account
 from pyetcd.compat.applications.vault_patroni.vault import Vault
 from pyetcd.compat.environment import prepare
 

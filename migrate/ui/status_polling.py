@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from pyetcd.remote_cluster.error_tracker import ErrorTracker, describe_error
+from pyetcd.remote_cluster.recent_errors import ErrorTracker, describe_error
 from pyetcd.remote_cluster.supervised_thread import Supervised
 
 from ..background_task_names import WEB_UI_DATA

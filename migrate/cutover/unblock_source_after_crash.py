@@ -9,7 +9,7 @@ migration unblocks the source itself.
 from __future__ import annotations
 
 from pyetcd.remote_cluster.client import Access, ClusterClient
-from pyetcd.remote_cluster.error_tracker import ErrorTracker, Log, describe_error
+from pyetcd.remote_cluster.recent_errors import ErrorTracker, Log, describe_error
 
 from ..journal import Journal
 from ..options import Options

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pyetcd.consensus.rafthttp import append_reorder
-from pyetcd.consensus.rafthttp.append_reorder import EarlyAppends
+from pyetcd.consensus.rafthttp import out_of_order_appends
+from pyetcd.consensus.rafthttp.out_of_order_appends import EarlyAppends
 from pyetcd.pb import raft_pb2
 
 
@@ -85,7 +85,7 @@ def test_out_of_order_appends_are_passed_to_raft_if_the_missing_append_does_not_
 def test_out_of_order_appends_beyond_the_buffer_limit_are_delivered_immediately(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(append_reorder, "MAX_HELD_BYTES", 2 * len(append(5)))
+    monkeypatch.setattr(out_of_order_appends, "MAX_HELD_BYTES", 2 * len(append(5)))
     log = Log()
     for index in (7, 6, 5):
         log.early.take(append(index))

@@ -15,10 +15,10 @@ from rich.console import Console
 from ..case_format.case import Case, Step
 from ..case_format.case_files import load_all
 from ..case_format.text_format import TextError
-from ..targets.shared_cluster import SharedClusterTarget
+from ..targets.reusable_cluster import SharedClusterTarget
 from ..targets.target import ManagedTarget
 from ..terminal import pluralize
-from ..wire.endpoint_info import CannotTest
+from ..wire.probe_endpoint import CannotTest
 from .compare_servers import Divergence, SideBySideRunner
 from .member_failures import distribute_steps
 from .server_pair import ServerPair, UnexpectedElection, retry_after_election

@@ -9,7 +9,7 @@ import grpc
 from pyetcd.pb import rpc_pb2 as rpc
 
 from ..case_format.case import Case, Step
-from ..wire.endpoint_info import UNIMPLEMENTED, call_rpc, list_members, probe
+from ..wire.probe_endpoint import UNIMPLEMENTED, call_rpc, list_members, probe
 from .cleanup import ROOT_PASSWORD, delete_users, disable_auth, disarm, empty_store, list_roles, list_users
 from .multi_node_cluster import ClusterSession
 from .target import ManagedTarget, Session

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyetcd.consensus.raft.wal_records import Entry
-from pyetcd.member.commit_broadcast import WAIT, CommitBroadcaster
+from pyetcd.member.commit_index_broadcast import WAIT, CommitBroadcaster
 from pyetcd.member.proposal import Proposal
 from tests.member.stepped import SteppedLoop
 

@@ -22,9 +22,9 @@ from pyetcd.remote_cluster.errors import SourceError
 from pyetcd.traffic_recording.records import RecordingError
 from pyetcd.traffic_recording.writer import RecordingWriter
 
-from .cluster_observer import Observer
 from .console_output import Warnings
 from .decoding.connections import Decoder
+from .record_cluster_state import Observer
 from .settings import Settings
 
 FLUSH_SECONDS = 0.25

@@ -15,9 +15,9 @@ from pyetcd.state.apply import large_requests
 from pyetcd.state.apply.kv import KVApplier
 from pyetcd.state.apply.result import ApplyResult, SlicedWork
 from pyetcd.state.auth.store import AuthStore
-from pyetcd.state.mvcc.pending_revision import RevisionDraft, free_tree
+from pyetcd.state.mvcc.incremental_write import RevisionDraft, free_tree
+from pyetcd.state.mvcc.mirrored_transactions import replay_revision, replay_steps
 from pyetcd.state.mvcc.range_types import Change
-from pyetcd.state.mvcc.source_cluster_txns import replay_revision, replay_steps
 
 PROVISIONAL_TTL: Final = 60
 """The TTL in seconds for a lease that a replicated event mentions before the lease itself has been replicated.

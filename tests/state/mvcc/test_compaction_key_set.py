@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
+from pyetcd.state.mvcc.compaction_key_set import RevisionKeySet
 from pyetcd.state.mvcc.revision import main_key
-from pyetcd.state.mvcc.revision_keys import RevisionKeySet
 
 
 def test_pruning_a_set_of_revisions_keeps_every_revision_above_the_compact_revision() -> None:

@@ -15,8 +15,8 @@ from prometheus_client.registry import Collector
 from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.pb.kv_pb2 import Event
 from pyetcd.remote_cluster.client import WATCH, ClusterClient, is_retryable
-from pyetcd.remote_cluster.error_tracker import describe_error
 from pyetcd.remote_cluster.errors import SourceError, SourceLost
+from pyetcd.remote_cluster.recent_errors import describe_error
 
 from .prefix_grouping import prefix_for_key
 

@@ -9,7 +9,7 @@ import pytest
 from twisted.internet.testing import MemoryReactorClock
 
 from pyetcd.event_loop_interface import for_call
-from pyetcd.server.server_loop import ServerLoop
+from pyetcd.server.twisted_event_loop import ServerLoop
 from pyetcd.storage.worker_thread import ThreadWorker
 from tests.api.rpc.recorded_call import RecordedCall
 

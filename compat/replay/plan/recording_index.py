@@ -13,7 +13,7 @@ from pyetcd.traffic_recording.records import ChangeRecord, End, FinalHash, Poll,
 
 from ...traffic_analysis.decoded_call import DecodedCall, decode
 from ...traffic_analysis.stream_assembly import Assembled, WatchRecord
-from .. import outcomes
+from .. import infer_cluster_state
 from .ordering import order_compactions
 from .steps import Compaction, LeasesEnded, Place, Step, after
 
@@ -92,13 +92,13 @@ class Timeline:
             return
         call, execute = exchange.call, self._database.execute
         self._report(call.time, exchange.revision)
-        if outcomes.has_written(exchange):
+        if infer_cluster_state.has_written(exchange):
             execute("INSERT OR IGNORE INTO writers VALUES (?, ?)", (exchange.revision, call.began))
-        elif ttl := outcomes.granted_ttl(exchange):
+        elif ttl := infer_cluster_state.granted_ttl(exchange):
             execute("INSERT OR IGNORE INTO leases VALUES (?, ?)", (exchange.response.ID, ttl))
         elif exchange.rpc == "KV.Compact":
             self._add_compaction(exchange.request.revision, after(exchange.revision, call.time))
-        elif outcomes.changes_auth(exchange.rpc):
+        elif infer_cluster_state.changes_auth(exchange.rpc):
             execute("INSERT INTO auth_changes VALUES (?, ?, ?)", (call.began, call.time, call.origin.member))
 
     def _report(self, time: float, revision: int) -> None:

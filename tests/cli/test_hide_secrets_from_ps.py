@@ -49,7 +49,7 @@ def test_password_in_an_environment_variable_is_not_logged(tmp_path: Path, name:
 
 PROGRAM = """
 import json, sys
-from pyetcd.cli.argv_secrets import original_arguments as read_arguments
+from pyetcd.cli.hide_secrets_from_ps import original_arguments as read_arguments
 print(json.dumps([read_arguments(), sys.argv[1:]]))
 """
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from pyetcd.state.mvcc.backend import Bucket
-from pyetcd.storage.bbolt_size import share, shares
+from pyetcd.storage.bbolt_size_estimate import share, shares
 
 
 class RocksEarlyBatch:
