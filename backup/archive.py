@@ -15,7 +15,7 @@ from .checksummed_json import CHECKSUM, decode_json
 from .errors import ArchiveFileMissing, CorruptArchive
 from .file_names import BaseSnapshot, ChangeFile
 from .manifest import MANIFEST, Manifest, decode_manifest
-from .restorable_ranges import IdleMarker, Timeline
+from .restorable_ranges import Catalog, IdleMarker
 from .storage.archive_metadata import require_metadata
 from .storage.storage import Storage
 
@@ -37,7 +37,7 @@ class Archive:
         require_metadata(storage)
         self.storage = storage
         self._list()
-        if any(self.timeline.losses):  # Retention may have deleted files after the manifest was read.
+        if any(self.catalog.losses):  # Retention may have deleted files after the manifest was read.
             self._list()
 
     def _list(self) -> None:
@@ -55,7 +55,7 @@ class Archive:
         self.sizes = self.storage.sizes()
         if manifest and LATEST in manifest.files and LATEST not in self.sizes and manifest.is_stopped:
             self.problems.append(f"{self.path_of(LATEST)} is missing")
-        self.timeline = Timeline(self.sizes, idle_marker, manifest)
+        self.catalog = Catalog(self.sizes, idle_marker, manifest)
 
     def _read_idle_marker(self) -> tuple[IdleMarker | None, bool]:
         """Return the idle marker (or None), and whether the archive should have a manifest.

@@ -12,16 +12,16 @@ from .time_format import format_time, format_utc_time, next_second
 
 def as_dict(archive: Archive) -> dict[str, Any]:
     """Return the summary for JSON output. Times are in UTC."""
-    timeline = archive.timeline
-    ranges = timeline.restorable_ranges()
+    catalog = archive.catalog
+    ranges = catalog.restorable_ranges()
     return {
         "bytes": sum(archive.sizes.values()),
         "safe_until": format_utc_time(ranges[-1].until) if ranges else None,
         "restorable": [_as_dict(each) for each in ranges],
-        "gaps": [_as_dict(each) | {"cause": each.cause, "kind": each.kind.value} for each in find_gaps(timeline)],
+        "gaps": [_as_dict(each) | {"cause": each.cause, "kind": each.kind.value} for each in find_gaps(catalog)],
         "snapshots": [
             {"revision": base.revision, "at": format_utc_time(base.moment), "bytes": archive.sizes[base.name]}
-            for base in timeline.bases
+            for base in catalog.bases
         ],
     }
 
@@ -34,8 +34,8 @@ def _as_dict(span: RestorableRange | Gap) -> dict[str, Any]:
 
 def as_text(archive: Archive) -> str:
     """Return a table of the restorable ranges and the gaps, in time order."""
-    timeline = archive.timeline
-    spans: list[RestorableRange | Gap] = [*timeline.restorable_ranges(), *find_gaps(timeline)]
+    catalog = archive.catalog
+    spans: list[RestorableRange | Gap] = [*catalog.restorable_ranges(), *find_gaps(catalog)]
     has_timelines = len({span.history for span in spans}) > 1
     rows = [_row(span, has_timelines) for span in sorted(spans, key=_position)]
     return "\n".join([_line("FROM", "UNTIL", ""), *rows])

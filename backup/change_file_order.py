@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from .file_names import BaseSnapshot, ChangeFile
-from .restorable_ranges import Timeline
+from .restorable_ranges import Catalog
 
 
 class Segment(NamedTuple):
@@ -17,18 +17,18 @@ class Segment(NamedTuple):
     last: int
 
 
-def list_segments(timeline: Timeline) -> list[Segment]:
+def list_segments(catalog: Catalog) -> list[Segment]:
     """Return the archive's segments, oldest first. A segment is a range of revisions to read from one file.
 
     If a revision is in both a snapshot and a change file, the revision is read from the change file.
     """
-    histories = {each.history for each in timeline.bases} | {run[0].history for run in timeline.runs}
-    return [segment for history in sorted(histories) for segment in _segments_of(timeline, history)]
+    histories = {each.history for each in catalog.bases} | {run[0].history for run in catalog.runs}
+    return [segment for history in sorted(histories) for segment in _segments_of(catalog, history)]
 
 
-def _segments_of(timeline: Timeline, history: int) -> Iterator[Segment]:
-    bases, known = [each for each in timeline.bases if each.history == history], 0
-    for run in timeline.runs:
+def _segments_of(catalog: Catalog, history: int) -> Iterator[Segment]:
+    bases, known = [each for each in catalog.bases if each.history == history], 0
+    for run in catalog.runs:
         if run[0].history == history:
             yield from _from_snapshots(bases, known + 1, run[0].first - 1)
             for file in run:

@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from .file_names import ChangeFile
-from .restorable_ranges import RestorableRange, Timeline
+from .restorable_ranges import Catalog, RestorableRange
 
 
 class GapKind(StrEnum):
@@ -71,17 +71,17 @@ class Gap(NamedTuple):
         return self.kind in (GapKind.MISSING_CHANGES, GapKind.MISSING_SNAPSHOT)
 
 
-def find_gaps(timeline: Timeline) -> list[Gap]:
+def find_gaps(catalog: Catalog) -> list[Gap]:
     """Return the gaps in the archive, oldest first. A restore to a time inside a gap is impossible."""
-    ranges, breaks = timeline.restorable_ranges(), list(_breaks(timeline))
-    gaps = [_between(timeline, breaks, *pair) for pair in pairwise(ranges)]
-    gaps += _at_the_ends(timeline, breaks, ranges)
+    ranges, breaks = catalog.restorable_ranges(), list(_breaks(catalog))
+    gaps = [_between(catalog, breaks, *pair) for pair in pairwise(ranges)]
+    gaps += _at_the_ends(catalog, breaks, ranges)
     for each in breaks:  # A later snapshot can have the revisions that no change file has, but not their times.
         if any(span.history == each.history and span.first <= each.first <= each.last <= span.last for span in ranges):
             kind = each.kind if each.is_damage else GapKind.LATE
             gaps.append(Gap(each.since, each.until, kind, each.history))
     starts = {each.since for each in (*gaps, *breaks)}
-    for run in timeline.runs:
+    for run in catalog.runs:
         for at, file in enumerate(run):
             if file.late and file.since not in starts:  # A long backlog spans several files with the same start time.
                 starts.add(file.since)
@@ -100,22 +100,20 @@ def _next_mark(run: list[ChangeFile], start: int) -> int:
     return next((run[at].until for at in range(start, len(run)) if run[at].until > since), since)
 
 
-def _breaks(timeline: Timeline) -> Iterator[Gap]:
+def _breaks(catalog: Catalog) -> Iterator[Gap]:
     """Yield a gap wherever revisions are missing between two change files, or a new timeline starts."""
-    for run, following in pairwise(timeline.runs):
+    for run, following in pairwise(catalog.runs):
         before, after = run[-1], following[0]
         # After a compaction or a restore of the source cluster, the backup starts the next file at exactly the time
         # at which the previous file ended. If the times differ, a file was lost or the clock was changed.
         is_chained = after.since == before.until
         lost = [
             each
-            for each in timeline.losses.revisions
+            for each in catalog.losses.revisions
             if (before.history, before.last) < (each.history, each.first) < (after.history, after.first)
         ]
         if before.history != after.history:
-            is_cut = lost or any(
-                each.history in (before.history, after.history) for each in timeline.losses.empty_files
-            )
+            is_cut = lost or any(each.history in (before.history, after.history) for each in catalog.losses.empty_files)
             unchained = GapKind.MISSING_CHANGES if is_cut else GapKind.CLOCK
             yield Gap(before.until, after.until, GapKind.RESTORED if is_chained else unchained, after.history)
         elif is_chained and not lost:
@@ -126,41 +124,41 @@ def _breaks(timeline: Timeline) -> Iterator[Gap]:
             yield Gap(before.until, until, GapKind.MISSING_CHANGES, after.history, before.last + 1, after.first - 1)
 
 
-def _between(timeline: Timeline, breaks: list[Gap], before: RestorableRange, after: RestorableRange) -> Gap:
+def _between(catalog: Catalog, breaks: list[Gap], before: RestorableRange, after: RestorableRange) -> Gap:
     if before.history != after.history:
         kinds = [each.kind for each in breaks if each.history == after.history and each.last < each.first]
         return Gap(before.until, after.since, kinds[0] if kinds else GapKind.RESTORED, after.history)
     first, last = before.last + 1, after.first - 1
-    kind = _damage(timeline, breaks, after.history, first, last) or GapKind.COMPACTED
+    kind = _damage(catalog, breaks, after.history, first, last) or GapKind.COMPACTED
     return Gap(before.until, after.since, kind, after.history, first, last)
 
 
-def _at_the_ends(timeline: Timeline, breaks: list[Gap], ranges: list[RestorableRange]) -> Iterator[Gap]:
+def _at_the_ends(catalog: Catalog, breaks: list[Gap], ranges: list[RestorableRange]) -> Iterator[Gap]:
     """Yield the gaps at the start and at the end of each timeline (sequence of revisions).
 
     Such a gap holds revisions that the backup recorded but cannot restore, because a required snapshot or change file
     is missing.
     """
-    spans = [*timeline.stored_revisions, *timeline.losses.revisions]
+    spans = [*catalog.stored_revisions, *catalog.losses.revisions]
     for history in sorted({each.history for each in spans}):
         first = min(each.first for each in spans if each.history == history)
         last = max(each.last for each in spans if each.history == history)
-        files = [each for run in timeline.runs if run[0].history == history for each in (run[0], run[-1])]
-        since, until = (files[0].since, files[-1].until) if files else (timeline.until, timeline.until)
+        files = [each for run in catalog.runs if run[0].history == history for each in (run[0], run[-1])]
+        since, until = (files[0].since, files[-1].until) if files else (catalog.until, catalog.until)
         own = [each for each in ranges if each.history == history]
-        if own and first < own[0].first and (kind := _damage(timeline, breaks, history, first - 1, own[0].first - 1)):
+        if own and first < own[0].first and (kind := _damage(catalog, breaks, history, first - 1, own[0].first - 1)):
             yield Gap(since, own[0].since, kind, history, first, own[0].first - 1)
         if not own or own[-1].last < last:
             first, since = (own[-1].last + 1, own[-1].until) if own else (first, since)
-            kind = _damage(timeline, breaks, history, first if own else first - 1, last) or GapKind.NO_SNAPSHOT
+            kind = _damage(catalog, breaks, history, first if own else first - 1, last) or GapKind.NO_SNAPSHOT
             yield Gap(since, max(since, until), kind, history, first, last)
 
 
-def _damage(timeline: Timeline, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
+def _damage(catalog: Catalog, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
     """Check whether a missing file affects the revisions ``first`` to ``last``.
 
     Args:
-        timeline: The catalog of all files in the archive.
+        catalog: The catalog of all files in the archive.
         breaks: The gaps between change files.
         history: The number of the revision sequence that ``first`` and ``last`` belong to (see file_names.py).
         first: The first revision to check.
@@ -171,10 +169,10 @@ def _damage(timeline: Timeline, breaks: list[Gap], history: int, first: int, las
         held any of the revisions. Otherwise, None.
     """
     missing = [(each.history, each.first, each.last) for each in breaks if each.is_damage]
-    if any(own == history and low <= last and high >= first for own, low, high in missing + timeline.losses.revisions):
+    if any(own == history and low <= last and high >= first for own, low, high in missing + catalog.losses.revisions):
         return GapKind.MISSING_CHANGES
     if any(
-        each.history == history and each.oldest <= last and each.revision >= first for each in timeline.losses.snapshots
+        each.history == history and each.oldest <= last and each.revision >= first for each in catalog.losses.snapshots
     ):
         return GapKind.MISSING_SNAPSHOT
     return None

@@ -49,7 +49,7 @@ class HistoryReader:
     def __init__(self, archive: Archive, rows: Rows) -> None:
         self._archive = archive
         self._rows = rows
-        self._segments = list_segments(archive.timeline)
+        self._segments = list_segments(archive.catalog)
 
     def changes(self, query: HistoryQuery) -> Iterator[KeyChange]:
         """Yield the selected changes, oldest first."""

@@ -56,11 +56,11 @@ class Losses(NamedTuple):
     empty_files: list[ChangeFile]
 
 
-class Timeline:
+class Catalog:
     """A catalog of an archive's snapshots and change files, which determines the restorable revisions and times.
 
-    Despite the class name, one object describes the entire archive, which can hold several timelines (see
-    file_names.py). Attributes and parameters named ``history`` identify a timeline by its number.
+    The catalog covers the entire archive, which can hold several timelines (see file_names.py). Attributes and
+    parameters named ``history`` identify a timeline by its number.
 
     Attributes:
         idle_marker: A record that the source cluster stayed unchanged for some time after the newest change file. That

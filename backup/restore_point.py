@@ -95,10 +95,10 @@ def open_with_fallback(
     ``warn`` is called with a message if the preferred snapshot is not used. Raises NotRestorable, and the same errors
     as ``open_restore_point``.
     """
-    timeline = archive.timeline
-    best, damage = timeline.plan_restore(*wanted), list[CorruptArchive]()
+    catalog = archive.catalog
+    best, damage = catalog.plan_restore(*wanted), list[CorruptArchive]()
     with ExitStack() as opened:
-        for plan in timeline.plans(best.revision, best.base.history, wanted.moment):
+        for plan in catalog.plans(best.revision, best.base.history, wanted.moment):
             try:
                 found = opened.enter_context(open_restore_point(archive, plan, wanted.moment))
                 break
@@ -108,7 +108,7 @@ def open_with_fallback(
             raise damage[0]
         missing = [
             f"{archive.path_of(each.name)} is missing"
-            for each in timeline.losses.snapshots
+            for each in catalog.losses.snapshots
             if each.history == plan.base.history
             and each.revision <= plan.revision
             and (not wanted.moment or each.moment <= wanted.moment)
@@ -130,7 +130,7 @@ def open_restore_point(archive: Archive, plan: RestorePlan, moment: int = 0) -> 
 
     If the timestamp ``moment`` is set, the restore point ignores the compactions that happened after that time.
     """
-    if lost := next(filter(plan.needs, archive.timeline.losses.empty_files), None):
+    if lost := next(filter(plan.needs, archive.catalog.losses.empty_files), None):
         raise CorruptArchive(
             f"{archive.path_of(lost.name)} is missing. The file held no key changes, but without the file, the "
             f"restored leases may be outdated. To restore anyway, move {MANIFEST}, which lists the required files, "

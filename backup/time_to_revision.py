@@ -108,9 +108,9 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
         raise _in_gap(timestamp, found.until // 1000 * 1000, next_second(files[at + 1].since))
     blocks = _blocks_around(archive, files, timestamp)
     marks = read_marks(blocks)
-    if (idle_marker := archive.timeline.idle_marker) and idle_marker.history == found.history:
+    if (idle_marker := archive.catalog.idle_marker) and idle_marker.history == found.history:
         marks.append(RevisionTimestamp(idle_marker.until, idle_marker.revision))
-    follows_gap = any(run[0] is found for run in archive.timeline.runs[1:])
+    follows_gap = any(run[0] is found for run in archive.catalog.runs[1:])
     index = TimeIndex(marks, read_arrivals(blocks), found.first - 1 if follows_gap else 0)
     revision = index.revision_at(timestamp)
     if revision is None:
@@ -132,10 +132,10 @@ def _history_at(archive: Archive, timestamp: int) -> _History:
     - The chosen timeline has a pause in polling at ``timestamp``, and a later timeline starts before the chosen
       timeline ends.
     """
-    timeline = archive.timeline
-    groups = [list(files) for _, files in groupby(timeline.changes, key=lambda each: each.history)]
+    catalog = archive.catalog
+    groups = [list(files) for _, files in groupby(catalog.changes, key=lambda each: each.history)]
     histories = [
-        _History(each, each[0].since, timeline.until if each is groups[-1] else each[-1].until) for each in groups
+        _History(each, each[0].since, catalog.until if each is groups[-1] else each[-1].until) for each in groups
     ]
     covering = [each for each in histories if each.since <= timestamp <= each.until]
     if not covering:

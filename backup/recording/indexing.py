@@ -25,7 +25,7 @@ def add_indexes(storage: Storage, rows: Rows) -> None:
     for name in archive.sizes:
         if name.startswith(INDEX_PREFIX) and name.removeprefix(INDEX_PREFIX) not in archive.sizes:
             storage.remove(name)
-    files: list[BaseSnapshot | ChangeFile] = [*archive.timeline.changes, *archive.timeline.bases]
+    files: list[BaseSnapshot | ChangeFile] = [*archive.catalog.changes, *archive.catalog.bases]
     for file in reversed(files):
         if index_name(file) not in archive.sizes and needs_index(file, archive.sizes[file.name]):
             if time.monotonic() > deadline:

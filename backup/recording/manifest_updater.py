@@ -11,7 +11,7 @@ from ..archive import LATEST, Archive
 from ..file_names import BaseSnapshot, ChangeFile, parse_name
 from ..key_index import INDEX_PREFIX
 from ..manifest import MANIFEST, Manifest, RevisionSpan, SourcePosition, union
-from ..restorable_ranges import Timeline
+from ..restorable_ranges import Catalog
 from ..storage.archive_metadata import require_metadata
 from ..storage.storage import Storage
 
@@ -33,14 +33,14 @@ class ManifestUpdater:
         self._lock = Lock()
         self._saved: Manifest | None = None
         self._save_due = 0.0
-        timeline = Archive(storage).timeline
-        losses, last = timeline.losses, timeline.last
+        catalog = Archive(storage).catalog
+        losses, last = catalog.losses, catalog.last
         # The next session records all leases again, which replaces any lost file at the end that had no changes.
         lost_files = [each for each in losses.empty_files if last and each.until < last.until]
         self.manifest = Manifest(
-            union([*timeline.stored_revisions, *losses.revisions]),
-            _names(timeline, [*losses.snapshots, *lost_files]),
-            source=timeline.manifest.source,
+            union([*catalog.stored_revisions, *losses.revisions]),
+            _names(catalog, [*losses.snapshots, *lost_files]),
+            source=catalog.manifest.source,
         )
 
     def refresh(self, source: SourcePosition | None = None, *, is_stopped: bool = False) -> dict[str, int]:
@@ -48,10 +48,10 @@ class ManifestUpdater:
         with self._lock:
             require_metadata(self._storage)
             sizes = self._storage.sizes()
-            timeline = Timeline(sizes, None, self.manifest)
-            files = _names(timeline, [*timeline.absent.snapshots, *timeline.absent.empty_files])
+            catalog = Catalog(sizes, None, self.manifest)
+            files = _names(catalog, [*catalog.absent.snapshots, *catalog.absent.empty_files])
             self.manifest = Manifest(
-                union([*self.manifest.revisions, *timeline.stored_revisions]),
+                union([*self.manifest.revisions, *catalog.stored_revisions]),
                 files | (sizes.keys() & {LATEST}),
                 is_stopped,
                 source or self.manifest.source,
@@ -113,13 +113,13 @@ def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> b
     return (file.revision, file.moment) < (start.revision, start.moment) and file.moment <= start.moment
 
 
-def _names(timeline: Timeline, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
+def _names(catalog: Catalog, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
     """Return the file names for ``Manifest.files``: all snapshots, and the change files without revisions.
 
     The manifest needs these names because its revision ranges cannot reveal the loss of such a file. The files in
     ``lost`` are already missing, and are included so that their loss stays on record.
     """
-    files = [*timeline.bases, *(each for each in timeline.changes if each.last < each.first), *lost]
+    files = [*catalog.bases, *(each for each in catalog.changes if each.last < each.first), *lost]
     return frozenset(each.name for each in files)
 
 

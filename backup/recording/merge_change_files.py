@@ -32,17 +32,17 @@ def merge_small_files(storage: Storage) -> None:
     been merged.
     """
     archive, damage = Archive(storage), list[CorruptArchive]()
-    timeline, sizes = archive.timeline, archive.sizes
+    catalog, sizes = archive.catalog, archive.sizes
     originals: dict[ChangeFile | None, list[ChangeFile]] = {}
-    for each in timeline.redundant:
-        originals.setdefault(timeline.container_of(each), []).append(each)
+    for each in catalog.redundant:
+        originals.setdefault(catalog.container_of(each), []).append(each)
     for merged, parts in originals.items():
         try:
             _delete_originals(archive, merged, parts)
         except CorruptArchive as problem:
             damage.append(problem)
-    for small in (group for run in timeline.runs for group in _groups(run, sizes)):
-        if _is_full(small, sizes) or (len(small) >= MIN_FILES and small[-1] is not timeline.last):
+    for small in (group for run in catalog.runs for group in _groups(run, sizes)):
+        if _is_full(small, sizes) or (len(small) >= MIN_FILES and small[-1] is not catalog.last):
             merged = small[0]._replace(last=small[-1].last, until=small[-1].until)
             try:
                 storage.write(merged.name, join(map(archive.read_verified, small)))

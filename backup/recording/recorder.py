@@ -93,10 +93,10 @@ class Recorder:
     def _resume_session(self) -> Session:
         """Return a backup session that resumes after the archive's last file, or that starts a new backup."""
         archive = repair_end(Archive(self.storage), self._report_corrupt_end)
-        timeline, resumed = archive.timeline, resume_point(archive)
-        self.gaps = len(find_gaps(timeline))
+        catalog, resumed = archive.catalog, resume_point(archive)
+        self.gaps = len(find_gaps(catalog))
         if resumed is None:
-            return self._new_history(timeline.history + 1)
+            return self._new_history(catalog.history + 1)
         buffer, base = resumed
         if not self.clock.continue_from(buffer.opening.moment):
             session = self._new_history(buffer.history + 1)
@@ -104,7 +104,7 @@ class Recorder:
                 f"{CAUSES[GapKind.CLOCK]}. The archive ends at {time_format.format_time(buffer.opening.moment)}"
             )
             return session
-        return Session(self._context, buffer, base, timeline.manifest.source)
+        return Session(self._context, buffer, base, catalog.manifest.source)
 
     def _new_history(self, history: int, previous_end: int = 0) -> Session:
         """Return a Session that records a new timeline, beginning at the source cluster's current revision.

@@ -12,7 +12,7 @@ from ..archive import Archive
 from ..errors import ArchiveFileMissing, ArchiveMismatch, CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
 from ..gaps import GapKind, find_gaps
-from ..restorable_ranges import Timeline
+from ..restorable_ranges import Catalog
 from ..storage.spool import Spool
 from ..storage.storage import Storage
 from .recorder import Recorder
@@ -59,12 +59,12 @@ class Auditor:
         If the newest revision cannot be restored because a file is missing or corrupt, a new snapshot is requested.
         """
         session, written = self._recorder.session, self._recorder.writer.newest_file
-        base, timeline = session.base, self._list()
-        if self._new_gaps(timeline) or (base and not _can_restore(timeline, base, written)):
-            timeline = self._list()  # A listing can miss a file that is being created.
-            self._report(timeline)
-            if base and session.base is base and not _can_restore(timeline, base, written):
-                ranges = timeline.restorable_ranges()
+        base, catalog = session.base, self._list()
+        if self._new_gaps(catalog) or (base and not _can_restore(catalog, base, written)):
+            catalog = self._list()  # A listing can miss a file that is being created.
+            self._report(catalog)
+            if base and session.base is base and not _can_restore(catalog, base, written):
+                ranges = catalog.restorable_ranges()
                 problem = next(reversed(self._corrupt.values()), f"a file is missing from {self._storage}")
                 session.replace_base(problem, ranges[-1].until if ranges else 0)
         self._recorder.manifest_updater.save()
@@ -75,8 +75,8 @@ class Auditor:
         Raises BackupError or OSError.
         """
         archive = Archive(self._storage)
-        history, revision = archive.timeline.newest
-        if plan := next(archive.timeline.plans(revision, history), None):
+        history, revision = archive.catalog.newest
+        if plan := next(archive.catalog.plans(revision, history), None):
             snapshots = [plan.base] * self._has_verified  # The session verifies its snapshot at startup.
             files: Iterable[BaseSnapshot | ChangeFile] = [*snapshots, *filter(plan.needs, plan.changes)]
             for file in files:
@@ -87,8 +87,8 @@ class Auditor:
                     self._corrupt[file.name] = str(damage)
         self._has_verified = True
 
-    def _list(self) -> Timeline:
-        """List the intact files in the archive and in the upload queue, and return them as a ``Timeline`` object."""
+    def _list(self) -> Catalog:
+        """List the intact files in the archive and in the upload queue, and return them as a ``Catalog`` object."""
         recorder = self._recorder
         queued = self._spool.local.waiting() if self._spool else {}  # This order cannot miss a file in transit.
         try:
@@ -100,22 +100,22 @@ class Auditor:
         for name in self._corrupt.copy().keys() - names:
             del self._corrupt[name]
         manifest = recorder.manifest_updater.manifest._replace(is_stopped=True)
-        return Timeline(names - self._corrupt.copy().keys(), None, manifest)
+        return Catalog(names - self._corrupt.copy().keys(), None, manifest)
 
-    def _new_gaps(self, timeline: Timeline) -> dict[tuple[GapKind, int, int], str]:
-        gaps = {(each.kind, each.history, each.first): each.cause for each in find_gaps(timeline) if each.is_damage}
+    def _new_gaps(self, catalog: Catalog) -> dict[tuple[GapKind, int, int], str]:
+        gaps = {(each.kind, each.history, each.first): each.cause for each in find_gaps(catalog) if each.is_damage}
         if self._known_gaps is None:  # The recorder has counted the gaps that existed at startup.
             self._known_gaps = set(gaps)
         return {gap: cause for gap, cause in gaps.items() if gap not in self._known_gaps}
 
-    def _report(self, timeline: Timeline) -> None:
-        gaps = self._new_gaps(timeline)
+    def _report(self, catalog: Catalog) -> None:
+        gaps = self._new_gaps(catalog)
         self._known_gaps = (self._known_gaps or set()) | gaps.keys()
         for cause in gaps.values():
             self._recorder.report_gap(cause)
 
 
-def _can_restore(timeline: Timeline, base: BaseSnapshot, written: ChangeFile | None) -> bool:
+def _can_restore(catalog: Catalog, base: BaseSnapshot, written: ChangeFile | None) -> bool:
     """Return whether the newest data that this process saved can be restored from ``base`` or a newer snapshot.
 
     The newest data is in the snapshot ``base`` or in ``written``, whichever has the higher revision. ``written`` is the
@@ -123,8 +123,8 @@ def _can_restore(timeline: Timeline, base: BaseSnapshot, written: ChangeFile | N
     """
     revision = max(base.revision, written.last if written and written.history == base.history else 0)
     return any(
-        plan.base.moment >= base.moment and not any(map(plan.needs, timeline.losses.empty_files))
-        for plan in timeline.plans(revision, base.history)
+        plan.base.moment >= base.moment and not any(map(plan.needs, catalog.losses.empty_files))
+        for plan in catalog.plans(revision, base.history)
     )
 
 

@@ -22,7 +22,7 @@ def repair_end(archive: Archive, report: Callable[[ChangeFile, CorruptArchive], 
     ``report`` is called for each corrupt file. Returns an Archive that lists the files after the repair. Raises
     BackupError or OSError.
     """
-    while newest := archive.timeline.last:
+    while newest := archive.catalog.last:
         try:
             archive.verify(newest)
             break
@@ -52,19 +52,19 @@ def resume_point(archive: Archive) -> tuple[ChangeBuffer, BaseSnapshot | None] |
     The buffer starts after the last archived revision of the newest timeline. That revision can be restored from the
     returned snapshot. Returns None if the newest timeline has no files. Raises BackupError or OSError.
     """
-    timeline = archive.timeline
-    history, newest = timeline.history, timeline.last
-    bases = [each for each in timeline.bases if each.history == history]
+    catalog = archive.catalog
+    history, newest = catalog.history, catalog.last
+    bases = [each for each in catalog.bases if each.history == history]
     if newest is None or newest.history != history:
         if not bases:
             return None
         base = bases[-1]
         return ChangeBuffer(history, base.revision, RevisionTimestamp(base.moment, base.revision)), base
     opening = read_marks(block for _, block in archive.blocks(newest))[-1]
-    if timeline.idle_marker:
-        opening = max(opening, RevisionTimestamp(timeline.idle_marker.until, newest.last))
+    if catalog.idle_marker:
+        opening = max(opening, RevisionTimestamp(catalog.idle_marker.until, newest.last))
     buffer = ChangeBuffer(history, newest.last, opening, _newest_changes(archive))
-    plan = next(timeline.plans(max([newest.last, *(each.revision for each in bases)]), history), None)
+    plan = next(catalog.plans(max([newest.last, *(each.revision for each in bases)]), history), None)
     return buffer, plan.base if plan else None
 
 
@@ -76,7 +76,7 @@ def _newest_changes(archive: Archive) -> list[bytes]:
     """
     found: list[bytes] = []
     with suppress(CorruptArchive):
-        for file in [each for each in reversed(archive.timeline.runs[-1]) if each.last >= each.first][:RECENT_FILES]:
+        for file in [each for each in reversed(archive.catalog.runs[-1]) if each.last >= each.first][:RECENT_FILES]:
             found[:0] = [block.changes for _, block in archive.blocks(file) if block.changes]
             if sum(map(len, found)) >= RECENT_BYTES:
                 break

@@ -18,7 +18,7 @@ from tempfile import TemporaryDirectory
 from ..archive import Archive
 from ..errors import CorruptArchive
 from ..file_names import BaseSnapshot, ChangeFile
-from ..restorable_ranges import RestorePlan, Timeline
+from ..restorable_ranges import Catalog, RestorePlan
 from ..storage.storage import Storage
 from .manifest_updater import ManifestUpdater, is_expired
 
@@ -47,12 +47,12 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
 
     Raises BackupError or OSError.
     """
-    timeline = Archive(storage).timeline
+    catalog = Archive(storage).catalog
     files = [
-        file for file, following in pairwise(timeline.runs[-1] if timeline.runs else ()) if following.since <= before
+        file for file, following in pairwise(catalog.runs[-1] if catalog.runs else ()) if following.since <= before
     ]
-    if files and (plan := _plan_for(timeline, files[-1])) and plan.base.auth == auth:
-        newest = timeline.bases[-1]
+    if files and (plan := _plan_for(catalog, files[-1])) and plan.base.auth == auth:
+        newest = catalog.bases[-1]
         if plan.base.history == newest.history and plan.revision >= newest.revision + BASE_REVISIONS:
             _build_base(storage, _start_after(files[-1], plan), make_base)
 
@@ -89,12 +89,12 @@ def apply_retention(
     Raises BackupError or OSError. After an error, the next call resumes the cleanup.
     """
     archive = Archive(storage)
-    timeline = archive.timeline
-    last = _last_expired(timeline, oldest, current_time)
-    if last is None or min(each.since for each in timeline.changes) >= oldest - leeway:
+    catalog = archive.catalog
+    last = _last_expired(catalog, oldest, current_time)
+    if last is None or min(each.since for each in catalog.changes) >= oldest - leeway:
         return
     cleanup = _Cleanup(archive, manifest_updater or ManifestUpdater(storage), make_base)
-    plan = None if any(run[-1] is last for run in timeline.runs) else _plan_for(timeline, last)
+    plan = None if any(run[-1] is last for run in catalog.runs) else _plan_for(catalog, last)
     start = _start_after(last, plan)
     if plan and (plan.base.revision < start.revision or is_expired(plan.base, start)):
         cleanup.replace_start(start, plan, pause_writes or nullcontext())
@@ -103,14 +103,14 @@ def apply_retention(
     cleanup.manifest_updater.save()
 
 
-def _last_expired(timeline: Timeline, oldest: int, current_time: int) -> ChangeFile | None:
+def _last_expired(catalog: Catalog, oldest: int, current_time: int) -> ChangeFile | None:
     """Return the newest change file that has expired, or None if no change file has expired.
 
     ``oldest`` is the earliest time that must stay restorable. The returned file and all earlier change files can be
     replaced with a snapshot.
     """
     found = None
-    for file, following in pairwise(timeline.changes):
+    for file, following in pairwise(catalog.changes):
         if oldest < file.until <= current_time or oldest < following.since <= current_time:
             break
         if following.since <= oldest:
@@ -118,8 +118,8 @@ def _last_expired(timeline: Timeline, oldest: int, current_time: int) -> ChangeF
     return found
 
 
-def _plan_for(timeline: Timeline, file: ChangeFile) -> RestorePlan | None:
-    return next(timeline.plans(file.last, file.history, file.until), None)
+def _plan_for(catalog: Catalog, file: ChangeFile) -> RestorePlan | None:
+    return next(catalog.plans(file.last, file.history, file.until), None)
 
 
 def _start_after(file: ChangeFile, plan: RestorePlan | None) -> BaseSnapshot:
@@ -159,7 +159,7 @@ class _Cleanup:
         Nothing is deleted if that snapshot is corrupt (the method raises CorruptArchive), or if the deletion would
         leave the archive without any snapshot.
         """
-        bases = self._archive.timeline.bases
+        bases = self._archive.catalog.bases
         if remaining := [each for each in bases if not is_expired(each, start)]:
             self._archive.verify(remaining[0])
         if remaining or not bases:
@@ -172,7 +172,7 @@ class _Cleanup:
 
         The argument ``start`` holds the revision and the time of the new snapshot.
         """
-        for lost in self._archive.timeline.losses.snapshots:
+        for lost in self._archive.catalog.losses.snapshots:
             if lost.auth != plan.base.auth and is_expired(lost, start) and is_expired(plan.base, lost):
                 raise CorruptArchive(
                     f"cannot delete expired data yet, because the snapshot {self._archive.path_of(lost.name)} is "
@@ -185,7 +185,7 @@ class _Cleanup:
         except OSError as problem:
             if problem.errno not in DISK_FULL or not os.path.isdir(str(self._archive.storage)):
                 raise
-            if plan.base is self._archive.timeline.bases[0]:
+            if plan.base is self._archive.catalog.bases[0]:
                 self._replace_start_on_full_disk(start, pause_writes, problem)
             else:  # Deleting up to an existing snapshot needs no space.
                 self.delete_up_to_next_snapshot(plan.base)
@@ -217,8 +217,8 @@ class _Cleanup:
 
         Snapshots are deleted before change files, so that readers never see a snapshot that is followed by a gap.
         """
-        timeline = self._archive.timeline
-        files: list[BaseSnapshot | ChangeFile] = [*timeline.bases, *timeline.redundant, *timeline.changes]
+        catalog = self._archive.catalog
+        files: list[BaseSnapshot | ChangeFile] = [*catalog.bases, *catalog.redundant, *catalog.changes]
         return [each.name for each in files if is_expired(each, start)]
 
     def _delete_before(self, start: BaseSnapshot) -> None:

@@ -109,7 +109,7 @@ class ArchiveAPI:
 
     def _describe_position(self, step: Step, timestamp: int | None, gap: Gap | None) -> dict[str, Any]:
         moment, is_dated = self._view.moment_of(step)
-        option = f" --timeline {step.history}" if self._view.archive.timeline.history > 1 else ""
+        option = f" --timeline {step.history}" if self._view.archive.catalog.history > 1 else ""
         return {
             **{"step": step.number, "revision": step.revision, "since": moment, "is_dated": is_dated},
             "at": max(moment if timestamp is None else timestamp, min(each.since for each in self._view.ranges)),

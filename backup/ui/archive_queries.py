@@ -84,9 +84,9 @@ class ArchiveView:
     def list_files(self) -> None:
         started = time.monotonic()
         self.archive = Archive(self._storage)
-        timeline = self.archive.timeline
-        self.segments, self.gaps = list_segments(timeline), find_gaps(timeline)
-        self._ranges = timeline.restorable_ranges()
+        catalog = self.archive.catalog
+        self.segments, self.gaps = list_segments(catalog), find_gaps(catalog)
+        self._ranges = catalog.restorable_ranges()
         self._listing_due = started + max(LISTING_SECONDS, 20 * (time.monotonic() - started))
 
     def refresh(self) -> None:
@@ -188,9 +188,9 @@ class ArchiveView:
         method starts again from another snapshot.
         """
         if step not in self._states:
-            timeline, damage = self.archive.timeline, list[CorruptArchive]()
-            timeline.plan_restore(step.revision, step.history)
-            for plan in timeline.plans(step.revision, step.history):
+            catalog, damage = self.archive.catalog, list[CorruptArchive]()
+            catalog.plan_restore(step.revision, step.history)
+            for plan in catalog.plans(step.revision, step.history):
                 try:
                     self._states[step] = self._replay(plan)
                     break

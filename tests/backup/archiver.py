@@ -78,7 +78,7 @@ class BackupProcess(Program):
 
     def is_ready(self) -> bool:
         """Return whether the process has logged a status line and the archive has restorable data."""
-        return "revision" in self.log_text(self.log_start) and bool(self.last_revision() and self.read().timeline.last)
+        return "revision" in self.log_text(self.log_start) and bool(self.last_revision() and self.read().catalog.last)
 
     def read(self) -> Archive:
         return Archive(self.place.readable())
@@ -88,7 +88,7 @@ class BackupProcess(Program):
 
     def last_revision(self) -> int:
         """Return the newest revision that can be restored."""
-        return max((each.last for each in self.read().timeline.restorable_ranges()), default=0)
+        return max((each.last for each in self.read().catalog.restorable_ranges()), default=0)
 
     def wait_for(self, revision: int) -> None:
         """Wait until the archive contains a revision."""

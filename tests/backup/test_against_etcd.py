@@ -27,7 +27,7 @@ OTHERS = [pytest.param(name, marks=pytest.mark.all) for name in ("etcd-3.6", "et
 def upstream_etcd_hash(archive: Archive, noted: Hash, folder: Path) -> int:
     """Return the hash that upstream etcd computes from the restored snapshot file."""
     snapshot = folder / f"{noted.revision}-{noted.compacted}.db"
-    with open_restore_point(archive, archive.timeline.plan_restore(noted.revision)) as found:
+    with open_restore_point(archive, archive.catalog.plan_restore(noted.revision)) as found:
         write_past(to_server_state(dataclasses.replace(found, compacted=noted.compacted)), snapshot)
     with restored_etcd(snapshot, snapshot.with_suffix("")) as etcd:
         answer = Client(etcd.endpoint).hash_kv(noted.revision)
@@ -61,7 +61,7 @@ def test_restored_hashes_match_source_after_backup_process_is_killed(program: st
         assert archiver.stop() == 0
     known = Archive(DirectoryStorage(archive))
     assert not lost_revisions(archive)
-    comparable = sorted({each for each in load.hashes if each.compacted >= known.timeline.bases[0].compacted})
+    comparable = sorted({each for each in load.hashes if each.compacted >= known.catalog.bases[0].compacted})
     noted = comparable[:: max(1, len(comparable) // 8)]
     assert len(noted) >= 8
     assert [restored_hash(known, each.answer) for each in noted] == [each.hash for each in noted]

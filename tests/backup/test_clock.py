@@ -93,11 +93,11 @@ def test_restore_by_time_works_before_and_after_a_period_with_a_wrong_system_clo
     recording.second()
     recording.second((b"a", b"written at second 7"))
     archive = change_clock(recording, NOON + 10_000)
-    assert archive.timeline.until == NOON + 15_000
+    assert archive.catalog.until == NOON + 15_000
     assert [revision_at(archive, NOON + each).revision for each in (3000, 12_000)] == [4, 9]
     with pytest.raises(NotRestorable, match="clock"):
         revision_at(archive, NOON + 8000)
-    assert [gap.kind for gap in find_gaps(archive.timeline)] == [GapKind.CLOCK]
+    assert [gap.kind for gap in find_gaps(archive.catalog)] == [GapKind.CLOCK]
 
 
 def test_restore_rejects_a_time_that_is_ambiguous_because_the_clock_was_set_back(recording: Recording) -> None:

@@ -198,7 +198,7 @@ def test_gap_caused_by_a_deleted_archive_file_is_not_reported_as_a_compaction(
     sample: Sample, pattern: str, position: int, kind: GapKind
 ) -> None:
     sorted(sample.path.glob(pattern))[position].unlink()
-    assert [gap.kind for gap in find_gaps(sample.open().timeline)] == [kind]
+    assert [gap.kind for gap in find_gaps(sample.open().catalog)] == [kind]
 
 
 def test_archive_copy_is_restorable_even_if_its_metadata_is_newer_than_its_data_files(
@@ -214,7 +214,7 @@ def test_archive_copy_is_restorable_even_if_its_metadata_is_newer_than_its_data_
     recording.manifest_updater.save()
     for file in (tmp_path / "archive").glob("*.json"):
         shutil.copy(file, copy.path)
-    assert copy.open().timeline.until == NOON + 1000 and copy.run("check") == 0
+    assert copy.open().catalog.until == NOON + 1000 and copy.run("check") == 0
     assert copy.run("restore", "--at=latest", f"--output={tmp_path / 'copy.db'}") == 0
     assert values_in(tmp_path / "copy.db") == {b"a": b"1"}
 
@@ -244,5 +244,5 @@ def test_repair_keeps_the_intact_blocks_of_a_truncated_change_file_at_the_end_of
         file.write_bytes(b"")
     merged.write_bytes(merged.read_bytes()[:-1])
     archive = repair_end(sample.open(), lambda *_: None)
-    assert archive.timeline.last is not None and archive.timeline.last[1:3] == (4, 5)
+    assert archive.catalog.last is not None and archive.catalog.last[1:3] == (4, 5)
     assert restored(archive, ResolvedRevision(5)) == sample.source.states[5]

@@ -28,15 +28,15 @@ def test_restore_reproduces_the_source_state_at_every_archived_revision(
         source, recording, lost = replay(steps, Path(folder, "archive"))
         archive = Archive(recording.storage)
         lost = {
-            each for each in lost if not any(base.oldest <= each <= base.revision for base in archive.timeline.bases)
+            each for each in lost if not any(base.oldest <= each <= base.revision for base in archive.catalog.bases)
         }
         for revision in range(2, source.revision + 1):
             if revision in lost:
                 with pytest.raises(NotRestorable):
-                    archive.timeline.plan_restore(revision)
+                    archive.catalog.plan_restore(revision)
             else:
                 assert restored_keys(archive, revision) == source.states[revision]
-        reported = {each for gap in find_gaps(archive.timeline) for each in range(gap.first, gap.last + 1)}
+        reported = {each for gap in find_gaps(archive.catalog) for each in range(gap.first, gap.last + 1)}
         assert reported == lost
 
 
@@ -52,10 +52,10 @@ def test_restore_by_time_selects_the_right_revision_unless_the_archive_has_a_gap
         try:
             found = revision_at(archive, moment).revision
         except NotRestorable as refusal:
-            assert lost or find_gaps(archive.timeline)
+            assert lost or find_gaps(archive.catalog)
             for known in refusal.nearest:
-                if archive.timeline.changes[0].since <= known <= archive.timeline.until:
-                    archive.timeline.plan_restore(*revision_at(archive, known))
+                if archive.catalog.changes[0].since <= known <= archive.catalog.until:
+                    archive.catalog.plan_restore(*revision_at(archive, known))
             return
         # Accept any revision that was current at that time or within the tolerance for arrival times.
         near = [

@@ -57,8 +57,8 @@ def test_retention_shrinks_the_archive_and_keeps_the_revisions_within_the_retent
     hashes = [restored_hash(before, question) for question in questions]
     apply_retention(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
     after = Archive(recording.storage)
-    (stretch,) = after.timeline.restorable_ranges()
-    assert not find_gaps(after.timeline)
+    (stretch,) = after.catalog.restorable_ranges()
+    assert not find_gaps(after.catalog)
     assert stretch.since == NOON + 20 * SECOND and len(after.sizes) < len(before.sizes) // 2
     for revision in range(22, recording.source.revision + 1):
         assert restored_keys(after, revision) == recording.source.states[revision]
@@ -87,7 +87,7 @@ def test_forward_clock_jump_causes_no_early_deletion(recording: Recording, monke
         monkeypatch.setattr(archive_maintenance, "now", lambda: present * SECOND + NOON)
         monkeypatch.setattr(archive_maintenance, "monotonic_now", lambda: steady * SECOND)
         work.turn()
-        return (Archive(storage).timeline.restorable_ranges()[0].since - NOON) // SECOND
+        return (Archive(storage).catalog.restorable_ranges()[0].since - NOON) // SECOND
 
     assert begin_of_the_archive(30, 0) == 0
     assert begin_of_the_archive(YEAR + 31, 1) == 0
@@ -113,10 +113,10 @@ def test_interrupted_retention_cleanup_resumes(recording: Recording, monkeypatch
     monkeypatch.setattr(recording.storage, "remove", remove_some)
     with pytest.raises(OSError, match="the disk is away"):
         apply_retention(recording.storage, NOON + 20 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
-    assert not find_gaps(Archive(recording.storage).timeline)
+    assert not find_gaps(Archive(recording.storage).catalog)
     monkeypatch.undo()
     apply_retention(recording.storage, NOON + 21 * SECOND, 5 * SECOND, BaseMaker(str(recording.storage)))
-    (stretch,) = Archive(recording.storage).timeline.restorable_ranges()
+    (stretch,) = Archive(recording.storage).catalog.restorable_ranges()
     assert stretch.since == NOON + 21 * SECOND
 
 
@@ -129,8 +129,8 @@ def test_backup_adds_a_snapshot_to_the_archive_after_many_changes(
     for seconds, auth in ((10, 2), (18, 4), (20, 2), (25, 2)):
         retention.add_base(recording.storage, NOON + seconds * SECOND, auth, BaseMaker(str(recording.storage)))
     archive = Archive(recording.storage)
-    assert [base.revision for base in archive.timeline.bases] == [2, 22]
-    assert archive.timeline.plan_restore(30).base.revision == 22
+    assert [base.revision for base in archive.catalog.bases] == [2, 22]
+    assert archive.catalog.plan_restore(30).base.revision == 22
     assert [restored_keys(archive, revision) for revision in (5, 30)] == recording.source.states[5:31:25]
 
 
@@ -140,7 +140,7 @@ def test_restore_has_the_correct_leases_after_retention_deletes_old_archive_file
         recording.second((b"k", b"v"))
     apply_retention(recording.storage, NOON + 32 * SECOND, 0, BaseMaker(str(recording.storage)))
     archive = Archive(recording.storage)
-    with open_restore_point(archive, archive.timeline.plan_restore(recording.source.revision)) as found:
+    with open_restore_point(archive, archive.catalog.plan_restore(recording.source.revision)) as found:
         assert [from_record(row, 0).ttl for _, row in to_server_state(found).rows("lease")] == [20, 30]
 
 
@@ -167,7 +167,7 @@ def test_retention_cleanup_frees_space_even_if_the_disk_is_too_full_for_the_new_
 
     apply_retention(recording.storage, NOON + 20 * SECOND, 0, make_base)
     archive = Archive(recording.storage)
-    assert not first.exists() and not any(archive.timeline.losses)
+    assert not first.exists() and not any(archive.catalog.losses)
     assert restored_keys(archive, 30) == recording.source.states[30]
 
 

@@ -117,9 +117,9 @@ def test_backup_resumes_with_accurate_timestamps_after_a_fast_clock_is_corrected
     archiver.environment |= clock.environment
     clock.shift(86400)
     with archiver:
-        assert archiver.read().timeline.until > time.time() * 1000 + 3_600_000
+        assert archiver.read().catalog.until > time.time() * 1000 + 3_600_000
         clock.shift(0)
-        assert until(lambda: archiver.read().timeline.until <= time.time() * 1000)
+        assert until(lambda: archiver.read().catalog.until <= time.time() * 1000)
         archiver.wait_for(Client(source.endpoint).put(b"k", b"right"))
         moment = time.time()
         archiver.wait_until(moment)

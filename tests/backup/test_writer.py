@@ -48,7 +48,7 @@ def test_changes_received_while_the_disk_is_full_are_written_when_space_is_avail
     monkeypatch.undo()
     recording.write()
     archive = Archive(recording.storage)
-    assert not find_gaps(archive.timeline)
+    assert not find_gaps(archive.catalog)
     assert restored_keys(archive, recording.source.revision) == recording.source.states[-1]
 
 
@@ -80,7 +80,7 @@ def test_small_change_files_are_merged(recording: Recording) -> None:
     assert recording.storage.sizes().keys() > parts  # the original files stay for readers that have listed them
     merge_small_files(recording.storage)
     archive = Archive(recording.storage)
-    assert len(archive.sizes) < COUNT and not find_gaps(archive.timeline)
+    assert len(archive.sizes) < COUNT and not find_gaps(archive.catalog)
     for revision in range(2, recording.source.revision, 50):
         assert restored_keys(archive, revision) == recording.source.states[revision]
 
@@ -93,7 +93,7 @@ def test_merging_small_archive_files_again_leaves_large_merged_files_unchanged(r
     for _ in range(3):
         merge_small_files(recording.storage)
     archive = Archive(recording.storage)
-    assert [each.last - each.first + 1 for each in archive.timeline.changes] == [1, 18, 18, 1, 1, 1]
+    assert [each.last - each.first + 1 for each in archive.catalog.changes] == [1, 18, 18, 1, 1, 1]
     assert restored_keys(archive, 30) == recording.source.states[30]
 
 
@@ -110,10 +110,10 @@ def test_restore_applies_each_revision_once_if_two_archive_files_contain_it(reco
         )
     recording.writer.write(replaced)
     archive = Archive(recording.storage)
-    with open_restore_point(archive, archive.timeline.plan_restore(8)) as found:
+    with open_restore_point(archive, archive.catalog.plan_restore(8)) as found:
         assert [revision for revision, _ in found.changes()] == list(range(3, 9))
     assert [each.revision for each in HistoryReader(archive, key_rows).changes(HistoryQuery())] == list(range(2, 9))
-    assert not find_gaps(archive.timeline)
+    assert not find_gaps(archive.catalog)
 
 
 def test_restore_includes_a_lease_that_was_granted_between_two_writes_to_the_archive(
@@ -124,5 +124,5 @@ def test_restore_includes_a_lease_that_was_granted_between_two_writes_to_the_arc
     recording.write()
     recording.second((b"a", b"2"))
     archive = Archive(recording.storage)
-    with open_restore_point(archive, archive.timeline.plan_restore(4)) as found:
+    with open_restore_point(archive, archive.catalog.plan_restore(4)) as found:
         assert found.leases.seconds == {7: 500}

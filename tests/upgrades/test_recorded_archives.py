@@ -61,5 +61,5 @@ def test_backup_can_append_to_an_archive_written_by_an_earlier_pyetcd_version(
         etcd.start()
         with BackupProcess(etcd.url, archive, key=key_of(version)) as archiver:
             archiver.wait_for(Client(etcd.endpoint).put(b"new", b"1"))
-    *earlier, newest = archiver.read().timeline.restorable_ranges()
+    *earlier, newest = archiver.read().catalog.restorable_ranges()
     assert (newest.first, newest.last) == (1, max(STATES) + 1) and len(earlier) <= has_manifest

@@ -75,7 +75,7 @@ def make(storage: Storage, history: int, revision: int, timestamp: int, target: 
     example, the source is restored from a backup and reuses revision numbers.
     """
     archive = Archive(storage)
-    with open_restore_point(archive, archive.timeline.plan_restore(revision, history, timestamp)) as found:
+    with open_restore_point(archive, archive.catalog.plan_restore(revision, history, timestamp)) as found:
         write_past(to_server_state(found, is_dense=True), target)
     return found.compacted
 

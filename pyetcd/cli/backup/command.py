@@ -93,7 +93,7 @@ def _list(args: argparse.Namespace) -> int:
         print(json.dumps(as_dict(archive), indent=1))
     else:
         size = human_bytes(sum(archive.sizes.values()))
-        print(f"{as_text(archive)}\n{size} in {len(archive.sizes)} files, {len(archive.timeline.bases)} snapshots")
+        print(f"{as_text(archive)}\n{size} in {len(archive.sizes)} files, {len(archive.catalog.bases)} snapshots")
     for problem in archive.problems:
         print(f"Warning: {problem}. Run 'pyetcd backup check' to verify the other files.", file=sys.stderr)
     return 0

@@ -88,7 +88,7 @@ class _Printer:
                 continue
             print(self._as_json(change) if self._args.json else self._as_text(change, archive, reader))
             self.last, self._printed_of_last = position, self._printed_of_last + 1 if position == self.last else 1
-        self._report_gaps(find_gaps(archive.timeline))
+        self._report_gaps(find_gaps(archive.catalog))
 
     def _report_gaps(self, gaps: list[Gap]) -> None:
         """Warn about each gap in the archive that could hide changes in the selected time range.
@@ -105,14 +105,14 @@ class _Printer:
 
     def _as_text(self, change: KeyChange, archive: Archive, reader: HistoryReader) -> str:
         """Return a header line, followed by the value or its difference from the previous value."""
-        kv, timeline = change.kv, archive.timeline
-        is_first_snapshot = timeline.bases and (change.history, change.revision) <= timeline.bases[0][:2]
+        kv, catalog = change.kv, archive.catalog
+        is_first_snapshot = catalog.bases and (change.history, change.revision) <= catalog.bases[0][:2]
         undated = "before the archive" if is_first_snapshot else "time unknown"
         timestamp = format_time(change.moment) if change.moment else undated
         what = "deleted" if change.is_delete else f"version {kv.version}"
         header = f"{timestamp:<25}revision {change.revision:<9} {format_key(kv.key)}  {what}"
         if self._args.deleted:
-            option = f" --timeline {change.history}" if timeline.history > 1 else ""
+            option = f" --timeline {change.history}" if catalog.history > 1 else ""
             return f"{header}  (before: --revision {change.revision - 1}{option})"
         previous = self._swap_previous(change)
         if change.is_delete:

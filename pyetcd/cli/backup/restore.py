@@ -52,6 +52,6 @@ def _write(archive: Archive, args: argparse.Namespace, target: Path) -> tuple[in
         state = to_server_state(found, ProgressLine(), is_dense=True)
         state.bump = args.bump_revision
         write_past(state, target)
-    timeline = archive.timeline
-    ends = [each.last for each in timeline.stored_revisions] + [each.revision for each in timeline.bases]
+    catalog = archive.catalog
+    ends = [each.last for each in catalog.stored_revisions] + [each.revision for each in catalog.bases]
     return found.revision, max(ends)

@@ -38,10 +38,10 @@ def warn(text: str) -> None:
 
 def resolve_revision(archive: Archive, args: argparse.Namespace) -> ResolvedRevision:
     """Return the revision to restore, and print to standard error how the options were interpreted."""
-    timeline = archive.timeline
+    catalog = archive.catalog
     if args.at is None:
-        history = args.timeline or timeline.history_of(args.revision)
-        if not args.timeline and len({each.history for each in timeline.bases}) > 1:
+        history = args.timeline or catalog.history_of(args.revision)
+        if not args.timeline and len({each.history for each in catalog.bases}) > 1:
             print(f"Restoring revision {args.revision} of timeline {history}.", file=sys.stderr, flush=True)
         return ResolvedRevision(args.revision, history)
     if args.timeline:
@@ -65,21 +65,21 @@ def _latest(archive: Archive) -> ResolvedRevision:
     Raises NotRestorable if the files with the most recent changes were lost, so that ``--at latest`` never silently
     restores older data.
     """
-    timeline = archive.timeline
-    ranges = timeline.restorable_ranges()
+    catalog = archive.catalog
+    ranges = catalog.restorable_ranges()
     if not ranges:
         raise NotRestorable(f"the archive {archive.storage} has no snapshot, so nothing can be restored")
     end = ranges[-1]
-    if (end.history, end.last) < timeline.newest:
-        gaps = find_gaps(timeline)
+    if (end.history, end.last) < catalog.newest:
+        gaps = find_gaps(catalog)
         cause = gaps[-1].cause if gaps else "a snapshot is missing from the archive"
-        if any(timeline.losses) or not gaps or gaps[-1].is_damage:
+        if any(catalog.losses) or not gaps or gaps[-1].is_damage:
             raise NotRestorable(
                 f"cannot restore the latest revision: {cause}. "
                 f"To restore the newest intact data, use --revision {end.last} --timeline {end.history}"
             )
         warn(cause)
-    elif timeline.absent.revisions != timeline.losses.revisions:
+    elif catalog.absent.revisions != catalog.losses.revisions:
         warn(describe_early_end(archive))
     return ResolvedRevision(end.last, end.history, end.until)
 
@@ -88,7 +88,7 @@ def describe_early_end(archive: Archive) -> str:
     """Return a message that explains why the archive's change files end before the last revision in its manifest."""
     return (
         "the latest changes are missing from the archive, although the backup had reached revision "
-        f"{archive.timeline.manifest.revisions[-1].last}. This is normal if the archive was copied while the "
+        f"{archive.catalog.manifest.revisions[-1].last}. This is normal if the archive was copied while the "
         "backup was running"
     )
 

@@ -108,6 +108,6 @@ def generate_archive(directory: Path, revisions: int) -> None:
 
 
 def _add_indexes(archive: Archive) -> None:
-    for file in (*archive.timeline.bases, *archive.timeline.changes):
+    for file in (*archive.catalog.bases, *archive.catalog.changes):
         if needs_index(file, archive.sizes[file.name]):
             archive.storage.note(index_name(file), build_index(archive, file, key_rows).data)

@@ -41,7 +41,7 @@ def scale(folder: Path, revisions: int) -> Iterator[str]:
     archive = Archive(DirectoryStorage(directory))
     size = f"{sum(archive.sizes.values()) / 1e6:.0f} MB in {len(archive.sizes)} files"
     yield f"generated {revisions} revisions in {time.monotonic() - started:.0f} s, {size}"
-    key, since = key_name(7).decode(), f"--since=@{archive.timeline.until // 1000 - 600}"
+    key, since = key_name(7).decode(), f"--since=@{archive.catalog.until // 1000 - 600}"
     yield f"history KEY: {_history(directory, key)}"
     yield f"history --prefix, 1% of the keys, 10 min: {_history(directory, '--prefix', key[:28], since)}"
     yield f"history --prefix, all keys, 10 min: {_history(directory, '--prefix', '/', since)}"

@@ -139,5 +139,5 @@ class FaultEnvironment:
 
     def _archived_revision(self) -> int:
         """Return the revision up to which the source can be compacted without causing a gap."""
-        last = self.archiver.read().timeline.last
+        last = self.archiver.read().catalog.last
         return last.last if last and self.may_compact else 0

@@ -67,7 +67,7 @@ def compacted_while_down(world: FaultEnvironment) -> None:
         world.load.compact(revision)
     _start(world)
     world.catch_up()
-    world.may_be_lost.update(range(known + 1, max(revision, world.archiver.read().timeline.bases[-1].compacted)))
+    world.may_be_lost.update(range(known + 1, max(revision, world.archiver.read().catalog.bases[-1].compacted)))
 
 
 def second_recorder(world: FaultEnvironment) -> None:
@@ -118,8 +118,8 @@ def clock_moved(world: FaultEnvironment) -> None:
         assert world.archiver.metric("safe_until_timestamp_seconds") <= time.time() + 1, "the time is in the future"
     world.clock.shift(0)
     if is_restarted:
-        assert until(lambda: world.archiver.read().timeline.restorable_ranges()[-1].history > 1), "no new timeline"
-    assert until(lambda: world.archiver.read().timeline.until <= time.time() * 1000 + 1000), "the time stays ahead"
+        assert until(lambda: world.archiver.read().catalog.restorable_ranges()[-1].history > 1), "no new timeline"
+    assert until(lambda: world.archiver.read().catalog.until <= time.time() * 1000 + 1000), "the time stays ahead"
 
 
 def file_corrupted(world: FaultEnvironment) -> None:
@@ -154,7 +154,7 @@ def _damage_last_change_file(world: FaultEnvironment) -> None:
     world.load.write_more(1)
     world.catch_up()  # The last file now has only revisions that the source has not compacted.
     _stop(world)
-    name = world.archiver.read().timeline.changes[-1].name
+    name = world.archiver.read().catalog.changes[-1].name
     _damage(world, name)
     _assert_check_fails(world, name)
     _start(world)
@@ -163,13 +163,13 @@ def _damage_last_change_file(world: FaultEnvironment) -> None:
 
 def _damage_last_snapshot(world: FaultEnvironment) -> None:
     _stop(world)
-    base = world.archiver.read().timeline.bases[-1]
+    base = world.archiver.read().catalog.bases[-1]
     data = _damage(world, base.name)
     _assert_check_fails(world, base.name)
     _start(world)
-    assert until(lambda: world.archiver.read().timeline.bases[-1].moment > base.moment), "no new snapshot was taken"
+    assert until(lambda: world.archiver.read().catalog.bases[-1].moment > base.moment), "no new snapshot was taken"
     _stop(world)
-    if base.name in world.archiver.read().timeline.manifest.files:  # Otherwise, the snapshot has expired.
+    if base.name in world.archiver.read().catalog.manifest.files:  # Otherwise, the snapshot has expired.
         world.write_raw(base.name, data)
     _start(world)
 

@@ -48,8 +48,8 @@ def _stop_load_and_backup(world: FaultEnvironment) -> rpc.RangeResponse:
 
 def _check_unrelated_data(world: FaultEnvironment, archive: Archive) -> None:
     world.check_bystanders()
-    assert archive.timeline.history <= 1 + world.clock_changes, "the backup started a new timeline without a cause"
-    for base in archive.timeline.bases:
+    assert archive.catalog.history <= 1 + world.clock_changes, "the backup started a new timeline without a cause"
+    for base in archive.catalog.bases:
         assert b"/other/held" not in archive.storage.read(base.name), (
             f"{base.name} is a snapshot of the unrelated cluster"
         )
@@ -57,11 +57,11 @@ def _check_unrelated_data(world: FaultEnvironment, archive: Archive) -> None:
 
 def _check_lost_revisions(world: FaultEnvironment, archive: Archive) -> int:
     """Return the number of lost revisions. Check that the test caused each loss and that a gap reports it."""
-    reported = {revision for gap in find_gaps(archive.timeline) for revision in range(gap.first, gap.last + 1)}
+    reported = {revision for gap in find_gaps(archive.catalog) for revision in range(gap.first, gap.last + 1)}
     assert reported <= world.may_be_lost, f"revisions were lost unexpectedly: {sorted(reported - world.may_be_lost)}"
-    stretches = archive.timeline.restorable_ranges()
+    stretches = archive.catalog.restorable_ranges()
     for revision in set(range(stretches[0].first if world.flags else 1, stretches[-1].last + 1)) - reported:
-        archive.timeline.plan_restore(revision)
+        archive.catalog.plan_restore(revision)
     return len(reported)
 
 

@@ -95,7 +95,7 @@ def test_archive_stays_encrypted_after_retention_cleanup(tmp_path: Path) -> None
     files = {path.name: path.read_bytes() for path in tmp_path.rglob("*") if path.is_file()}
     assert {name for name, data in files.items() if not data.startswith(FILE_HEADER)} == {"archive.json", "lock"}
     archive = Archive(recording.storage)
-    assert [base.revision for base in archive.timeline.bases] == [5]
+    assert [base.revision for base in archive.catalog.bases] == [5]
     assert restored_keys(archive, 7) == recording.source.states[7] and b"hush-hush" not in b"".join(files.values())
 
 
@@ -104,7 +104,7 @@ def test_snapshot_that_is_opened_twice_is_decrypted_only_once(
 ) -> None:
     """The decrypted copy is in a temporary directory that only its owner can read."""
     storage = OpenFileCache(Recording(Source(), tmp_path / "archive", KEY).storage)
-    (base,) = Archive(storage).timeline.bases
+    (base,) = Archive(storage).catalog.bases
     with storage.opened(base.name) as first, storage.opened(base.name) as second:
         assert first == second and first.parent.stat().st_mode & 0o777 == 0o700
     storage.close()

@@ -43,13 +43,13 @@ def check_archive(archive: Archive, findings: Findings) -> None:
     Raises ArchiveFileMissing or OSError.
     """
     hashes: list[RecordedHash] = []
-    timeline = archive.timeline
-    findings.report_step(f"{len(timeline.bases)} snapshots", _check_snapshots(archive))
-    findings.report_step(f"{len(timeline.changes)} change files", _check_change_files(archive, hashes.append))
-    gaps = find_gaps(timeline)
+    catalog = archive.catalog
+    findings.report_step(f"{len(catalog.bases)} snapshots", _check_snapshots(archive))
+    findings.report_step(f"{len(catalog.changes)} change files", _check_change_files(archive, hashes.append))
+    gaps = find_gaps(catalog)
     for problem in (*archive.problems, *_check_indexes(archive), *_missing_files(archive, gaps)):
         findings.fail(problem)
-    if timeline.absent.revisions != timeline.losses.revisions:
+    if catalog.absent.revisions != catalog.losses.revisions:
         findings.print_result("-", describe_early_end(archive))
     if not findings.problems:
         _compare(archive, [each for each in hashes if is_comparable(archive, each.answer, each.history)], findings)
@@ -59,7 +59,7 @@ def check_archive(archive: Archive, findings: Findings) -> None:
 
 
 def _missing_files(archive: Archive, gaps: list[Gap]) -> Iterator[str]:
-    losses = archive.timeline.losses
+    losses = archive.catalog.losses
     files: list[BaseSnapshot | ChangeFile] = [*losses.snapshots, *losses.empty_files]
     for file in files:
         yield f"{archive.path_of(file.name)} is missing"
@@ -70,7 +70,7 @@ def _missing_files(archive: Archive, gaps: list[Gap]) -> Iterator[str]:
 
 
 def _check_indexes(archive: Archive) -> Iterator[str]:
-    files: list[BaseSnapshot | ChangeFile] = [*archive.timeline.bases, *archive.timeline.changes]
+    files: list[BaseSnapshot | ChangeFile] = [*archive.catalog.bases, *archive.catalog.changes]
     for name in map(index_name, files):
         try:
             if name in archive.sizes:
@@ -85,7 +85,7 @@ def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> boo
     A restore can reproduce the hash only if all of these revisions are present.
     """
     try:
-        return archive.timeline.plan_restore(answer.revision, history).base.compacted <= answer.compacted
+        return archive.catalog.plan_restore(answer.revision, history).base.compacted <= answer.compacted
     except NotRestorable:
         return False
 
@@ -104,7 +104,7 @@ def _compare(archive: Archive, hashes: list[RecordedHash], findings: Findings) -
 
 
 def _check_snapshots(archive: Archive) -> Iterator[str]:
-    for base in archive.timeline.bases:
+    for base in archive.catalog.bases:
         try:
             with archive.snapshot(base) as path:
                 check_snapshot_revision(archive, base, path)
@@ -115,7 +115,7 @@ def _check_snapshots(archive: Archive) -> Iterator[str]:
 
 def _check_change_files(archive: Archive, on_hash: Callable[[RecordedHash], object]) -> Iterator[str]:
     """Read all change files and yield their errors. Call ``on_hash`` for each hash that they contain."""
-    for changes in (*archive.timeline.changes, *archive.timeline.redundant):
+    for changes in (*archive.catalog.changes, *archive.catalog.redundant):
         try:
             for path, block in archive.blocks(changes):
                 for answer in block.hashes:
@@ -151,7 +151,7 @@ def restored_hash(archive: Archive, answer: SourceHash, history: int = 0) -> int
     ``answer`` is the hash that the cluster reported, and ``history`` is the number of the timeline that contains the
     hashed revision. Raises BackupError, BrokenFile or OSError.
     """
-    with open_restore_point(archive, archive.timeline.plan_restore(answer.revision, history)) as found:
+    with open_restore_point(archive, archive.catalog.plan_restore(answer.revision, history)) as found:
         store = Store(in_memory(to_server_state(dataclasses.replace(found, compacted=answer.compacted))))
     store.load()
     return store.hash_kv(answer.revision).hash

@@ -52,9 +52,9 @@ def _check_archive(archive: Archive, args: argparse.Namespace, findings: Finding
 
 
 def _newest_state(archive: Archive, target: Path) -> Path:
-    timeline = archive.timeline
-    history, revision = timeline.newest
-    with open_restore_point(archive, timeline.plan_restore(revision, history)) as found:
+    catalog = archive.catalog
+    history, revision = catalog.newest
+    with open_restore_point(archive, catalog.plan_restore(revision, history)) as found:
         write_past(to_server_state(found, is_dense=True), target)
     return target
 
