@@ -357,7 +357,9 @@ class Member:
         self._closed = True
 
     def _notify_idle(self) -> None:
-        if not (self._saving or self.pending or self.applier.busy):
+        # A former leader must first send the proposals that it held during the leadership transfer to the new leader.
+        must_forward = self.engine.has_forwarded and self.leader not in (0, self.id)
+        if not (self._saving or self.pending or self.applier.busy or must_forward):
             waiting, self._idle = self._idle, []
             for action in waiting:
                 action()

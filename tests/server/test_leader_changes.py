@@ -13,6 +13,7 @@ from pyetcd.pb import rpc_pb2 as rpc
 from pyetcd.server.peers.leadership_transfer import LeadershipTransfer
 from pyetcd.server.peers.no_leader_timeout import Leaderless
 from pyetcd.server.peers.peers import Peers
+from pyetcd.state.apply.result import ApplyResult
 from tests.api.rpc.recorded_call import RecordedCall
 from tests.consensus.rafthttp.follower import RecordingLog
 from tests.member.stepped_cluster import TICK, SteppedCluster
@@ -80,6 +81,48 @@ def test_leader_transfers_leadership_to_the_longest_connected_voter_at_shutdown(
     LeadershipTransfer(node.member, log).begin(lambda: None)
     cluster.settle()
     assert [text for text, _ in log.lines] == [line] and cluster.first.member.leader == leader
+
+
+def stop_leader(cluster: SteppedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Stop member 1 as the server does: transfer leadership to member 2, finish the proposals, and disconnect."""
+    old = cluster.first
+    transfer = LeadershipTransfer(old.member, RecordingLog())
+    monkeypatch.setattr(old, "active_for", {2: 9.0, 3: 5.0}.get)
+    monkeypatch.setattr(old, "follow_leader", transfer.follow_leader)
+    transfer.begin(lambda: old.loop.soon(lambda: old.member.stop(lambda: cluster.isolated.add(1))))
+    cluster.run(2 * TICK)
+    assert cluster.isolated == {1} and cluster.second.member.is_leader
+
+
+@pytest.mark.parametrize("writer", [2, 3])
+def test_stopping_leader_passes_the_writes_of_its_followers_to_the_new_leader(
+    writer: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The old leader holds the writes during the transfer, and must not disconnect before it has sent them."""
+    cluster = SteppedCluster()
+    results = cluster.nodes[writer].propose("put", rpc.PutRequest(key=b"key"))
+    cluster.nodes[writer].step()  # forwards the write to the old leader
+    stop_leader(cluster, monkeypatch)
+    assert [type(result) for result in results] == [ApplyResult]
+
+
+def test_write_on_a_follower_with_a_stalled_disk_survives_the_shutdown_of_the_leader(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """If the follower forwarded the write only after its WAL write, the old leader would already be gone."""
+    cluster = SteppedCluster()
+    follower = cluster.third
+    follower.is_paused = follower.is_stalled = True
+    cluster.first.propose("put", rpc.PutRequest(key=b"earlier"))  # the follower must write this entry to its WAL
+    cluster.settle()
+    results = follower.propose("put", rpc.PutRequest(key=b"key"))
+    follower.is_paused = False
+    follower.step()
+    assert follower.wal.waiting
+    stop_leader(cluster, monkeypatch)
+    follower.is_stalled = False
+    cluster.run(3 * TICK)
+    assert [type(result) for result in results] == [ApplyResult]
 
 
 @pytest.mark.parametrize(("active", "ticks"), [(1, 0), (2, 8)])

@@ -320,9 +320,12 @@ class ClusterEngine:
             self._take_committed(ready, committed[1] - committed[0] + 1)
         ready.messages = messages
         for message in messages_after_persist:
+            # A forwarded proposal does not depend on the write. After a slow write, its recipient might have exited.
+            if message[1].startswith(PROPOSAL):
+                ready.messages.append(message)
             # A snapshot is queued here only if the leader has just stepped down. Entries are applied during the write,
             # so the state that would be sent afterward would be ahead of the snapshot's index.
-            if not message[1].startswith(SNAPSHOT):
+            elif not message[1].startswith(SNAPSHOT):
                 ready.messages_after_persist.append(message)
         for context, index in reads:
             ready.reads += [ReadState(asked, index) for asked in self._reads.answered(context)]
