@@ -116,7 +116,10 @@ class _Recorder:
         self._supervisor = threading.Thread(target=self._await_exit, name="recorder", daemon=True)
         # In its own process group, the recorder does not get the signals from the terminal.
         self._process = subprocess.Popen(
-            python_module(f"{__package__}.recorder"), stdin=subprocess.PIPE, stdout=subprocess.PIPE, process_group=0
+            python_module("pyetcd.compat.record.recorder_process"),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            process_group=0,
         )
         pipe = self._process.stdin
         assert pipe is not None
