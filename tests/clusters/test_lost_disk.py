@@ -52,7 +52,7 @@ def refused(emptied: Server) -> str:
 
 def follow_advice(text: str) -> None:
     """Run the etcdctl commands that the error message suggests, exactly as printed."""
-    commands = re.findall(r"etcdctl (--endpoints=\S+ member .*?), then", text)
+    commands = re.findall(r"`etcdctl (--endpoints=\S+ member .*?)`", text)
     assert [re.findall(r"member (\w+)", command)[0] for command in commands] == ["remove", "add"]
     require_tool("etcdctl")
     for command in commands:

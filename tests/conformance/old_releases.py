@@ -47,7 +47,7 @@ BUGS = {  # by release and number of members
         1: [
             Bug(13766, "kill", STORE, load="always"),
             Bug(14370, "power_cut", STORE, load="never"),
-            Bug(15220, "", ("bookmarkable",), "after progress"),
+            Bug(15220, "", ("bookmarkable",), "after a progress notification"),
             Bug(17529, "slow_readers", GAP, "a slow watcher"),
             Bug(17780, "kill_behind_a_compacted_delete", ("durable",)),
             Bug(18089, "compact_at_a_delete", GAP, "from the compacted revision"),
