@@ -46,12 +46,12 @@ def source(tmp_path: Path, servers: list[Server]) -> Server:
 
 
 def run(*words: object, environment: Mapping[str, str] | None = None) -> tuple[int, str]:
-    """Run a pyetcd command, and return its exit status and standard error."""
+    """Run a pyetcd command, and return its exit status and its output, including standard error."""
     command = [*command_under_test(), *map(str, words)]
     done = subprocess.run(
         command, capture_output=True, text=True, timeout=PATIENCE, env={**os.environ, **(environment or {})}
     )
-    return done.returncode, done.stderr
+    return done.returncode, done.stdout + done.stderr
 
 
 def start_words(source: Server, data_dir: Path, *more: object) -> Sequence[object]:
@@ -74,7 +74,7 @@ def test_other_commands_refuse_to_use_the_data_directory_of_a_running_migration(
     )
     for words in others:
         status, told = run(*words)
-        assert status and (f"{mirror.data_dir} is in use by process {mirror.pid}" in told or "plan" in words), told
+        assert status and f"{mirror.data_dir} is in use by process {mirror.pid}" in told, told
     assert mirror.status()["state"] == "following"
     assert run_subcommand("verify", mirror.data_dir)["passed"]
     mirror.kill()
