@@ -108,7 +108,7 @@ def wait_for(is_true: Callable[[], object]) -> None:
         time.sleep(0.01)
 
 
-def test_backup_discards_old_events_if_a_compaction_may_have_removed_some_of_them(
+def test_backup_discards_a_watch_response_that_a_concurrent_compaction_may_have_truncated(
     watch: Callable[[Source], ChangeStream],
 ) -> None:
     behind = Call(answer(event(2)), answer(event(3), event(4)))

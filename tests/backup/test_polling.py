@@ -16,7 +16,7 @@ from pyetcd.pb import rpc_pb2 as rpc
     ("answered", "revision", "safe"),
     [(1100, 9, RevisionTimestamp(1000, 9)), (9000, 9, RevisionTimestamp(0, 5)), (9000, 5, RevisionTimestamp(1000, 5))],
 )
-def test_backup_does_not_timestamp_a_new_revision_that_the_source_reports_too_slowly(
+def test_backup_does_not_use_a_slow_poll_response_to_timestamp_a_revision(
     answered: int, revision: int, safe: RevisionTimestamp
 ) -> None:
     """The revision may have been written long after the request, so its timestamp would be too early."""

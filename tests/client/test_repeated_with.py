@@ -63,9 +63,7 @@ async def enter(lock: AsyncLock) -> int:
 
 
 @pytest.mark.parametrize("through_gather", [False, True])
-def test_only_the_task_that_awaited_a_lock_can_enter_it_as_a_context_manager(
-    server: Etcd, through_gather: bool
-) -> None:
+def test_lock_acquired_with_await_cannot_be_entered_by_another_task(server: Etcd, through_gather: bool) -> None:
     async def scenario() -> None:
         async with server.async_client() as client:
             lock = client.lock("jobs", wait=0)

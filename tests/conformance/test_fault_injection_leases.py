@@ -101,7 +101,7 @@ def test_successful_renewal_after_revoke_is_a_violation_unless_the_member_could_
     assert violated(revoke, call(Action.RENEW, start, True, term=term, revision=revision)) == expected
 
 
-def test_checker_gives_a_former_leader_more_time_if_the_election_timeout_is_longer() -> None:
+def test_checker_tolerates_a_stale_lease_renewal_for_longer_if_the_election_timeout_is_longer() -> None:
     """During this grace period, the former leader may still renew a revoked lease."""
     calls = [GRANT, ATTACH, call(Action.REVOKE, 1.0, True, term=3, revision=3), call(Action.RENEW, 7.0, True)]
     assert [len(violations(LeaseHistory(calls, election_seconds=seconds))) for seconds in (1, 3)] == [1, 0]

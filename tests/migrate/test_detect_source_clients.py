@@ -51,7 +51,7 @@ def test_count_of_source_clients_includes_new_requests_and_long_lived_streams() 
     assert (found["direct_requests"], found["direct_streams"]) == ({"3.5": 2}, {"Watch": 2})
 
 
-def test_search_for_source_clients_ignores_request_metrics_if_the_source_is_behind_a_proxy() -> None:
+def test_client_detection_ignores_request_metrics_if_the_source_is_behind_a_proxy() -> None:
     found = count_requests([reading(0, 7), reading(0, 9)], own_watches=0)
     assert (found["observed_members"], found["direct_requests"]) == (0, {})
 

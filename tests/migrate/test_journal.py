@@ -62,7 +62,7 @@ def test_state_in_memory_matches_state_file_after_disk_error(
     assert sorted(path.name for path in journal.folder.iterdir() if path.name != "fenced") == ["state.json"]
 
 
-def test_migration_state_in_memory_matches_the_state_file_after_a_disk_error(
+def test_state_change_takes_effect_if_the_disk_fails_only_after_the_state_file_is_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The state changes only if the error occurs after the new file was renamed into place."""

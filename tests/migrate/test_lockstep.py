@@ -130,7 +130,7 @@ def test_replicated_transactions_fail_if_they_reach_the_wrong_cluster(
         del waiting[: len(window)]
 
 
-def test_deletes_are_still_pipelined_when_each_transaction_has_an_extra_comparison() -> None:
+def test_deletes_are_pipelined_even_if_each_delete_must_check_the_cluster_identity() -> None:
     """The extra comparison checks that the transaction reached the intended cluster."""
     history, _ = history_of([[(KEYS[n], False)] for n in range(4)] + [[(KEYS[n], True)] for n in range(4)])
     deletes = [make_step(revision, changes) for revision, changes in history[4:]]

@@ -77,7 +77,7 @@ def test_entry_point_passes_the_flags_unchanged_if_the_volume_is_writable(volume
 
 
 @pytest.mark.parametrize("default", DEFAULTS)
-def test_environment_variable_removes_only_its_own_flag_from_the_default_image_command(volume, default):
+def test_environment_variable_overrides_one_default_flag_of_the_image_and_keeps_the_others(volume, default):
     variable = "ETCD_" + default.partition("=")[0].removeprefix("--").replace("-", "_").upper()
     done = start(volume, *DEFAULTS, "--name=one", **{variable: "value"})
     assert done.stdout.splitlines() == [*(flag for flag in DEFAULTS if flag != default), "--name=one"]

@@ -145,7 +145,7 @@ def test_replay_merges_recorded_deletions_into_ranges_that_contain_no_other_key(
     assert rebuilt(events, existing) == [(b"0000", b"0299\0"), (b"0301", b"0999\0")]
 
 
-def test_replay_deletes_keys_individually_if_a_range_delete_would_change_the_events() -> None:
+def test_replay_does_not_merge_deletions_that_are_out_of_key_order_or_separated_by_a_put() -> None:
     """Replay rebuilds a transaction from the recorded watch events and must produce the same events."""
     events = [delete(b"a", 11), delete(b"c", 11), put(b"b", 11), delete(b"e", 11), delete(b"d", 11)]
     assert rebuilt(events, [b"a", b"c", b"d", b"e"]) == [(b"a", b""), (b"c", b""), (b"b",), (b"e", b""), (b"d", b"")]

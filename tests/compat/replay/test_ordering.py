@@ -200,7 +200,7 @@ def test_replay_keeps_watch_requests_in_order_even_if_response_revisions_decreas
 
 
 @pytest.mark.parametrize(("progress", "confirmed"), [(10, 0), (11, 11)])
-def test_replay_trusts_watch_progress_only_beyond_the_revision_where_the_watch_started(
+def test_replay_ignores_a_progress_notification_unless_it_is_newer_than_the_watch_start(
     progress: int, confirmed: int
 ) -> None:
     """A trusted progress notification confirms that the watch received all events up to its revision."""

@@ -102,7 +102,7 @@ def test_request_formatting_error_is_logged_instead_of_raised(log: Log) -> None:
     assert (line["level"], line["msg"]) == ("error", "failed to log a request")
 
 
-def test_slow_writes_and_reads_log_a_trace(log: Log) -> None:
+def test_slow_write_or_read_is_logged_with_the_duration_of_its_steps(log: Log) -> None:
     lines = TraceLines(log.log)
     lines.write(Proposal("put", rpc.PutRequest(key=b"k", value=b"v"), lambda result: None, 0.0), 0.2)
     lines.write(Proposal("put", rpc.PutRequest(key=b"k"), lambda result: None, 0.0), 0.1)

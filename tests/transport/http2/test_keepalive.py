@@ -150,7 +150,7 @@ def test_graceful_stop_waits_five_seconds_for_the_ping_ack() -> None:
 
 @pytest.mark.parametrize("increment", [0, 33, 1 << 20, f.MAX_WINDOW])
 @pytest.mark.parametrize("answered", [False, True])
-def test_bdp_ping_has_the_same_effect_on_the_fast_path_and_in_the_general_parser(
+def test_window_update_and_ping_have_the_same_effect_in_one_read_as_in_two_reads(
     increment: int, answered: bool
 ) -> None:
     """After each response, Go's client sends a WINDOW_UPDATE and a PING in one write, which uses a fast path."""
