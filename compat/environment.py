@@ -33,9 +33,12 @@ def cache() -> Path:
 
 
 def prepare(name: str, folder: Path, settings: Settings) -> Path:
-    """Install the packages that the ``[environment]`` section of client.toml describes. Raises NotRun.
+    """Install the packages that the ``[environment]`` section of client.toml describes.
 
     Return the directory of the installed environment.
+
+    Raises NotRun if the kind of environment is unknown, or if an installation tool is missing, fails or times out. Also
+    raises NotRun if the available Debian package has the wrong version.
     """
     kind = str(settings.get("kind", "none"))
     if kind not in KINDS:

@@ -91,7 +91,10 @@ class Client(Protocol):
     """True if the client takes measurements, in which case the two targets run sequentially."""
 
     def prepare(self) -> None:
-        """Install or build everything that the client needs, using the cache. Raises NotRun."""
+        """Install or build everything that the client needs, using the cache.
+
+        Raises NotRun if a required tool is missing, or if the installation or the build fails.
+        """
 
     def run(self, target: Target) -> Transcript:
         """Run the client's test program once against a server. Raises NotRun if it cannot start."""
@@ -138,6 +141,9 @@ class Row:
 
 def compare_transcripts(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell, ...]:
     """Compare a client's output on upstream etcd and on the server under test, and return one Cell per feature.
+
+    A feature is one area that the client's test program checks, and each line of the output belongs to a feature. A
+    Cell holds the result for one feature, and is one cell in the report's table.
 
     The result covers the features in ``client.features``, and any other feature that appears in either output. A
     feature's Cell is marked as not run in two cases:

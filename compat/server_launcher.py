@@ -21,7 +21,9 @@ from .result_types import NotRun, Target
 def running(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> Iterator[Target]:
     """Run a new server for one client's test program, for the duration of the ``with`` block.
 
-    Afterward, stop the server, and delete the server's data and the test program's scratch directory. Raises NotReady.
+    Afterward, stop the server, and delete the server's data and the test program's scratch directory.
+
+    Raises NotReady if the server cannot be started, exits during startup, or is not ready in time.
     """
     with tempfile.TemporaryDirectory(prefix=f"compat-{name}-", ignore_cleanup_errors=True) as directory:
         server = EtcdProcess(command, Path(directory), flags, advertised=LOCALHOST)
@@ -35,7 +37,11 @@ def running(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> 
 
 
 def read_version(command: str) -> str:
-    """Return the version that a server command reports. Raises NotRun."""
+    """Return the version that a server command reports.
+
+    Raises NotRun if ``command --version`` cannot be run, takes more than 60 seconds, or does not begin its output with
+    "etcd Version: ".
+    """
     try:
         result = subprocess.run([*words_of(command), "--version"], capture_output=True, text=True, timeout=60)
     except (OSError, subprocess.TimeoutExpired) as error:

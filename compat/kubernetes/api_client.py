@@ -41,7 +41,10 @@ class Api:
         return response.status, _decoded(text)
 
     def get(self, path: str, **query: str) -> Json:
-        """Return the body of a read that must succeed.  Raises RequestRejected."""
+        """Send a GET request, and return the body of the response.
+
+        Raises RequestRejected if there is no response, or if the HTTP status is not 2xx.
+        """
         return self._call_or_raise("GET", path, None, **query)
 
     def create(self, path: str, body: Json) -> Json:

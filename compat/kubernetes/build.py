@@ -35,9 +35,11 @@ def version() -> str:
 
 
 def programs() -> Path:
-    """Return the directory with kube-apiserver, kube-controller-manager and kubectl. Raises NotRun.
+    """Return the directory with kube-apiserver, kube-controller-manager and kubectl.
 
     The first build takes half an hour on one core.
+
+    Raises NotRun if the binaries are not cached and Go is missing or the build fails.
     """
     directory = cache() / f"kubernetes-{version()}-{_digest('go.mod', 'go.sum')}"
     with _once(directory) as todo:
@@ -48,11 +50,13 @@ def programs() -> Path:
 
 
 def storage_tests() -> tuple[Path, Path]:
-    """Build the Kubernetes storage tests, and return the directories of their binaries and their source. Raises NotRun.
+    """Build the Kubernetes storage tests, and return the directories of their binaries and their source.
 
     The build uses a copy of the Go module k8s.io/apiserver, because Go cannot overlay or edit files in its module
     cache. In the copy, only the file that starts an etcd server is replaced. The module's own go.mod and go.sum pin the
     dependency versions for which its tests were written.
+
+    Raises NotRun if the tests are not cached and Go is missing or a Go command fails.
     """
     directory = cache() / f"kubernetes-storage-{version()}-{_digest('go.mod', 'go.sum', 'testserver/test_server.go')}"
     source = directory / "apiserver"

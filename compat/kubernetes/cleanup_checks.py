@@ -59,7 +59,9 @@ def _delete_owner(run: Run, policy: str, left: int) -> tuple[int, float]:
     """Create a ConfigMap that owns other objects, and delete that owner with the propagation policy ``policy``.
 
     Return the HTTP status of the deletion, and the seconds from the deletion until garbage collection finished.
-    ``left`` is the number of dependents that are expected to remain. Raises ScenarioFailed.
+    ``left`` is the number of dependents that are expected to remain.
+
+    Raises ScenarioFailed if garbage collection does not finish within TIMEOUT_SECONDS.
     """
     path, name, prefix = config_maps("four"), f"owner-{policy.lower()}", f"dependent-{policy.lower()}-"
     owner = run.api.create(path, config_map(name))

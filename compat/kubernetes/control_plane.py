@@ -33,7 +33,11 @@ class ControlPlane:
         self.api: Api
 
     def start(self) -> float:
-        """Start the API server, and return the seconds until /readyz first succeeded. Raises ScenarioFailed."""
+        """Start the API server, and return the seconds until /readyz first succeeded.
+
+        Raises ScenarioFailed if the API server takes more than START_SECONDS to write its certificate, or more than
+        another START_SECONDS to become ready.
+        """
         self.server.start()
         certificate = self._access.certificate
         wait_until(certificate.exists, "the API server has written its certificate", START_SECONDS)

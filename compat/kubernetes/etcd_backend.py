@@ -76,7 +76,10 @@ class Member(Process):
         self.url = place.client
 
     def wait(self) -> None:
-        """Wait until the member is healthy. Raises ScenarioFailed."""
+        """Wait until the member is healthy.
+
+        Raises ScenarioFailed if the process exits, or if the member is not healthy within HEALTHY_SECONDS.
+        """
         wait_until(self._healthy, f"{self.command[0]} is healthy", HEALTHY_SECONDS, 0.02)
 
     def leads(self) -> bool:

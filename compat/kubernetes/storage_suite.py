@@ -22,10 +22,12 @@ DETAIL_LINES = 60
 
 
 def run_tests(feature: str, command: str, only: str = "") -> Iterator[tuple[str, str]]:
-    """Run the Go test package for ``feature``, and yield the name and outcome of each test case. Raises NotRun.
+    """Run the Go test package for ``feature``, and yield the name and outcome of each test case.
 
     The outcome is "pass", "fail" or "skip", and the cases are yielded in order of completion. ``command`` starts a
     server that accepts etcd's flags. ``only`` is a pattern for Go's ``-run`` flag.
+
+    Raises NotRun if the tests cannot be built.
     """
     directory, source = build.storage_tests()
     arguments = [

@@ -31,9 +31,14 @@ class Route(NamedTuple):
 
 
 def parse_routes(given: Sequence[str], access: Access, *, has_certificate: bool) -> list[Route]:
-    """Parse the values of ``--route``. Raises RecordingError or SourceError.
+    """Parse the values of ``--route``.
 
     ``has_certificate`` is true if the user passed ``--cert-file``.
+
+    Raises:
+        RecordingError: If a route is malformed, forwards to its own listen address, or uses TLS without a certificate.
+            Also raised if a route accepts unencrypted connections for a member that uses TLS.
+        SourceError: If the member's endpoint in a route is invalid.
     """
     return [_parse_route(without_url_passwords(text), access, has_certificate) for text in given]
 

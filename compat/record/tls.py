@@ -65,7 +65,7 @@ class Certificates:
             raise RecordingError(str(problem)) from None
         except TLSError as problem:
             raise RecordingError(
-                f"cannot load the file in --cert-file, --trusted-ca-file or --client-crl-file: {problem}"
+                f"cannot load a file given with --cert-file, --trusted-ca-file or --client-crl-file: {problem}"
             ) from None
         self._crl_file = listener.crl_file
         self.anonymous, *self._identities = (
@@ -74,7 +74,10 @@ class Certificates:
         )
 
     def server_context(self) -> ssl.SSLContext:
-        """Return the context for a client's handshake. Raises TLSError."""
+        """Return the context for a client's handshake.
+
+        Raises TLSError if the proxy's certificate file or key file has become unreadable or invalid.
+        """
         assert self._listener is not None
         return self._listener.current()
 

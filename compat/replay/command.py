@@ -30,7 +30,13 @@ from .verdict_counts import DIFFERENT, SAME, Results
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Replay a recording, write the reports, and return the exit status. Raises NotRun or OSError."""
+    """Replay a recording, write the reports, and return the exit status.
+
+    Raises:
+        NotRun: If an option is invalid, the recording is missing or unusable, or the server under test cannot be set
+            up. Also raised if the temporary database cannot be written.
+        OSError: If a file of the recording cannot be read, or a report or temporary file cannot be written.
+    """
     command = parse_command(arguments.server)
     with _interruptible(), opened(arguments) as (recording, database):
         report = replay(recording, database, command, arguments.show_values)
@@ -42,7 +48,13 @@ def run(arguments: argparse.Namespace) -> int:
 def replay(
     recording: Recording, database: sqlite3.Connection, command: Sequence[str], show_values: bool
 ) -> ReplayReport:
-    """Start a new server with ``command``, and replay the recording on it. Raises NotRun, RecordingError or OSError."""
+    """Start a new server with ``command``, and replay the recording on it.
+
+    Raises:
+        NotRun: If the snapshot cannot be restored, or the server does not start with the restored data.
+        RecordingError: If a file of the recording is corrupt.
+        OSError: If a file of the recording cannot be read, or a temporary file cannot be written.
+    """
     results = Results()
     with ExitStack() as stack:
         place = stack.enter_context(workspace())
@@ -63,7 +75,10 @@ def replay(
 
 @contextmanager
 def _started(process: CandidateProcess, snapshot: Snapshot) -> Iterator[tuple[Candidate, str]]:
-    """Start the server under test, and yield a connection to it together with its version. Raises NotRun."""
+    """Start the server under test, and yield a connection to it together with its version.
+
+    Raises NotRun if the server does not start, stops responding, or does not use the prepared data directory.
+    """
     try:
         process.start(process.start_seconds)
     except NotReady as error:
@@ -95,7 +110,10 @@ def _add_remarks(results: Results, failure: str, recorded_version: str, version:
     if not any(totals.values()):
         results.problems.append("The recording is empty. Check that the clients connect to the recorder.")
     elif not (totals[SAME] or totals[DIFFERENT]):
-        results.problems.append("None of the recorded requests could be compared.")
+        results.problems.append(
+            "None of the recorded requests could be compared. The report lists the reasons under "
+            "'Requests that were not compared'."
+        )
 
 
 @contextmanager

@@ -48,8 +48,8 @@ class Results:
         reasons: The number of undecided and skipped requests, by verdict, RPC and reason.
         pending: The number of requests that are still waiting to be replayed and compared.
         events: The number of watch events that were compared.
-        rebuilt: The number of revisions that no replayed request created, and that were written from recorded watch
-            events instead.
+        rebuilt: The number of revisions that the replay reconstructed from recorded watch events. The replay
+            reconstructs a revision if no replayed request creates that revision.
         problems: The reasons why the replay is incomplete.
         notes: Observations that are not differences.
     """

@@ -25,14 +25,19 @@ ENDED_EARLY = Undecided("the recorded watcher was closed before receiving all of
 
 
 class WatchComparison:
-    """Compares the recorded and the replayed events of one watcher.
+    """Compares the events that one watcher received in the recording with the events that it receives in the replay.
 
-    ``request`` is the WatchCreateRequest, and the constructor may set its ``start_revision``. ``created_at`` is the
-    revision that the recorded server reported when it created the watcher.
+    Args:
+        request: The request that creates the watcher. If the request has no ``start_revision`` and the replay has
+            already passed the watcher's first revision, the constructor sets that field.
+        recorded: The events that the watcher received in the recording.
+        state: The current state of the server under test.
+        created_at: The revision that the recorded server reported when it created the watcher.
 
     Attributes:
         compared: The number of events that both servers sent.
-        compact_revision: The compact revision with which the server under test canceled the watcher, or 0.
+        compact_revision: The compact revision that the server under test reported when it canceled the watcher, or 0 if
+            no compaction has canceled the watcher.
         undecided: The reason why the comparison is inconclusive, or None.
     """
 

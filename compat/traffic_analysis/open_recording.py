@@ -21,9 +21,13 @@ CACHE_KIB = 16 << 10
 
 @contextmanager
 def opened(arguments: argparse.Namespace) -> Iterator[tuple[Recording, sqlite3.Connection]]:
-    """Yield the recording and an empty temporary SQLite database. Raises NotRun or OSError.
+    """Yield the recording and an empty temporary SQLite database.
 
-    Recording errors and SQLite errors inside the ``with`` block are also raised as NotRun.
+    Raises:
+        NotRun: If the recording is missing or corrupt, or the encryption key is missing or wrong. Also raised if a
+            report would overwrite an input file, or if several reports would go to standard output. A RecordingError or
+            sqlite3.OperationalError inside the ``with`` block is converted to NotRun too.
+        OSError: If the recording cannot be read, or a report file cannot be opened for writing.
     """
     try:
         recording = Recording(Path(arguments.directory), read_key(arguments.key_file) if arguments.key_file else b"")

@@ -25,7 +25,13 @@ Document = dict[str, Any]
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Write the reports, and return the exit status. Raises NotRun or OSError."""
+    """Write the reports, and return the exit status.
+
+    Raises:
+        NotRun: If the recording is missing or unusable, the report options conflict, or the temporary database cannot
+            be written.
+        OSError: If a file of the recording cannot be read, or a report cannot be written.
+    """
     with opened(arguments) as (recording, database):
         usage = Usage(database, arguments.top)
         usage.count(assemble(recording.calls()))

@@ -1,12 +1,18 @@
 """Check that Vault and Patroni keep their etcd locks during migrations to pyetcd and during an etcd leader failure.
 
-There are two scenarios, and each starts with three upstream etcd members. The first scenario replaces the members and
-then kills the leader. The second scenario cuts over to a new cluster. If the server under test is upstream etcd,
-nothing is migrated, and the output is the baseline for the comparison.
+There are two scenarios, and each starts with three upstream etcd members:
+
+1. Replace each member with a pyetcd member, and then kill the leader.
+2. Start a pyetcd mirror of the cluster, connect both applications to the mirror, and then cut over to the mirror.
+
+If the server under test is upstream etcd, nothing is migrated. The output of that run is the baseline with which
+pyetcd's output is compared.
 
 If $COMPAT_LOGS names a directory, the logs are copied to that directory.
 
 usage: compatibility_checks.py ENVIRONMENT
+
+ENVIRONMENT is the directory of the conda environment in which the applications are installed.
 """
 
 from __future__ import annotations

@@ -21,7 +21,10 @@ class LockKey(NamedTuple):
 
 
 def call(urls: Sequence[str], path: str, body: object) -> dict[str, Any]:
-    """Send a request to the members until one of them responds. Raises ScenarioFailed."""
+    """Send a request to the members until one of them responds.
+
+    Raises ScenarioFailed if no member returns a successful response within ``polling.WAIT_SECONDS``.
+    """
     return wait_for(
         lambda: next(filter(None, (request("POST", f"{url}/v3/{path}", body) for url in urls)), None),
         f"etcd responds to {path}",

@@ -12,7 +12,11 @@ WAIT_SECONDS = 120.0
 
 
 def wait_for(attempt: Callable[[], T | None], what: str) -> T:
-    """Call ``attempt`` until it returns something other than None or False. Raises ScenarioFailed."""
+    """Call ``attempt`` until it returns a value other than None or False, and return that value.
+
+    Raises ScenarioFailed if there is no such value within WAIT_SECONDS. The error message includes ``what``, which
+    describes the awaited condition.
+    """
     results: list[T] = []
 
     def succeeded() -> bool:

@@ -52,7 +52,9 @@ def _install_again(programs: Path, target: Path) -> None:
     """Re-create the conda environment ``programs`` in the directory ``target``, without Vault.
 
     The packages are installed from micromamba's cache. Copying the environment would not work, because PostgreSQL's
-    binaries contain their installation path. Raises CalledProcessError.
+    binaries contain their installation path.
+
+    Raises CalledProcessError if micromamba exits with a nonzero status.
     """
     packages = [json.loads(path.read_text()) for path in programs.glob("conda-meta/*.json")]
     listing = target.with_suffix(".txt")

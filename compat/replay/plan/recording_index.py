@@ -34,16 +34,27 @@ CREATE INDEX auth_changes_by_end ON auth_changes (ended);
 
 
 class Timeline:
-    """An index of a recording by time and by revision. It implements the interface ``ordering.History``.
+    """An index of a traffic recording, which the replay uses to decide in which order to send the requests.
 
-    ``first`` is the revision of the recording's snapshot, and ``compacted`` is the snapshot's compact revision. Call
-    ``read`` first. Then call ``steps_for_poll`` for each Poll record (the result of polling the cluster's state), and
-    finally call ``order_compactions``.
+    The index answers questions such as "which revision had the cluster reached at this time?" and "which keys changed
+    at this revision?". It implements the interface ``ordering.History``.
+
+    Build the index in three steps:
+
+    1. Call ``read`` with the records of the recording.
+    2. Call ``steps_for_poll`` for each Poll record. A Poll record is the result of one of the recorder's periodic
+       checks for leases, compactions and auth changes.
+    3. Call ``order_compactions``.
+
+    Args:
+        database: A temporary database in which the index creates its tables.
+        first: The revision of the snapshot that the recording starts from.
+        compacted: The compact revision of that snapshot.
 
     Attributes:
         last_compaction: The highest known compact revision.
-        final_hash: The hash of the cluster at the end of the recording, if there is one.
-        failure: Why the recording is incomplete, or "".
+        final_hash: The hash of the cluster's data at the end of the recording, or None if no hash was recorded.
+        failure: The reason why the recording is incomplete, or "" if the recording is complete.
     """
 
     def __init__(self, database: sqlite3.Connection, first: int, compacted: int) -> None:

@@ -32,9 +32,11 @@ class Workspace(NamedTuple):
 
 @contextmanager
 def workspace() -> Iterator[Workspace]:
-    """Create a temporary directory and a process group for a replay. Raises OSError.
+    """Create a temporary directory and a process group for a replay.
 
     When the ``with`` block exits, the directory is deleted and all processes in the group are killed.
+
+    Raises OSError if the directory cannot be created or the cleanup process cannot be started.
     """
     with (
         tempfile.TemporaryDirectory(prefix="pyetcd-replay-", ignore_cleanup_errors=True) as directory,

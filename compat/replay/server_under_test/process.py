@@ -93,7 +93,10 @@ class CandidateProcess(ServerProcess):
     def restore(self, snapshot: Path) -> Snapshot:
         """Create the data directory from the file ``snapshot``, and return a summary of the restored data.
 
-        Raises NotRun or OSError.
+        Raises:
+            NotRun: If the restore fails, for example because the snapshot is corrupt or the disk is full.
+            OSError: If the snapshot file does not exist, or the subprocess that restores the snapshot cannot be
+                started.
         """
         self.start_seconds += snapshot.stat().st_size / LOADED_BYTES_PER_SECOND
         member = {"cluster_id": self.cluster_id, "name": NAME, "peer_url": self.peer_url, "password": self.password}
