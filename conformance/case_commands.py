@@ -93,7 +93,8 @@ def record(arguments: argparse.Namespace) -> int:
     version = read_version(target)
     if version != RELEASE:
         raise CannotTest(
-            f"cases must be recorded from upstream etcd {RELEASE}, but this server reports version {version}"
+            f"cases must be recorded from upstream etcd {RELEASE}, but this server reports version {version}. "
+            f"Pass the path of an etcd {RELEASE} binary with --server"
         )
     console = terminal()
     passed = True

@@ -54,8 +54,8 @@ def compare(
         kind: The class of the response messages, or None for HTTP bodies.
         numbers: The mapping that translates the IDs and counters in ``actual`` to the expected values.
         any_order: Whether to sort the actual messages by watch ID before the comparison.
-        live: Whether both outcomes come from running servers. Numbers that declared.toml allows to be slightly lower
-            than expected may then also be slightly higher.
+        live: Whether both outcomes come from running servers. The list of allowed differences (declared.toml) lets
+            some numbers be slightly lower than expected. If ``live`` is true, they may also be slightly higher.
         tls: Whether a server was reached over TLS. The comparison then ignores the gRPC headers that etcd's gateway
             copies into HTTP responses.
     """

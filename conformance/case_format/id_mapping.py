@@ -1,9 +1,12 @@
 """Translate between the IDs and counters of the server under test and those in etcd's recorded responses.
 
-The responses were recorded from a new etcd member. Another server has its own IDs, and a store that has been used
-starts at a higher revision, Raft term and log index. ``COUNTER_FIELDS`` lists the fields that hold these counters. A
-counter's offset is how far the server's value is ahead of the recorded value. The offset is added in requests and
-subtracted in responses, so that the bytes can be compared exactly.
+The expected responses were recorded from a newly started etcd member. Another server can have different IDs. A server
+that has already been used also starts at a higher revision, Raft term and log index. This module calls those three
+values counters, and ``COUNTER_FIELDS`` lists the fields that hold them.
+
+A counter's offset is the server's value minus the recorded value. The offset is added in requests and subtracted in
+responses, so that the bytes can be compared exactly. For example, if the server starts at revision 101 instead of 1, a
+request for revision 3 is sent as a request for revision 103. Revision 103 in the response is translated back to 3.
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ class CaseError(ValueError):
 
 
 def load(path: Path, root: Path) -> Case:
-    """Read and parse one test case file. Raises CaseError."""
+    """Read and parse one test case file. Raises CaseError if a line has invalid syntax."""
     try:
         name = path.resolve().relative_to(root.resolve()).with_suffix("").as_posix()
     except ValueError:

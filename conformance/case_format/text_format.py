@@ -68,7 +68,10 @@ def expand(text: str, variables: Mapping[str, int | str]) -> str:
 
 
 def parse(text: str, kind: type[Message], variables: Mapping[str, int | str] = CONSTANTS) -> Message:
-    """Parse the text of a message.  Raises TextError."""
+    """Parse the text of a message.
+
+    Raises TextError if the text uses an undefined variable, or is not valid protobuf text for the type ``kind``.
+    """
     try:
         return text_format.Parse(expand(text, variables), kind())
     except text_format.ParseError as error:

@@ -116,7 +116,10 @@ def run_random_script(
     """Run up to ``count`` random steps on both servers, and stop as soon as their responses differ.
 
     Return ``(steps, divergence)``, where ``steps`` lists the steps that ran. ``divergence`` is None if all responses
-    matched. Raises UnexpectedElection.
+    matched.
+
+    Raises UnexpectedElection if the responses differ and a cluster has held an unexpected election, because the
+    election may have caused the difference.
     """
     grammar = ScriptGenerator(
         Random(seed), groups, servers.members, servers.permits if servers.external_surveys else None
@@ -144,7 +147,10 @@ def _run_move(
 ) -> Divergence | None:
     """Run the steps in ``script[at]`` on both the reference server and the server under test.
 
-    Return the difference between the responses, or None if there is no difference. Raises UnexpectedElection.
+    Return the difference between the responses, or None if there is no difference.
+
+    Raises UnexpectedElection if the responses differ and a cluster has held an unexpected election, because the
+    election may have caused the difference.
     """
     for step in parse_lines(script[at]):
         outcome, divergence = lockstep.step(step, at)

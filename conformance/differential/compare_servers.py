@@ -121,7 +121,7 @@ def _normal(outcome: Outcome, kind: type | None, numbers: NumberMapping, sorts: 
 
 
 def parse_lines(lines: list[str]) -> list[Step]:
-    """Parse lines of a case.  Raises CaseError."""
+    """Parse lines in the test case format into steps. Raises CaseError if a line has invalid syntax."""
     from pathlib import Path
 
     return parse_case("\n".join(lines), Path("duel"), "duel").steps

@@ -106,7 +106,11 @@ def _outcome(case: Case, seed: int, servers: ServerPair, console: Console) -> st
 
 
 def compare_case(case: Case, servers: ServerPair, seed: int) -> Divergence | None:
-    """Run a case on both clusters, and return the first difference in their responses. Raises UnexpectedElection."""
+    """Run a case on both clusters, and return the first difference in their responses.
+
+    Raises UnexpectedElection if the responses differ and a cluster has held an unexpected election, because the
+    election may have caused the difference.
+    """
     random = Random(f"{seed} {case.name}")
     with servers.open_session(case) as lockstep:
         for at, step in enumerate(distribute_steps(case.steps, servers.members, random)):

@@ -24,7 +24,11 @@ from .verdict import HuntResult
 
 
 def hunt(arguments: argparse.Namespace) -> int:
-    """Run the fault-injection test. Return 0 if all guarantees held and 1 otherwise. Raises CannotTest."""
+    """Run the fault-injection test. Return 0 if all guarantees held and 1 otherwise.
+
+    Raises CannotTest if an option or the file of known violations is invalid, if none of the selected faults can be
+    injected, or if the servers do not start.
+    """
     plan = _plan(arguments)
     enter("pyetcd.conformance.cli", arguments.words, network=plan.members > 1)
     known, verdict = KnownViolations(arguments.known), HuntResult(arguments.title or ", ".join(plan.servers))
@@ -38,7 +42,10 @@ def hunt(arguments: argparse.Namespace) -> int:
 
 
 def _plan(given: argparse.Namespace) -> Plan:
-    """Validate the arguments, and return the settings of the fault-injection test. Raises CannotTest."""
+    """Validate the arguments, and return the settings of the fault-injection test.
+
+    Raises CannotTest if a fault name is unknown, a number is out of range, or a ``--server`` command is invalid.
+    """
     members, faults = given.members or len(given.server), tuple(dict.fromkeys(given.only))
     if unknown := set(faults) - set(FAULTS):
         raise CannotTest(f"unknown fault {min(unknown)}; choose from {', '.join(FAULTS)}")

@@ -19,7 +19,9 @@ _numbers = count()
 def check_revisions(cluster: Cluster) -> int:
     """Write a new key, check that all members store the key at the acknowledged revision, and return that revision.
 
-    Raises Violated or NotReady.
+    Raises:
+        Violated: If a member lacks the key, or stores the key at another revision.
+        NotReady: If a member has exited, or the write or a read keeps failing until the recovery timeout.
     """
     key, revision = cluster.retry(partial(_put_new_key, cluster.nodes[0]), "no write was acknowledged")
     responses = [

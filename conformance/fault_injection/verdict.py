@@ -17,10 +17,10 @@ class Violation:
     Attributes:
         sentence: A description of what was observed.
         seconds: The time from the start of the test to the violation.
-        faults: The injected faults, after minimization.
+        faults: The injected faults, without those that turned out to be unnecessary for the violation.
         command: The command that injects these faults again.
-        again: The number of attempts that reproduced the violation.
         rounds: The number of attempts to reproduce the violation, each on new servers.
+        again: The number of those attempts that succeeded.
         also: Descriptions of later violations of the same guarantee, keyed by the fault that caused them.
     """
 

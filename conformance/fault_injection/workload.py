@@ -110,7 +110,12 @@ class Workload:
             yield
 
     def read_history(self) -> int:
-        """Read the store's revision history up to now, and return the newest revision. Raises NotReady, Violated."""
+        """Read the store's revision history up to now, and return the newest revision.
+
+        Raises:
+            NotReady: If a member has exited, or the cluster does not serve requests within the recovery timeout.
+            Violated: If the cluster serves requests, but no watch delivers the newest revision within READ_SECONDS.
+        """
         return self.read_to(self._write_mark())
 
     def _write_mark(self) -> int:
@@ -120,7 +125,9 @@ class Workload:
         """Extend this workload's revision history through revision ``last`` with the store's events. Return ``last``.
 
         Revision ``last`` must contain exactly one event, because the read stops at the first event of that revision.
-        Raises NotReady or Violated.
+
+        If no watch delivers revision ``last`` within READ_SECONDS, the method checks whether every member serves reads.
+        It raises Violated if they all do, and NotReady if a member has exited or stays unresponsive.
         """
         log, reached = read_changes(self._members(), self.load, self._read_to + 1, last)
         if reached < last:
@@ -141,7 +148,9 @@ class Workload:
     def calls(self) -> Run:
         """Return the clients' operations and the store's revision history. The clients must have stopped.
 
-        Raises NotReady, Violated.
+        Raises:
+            NotReady: If a member has exited, or the cluster does not serve requests within the recovery timeout.
+            Violated: If the cluster serves requests, but no watch delivers the newest revision within READ_SECONDS.
         """
         self._last[0] = self.read_history()
         return Run(self._start, self.history, [], self._log, self._last[0], self.compacted, self.load.kubernetes)

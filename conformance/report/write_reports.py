@@ -12,9 +12,11 @@ Result = TypeVar("Result")
 
 
 def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
-    """Check that the files given with ``--json``, ``--junit`` and ``--html`` are writable. Raises OSError.
+    """Check that the files given with ``--json``, ``--junit`` and ``--html`` are writable.
 
     The extra positional arguments (``*more``) name other options whose files are checked as well.
+
+    A missing file is created. Raises OSError if a file cannot be opened for writing.
     """
     for name in (getattr(arguments, flag) for flag in ("json", "junit", "html", *more)):
         if name and name != "-":

@@ -59,7 +59,11 @@ def stress(arguments: argparse.Namespace) -> int:
 
 
 def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
-    """Return the server under test, and the member addresses that the user passed. Raises CannotTest."""
+    """Return the server under test, and the member addresses that the user passed.
+
+    Raises CannotTest if the endpoints belong to different clusters, or if ``RemoteTarget.check`` rejects an endpoint.
+    For example, that check rejects a server that is unreachable or has an active alarm.
+    """
     if arguments.server:
         return ManagedTarget(arguments.server, arguments.server), []
     targets = remote_targets(arguments.endpoint.split(","), arguments)
@@ -136,10 +140,10 @@ def revision(members: Members, load: Load) -> int:
 def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> int:
     """Write the key that marks the end of the workload, and return the revision of that write.
 
-    Without this extra write, a watcher could wait forever. A watcher finishes when it receives a progress response for
-    the final revision. However, a watcher that reconnected after the workload's last change watches from a revision
-    that does not exist yet, and etcd sends no progress response to such a watcher. The extra write creates that
-    revision.
+    Without this extra write, a watcher could wait forever, because a watcher finishes only when it receives a progress
+    response for the final revision. For example, the workload's last change has revision 50, and a watcher then
+    reconnects with start revision 51. etcd sends no progress response to a watcher whose start revision does not exist
+    yet. The extra write creates revision 51.
 
     The function closes the cluster client ``members`` before it returns.
     """

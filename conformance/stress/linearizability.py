@@ -1,10 +1,14 @@
-"""Check linearizability against the store's revision history, which this module calls the log.
+"""Check that the clients' operations were linearizable.
 
-Every response contains its revision, and every written value is unique, so the log determines the order of all
-operations. The check therefore takes linear time, even if many requests have an unknown outcome.
+The check uses the store's revision history, which this module calls the log. The log lists the changes that each
+revision made. Every response contains its revision, and every written value is unique, so the log determines the order
+of all operations. The check does not have to search for a valid order. It therefore takes linear time, even if many
+requests have an unknown outcome.
 
-The module verifies two conditions. First, each response must match the state of the store at its revision. Second, if
-operation A finished before operation B began, B must not be ordered before A.
+The module verifies two conditions:
+
+- Each response must match the state of the store at the response's revision.
+- If operation A finished before operation B began, B must not be ordered before A.
 """
 
 from __future__ import annotations

@@ -47,12 +47,13 @@ def is_served_locally(step: Step) -> bool:
 class ClusterSession:
     """A test session that starts a new cluster for one test case.
 
-    The members are numbered from 1 in order of ID. The name of a client in the case selects the member: client ``b2``
-    connects to member 2, and client ``b``, which has no number, connects to member 1. Member 1 is the leader until a
-    step changes the leader.
+    The members are numbered from 1 in order of member ID. Member 1 is the leader until a step changes the leader.
 
-    A member answers some requests from its local state. Before sending such a request, the session makes the member
-    catch up with all acknowledged writes.
+    A test case gives each of its clients a name, and the number in that name selects a member. For example, client
+    ``b2`` connects to member 2. Client ``b`` has no number, so it connects to member 1.
+
+    A member responds to some requests from its local state, which can lag behind the leader. Before sending such a
+    request, the session makes the member catch up with all acknowledged writes.
     """
 
     credentials: Credentials | None = None

@@ -202,7 +202,10 @@ class RemoteTarget:
 
 
 def remote_targets(urls: Sequence[str], arguments: argparse.Namespace) -> list[RemoteTarget]:
-    """Return a server under test for each URL, with the credentials from the command's flags. Raises LookupError."""
+    """Return a server under test for each URL, with the credentials from the command's flags.
+
+    Raises LookupError if a URL is invalid.
+    """
     found = _targets(urls, Credentials(arguments.cacert, arguments.cert, arguments.key))
     login = cache(partial(read_credentials, arguments))  # prompts for the password only once
     return [replace(each, login=login) for each in found]
@@ -257,14 +260,14 @@ def uninterrupted() -> Iterator[None]:
 
 
 def read_version(target: ManagedTarget) -> str:
-    """Start a server and return its version. Raises CannotTest."""
+    """Start a server and return its version. Raises CannotTest if the server does not start."""
     with temporary_server(target) as channel:
         return probe(channel).version
 
 
 @contextmanager
 def temporary_server(target: ManagedTarget) -> Iterator[grpc.Channel]:
-    """Start a temporary server, and yield a channel to it. Raises CannotTest."""
+    """Start a temporary server, and yield a channel to it. Raises CannotTest if the server does not start."""
     try:
         with ServerProcess(target.command) as server, connect(server.endpoint) as channel:
             yield channel

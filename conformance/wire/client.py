@@ -46,7 +46,10 @@ class Credentials:
     login: Login | None = None
 
     def channel_credentials(self) -> grpc.ChannelCredentials | None:
-        """Read the TLS files, and return the gRPC channel credentials. Raises BadCertificate, OSError."""
+        """Read the TLS files, and return the gRPC channel credentials.
+
+        Raises BadCertificate if the TLS files are invalid or incomplete, and OSError if a TLS file cannot be read.
+        """
         return None if self.plain else channel_credentials(self.ca, self.certificate, self.key)
 
 
@@ -54,7 +57,10 @@ PLAIN = Credentials(plain=True)
 
 
 def connect(address: str, credentials: Credentials | None = None) -> grpc.Channel:
-    """Open a channel with its own connection to ``host:port`` or ``unix:/path``. Raises BadCertificate or OSError."""
+    """Open a channel with its own connection to ``host:port`` or ``unix:/path``.
+
+    Raises BadCertificate if the TLS files are invalid or incomplete, and OSError if a TLS file cannot be read.
+    """
     who = credentials or PLAIN
     endpoint = Endpoint(address, not who.plain, who.server_name)
     channel: grpc.Channel = open_channel(endpoint, who.channel_credentials(), OPTIONS)

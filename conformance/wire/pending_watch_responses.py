@@ -45,14 +45,15 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
 def next_response(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
     """Return the next message of a watch stream, skipping late responses to the test runner's progress requests.
 
-    The test runner sends progress requests of its own (see ``settle()``), and ``call.unanswered`` counts those that
-    have no response yet. The function skips one progress response for each such request.
+    The test runner sends progress requests that are not part of the test case (see ``settle()``). Their responses can
+    arrive late, and must not be mistaken for responses to the test case. ``call.unanswered`` is the number of those
+    responses that are still outstanding, and the function skips at most that many progress responses.
 
     Args:
         call: The watch stream.
         timeout: The number of seconds to wait for each message.
-        or_late: Whether to return the last skipped response if no other message arrives. That response may be the
-            progress response that the test case is waiting for.
+        or_late: Whether to return the last skipped response if no other message arrives. Progress responses do not
+            identify their request, so the skipped response may be the response that the test case is waiting for.
 
     Returns:
         The serialized message, or None if there is no message to return.

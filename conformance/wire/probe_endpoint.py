@@ -142,7 +142,10 @@ def describe_probe_failure(error: grpc.RpcError) -> str:
     text = error.details() or "no response"
     if status.code in ("Unavailable", "DeadlineExceeded"):
         return f"the endpoint cannot be reached: {text}{_hint(text)}"
-    return f"the endpoint does not respond like an etcd server: {status.code} {text}"
+    return (
+        f"the endpoint does not respond like an etcd server ({status.code}: {text}). "
+        "Check that the URL is the client URL of an etcd server"
+    )
 
 
 def _hint(text: str) -> str:

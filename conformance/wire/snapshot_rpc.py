@@ -24,6 +24,7 @@ def describe_snapshot(bodies: list[bytes]) -> str:
     for message in pages:
         sent += len(message.blob)
         counted = counted and message.remaining_bytes == len(image) - sent
+    # These labels are stored in the recorded test cases, so they must not be reworded.
     facts = {
         "headers": "present" if any(message.HasField("header") for message in messages) else "absent",
         "versions": " ".join(sorted({message.version for message in messages})),

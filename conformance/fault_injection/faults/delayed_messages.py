@@ -1,15 +1,15 @@
 """A fault that tests whether a former leader serves a stale read when it receives delayed Raft messages.
 
-For each linearizable read (a ReadIndex request), the leader asks its followers to confirm that it is still the leader.
-The fault has these steps:
+For a linearizable read, a follower sends a ReadIndex request to the leader. Before the leader responds, it asks its
+followers to confirm that it is still the leader. The fault has these steps:
 
 1. A follower sends a ReadIndex request to the leader, and later retries the request.
 2. The fault delays two of the follower's messages: the retry, and the confirmation for the original request.
-3. The fault pauses the leader until another member is elected.
+3. The fault pauses the leader until another member is elected, and writes a key through the new leader.
 4. The former leader resumes, and receives a client read and the two delayed messages.
 
 A faulty server accepts the old confirmation as a confirmation for the retry. That server then assumes that it is still
-the leader, and serves a stale read.
+the leader, and serves a stale read that lacks the write from step 3.
 """
 
 from __future__ import annotations

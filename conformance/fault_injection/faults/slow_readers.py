@@ -40,7 +40,9 @@ def narrow_channel(node: Node) -> Iterator[grpc.Channel]:
 def slow_readers(target: FaultTarget) -> None:
     """Compact the store while watchers lag behind, and check that no watcher skips an event.
 
-    The server may cancel a lagging watcher because of the compaction. Raises Violated.
+    The server may cancel a lagging watcher because of the compaction.
+
+    Raises Violated if a watcher receives an event but has missed an earlier event.
     """
     with _stream_with_many_watchers(target.node) as responses:
         written = [target.node.put(KEY, VALUE) for _ in range(UNREAD_PUTS)]

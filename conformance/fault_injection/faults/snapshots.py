@@ -67,21 +67,20 @@ def _send_snapshots_while_defragmenting(target: FaultTarget, count: int) -> None
 
 
 def _send_a_snapshot(target: FaultTarget) -> None:
-    """Make the target member fall behind, and then have a newly elected leader send the member a snapshot.
+    """Make the target member fall behind, and then have a newly elected leader send the member a Raft snapshot.
 
-    The caller keeps a defragmentation running on the member, and may call this function twice to send two snapshots. A
-    new leader is needed for two reasons:
-
-    - The old leader has log entries queued for the member. Those entries would block until the defragmentation ends,
-      and would hold up the snapshot. A leader change discards the queue.
-    - On a second call, the old leader could send log entries instead of a snapshot, because an etcd leader keeps its
-      Raft log for 30 seconds after it sends a snapshot.
+    The caller keeps a defragmentation running on the member, and may call this function twice to send two snapshots.
     """
     leader = target.cluster.leader(besides=target.node)
     rest = [other for other in target.others if other is not leader]
     with cut(both_ways(target.node, [leader])):
         with cut(both_ways(target.node, rest)):
             write_past_log_retention(target)
+            # The snapshot must come from a new leader for two reasons:
+            # - The old leader has log entries queued for the member. Those entries would block until the
+            #   defragmentation ends, and would hold up the snapshot. A leader change discards the queue.
+            # - On a second call, the old leader could send log entries instead of a snapshot, because an etcd leader
+            #   keeps its Raft log for 30 seconds after it sends a snapshot.
             leader.transfer_leadership(rest[0])
         time.sleep(SNAPSHOT_SECONDS)
 

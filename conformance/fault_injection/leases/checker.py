@@ -106,12 +106,12 @@ class _Lease:
     def renewed_after_deletion(self) -> Iterator[str]:
         """Yield a message for each renewal that wrongly succeeded after the lease was deleted.
 
-        Only renewals that were sent after a response had confirmed the deletion are checked. The success of such a
-        renewal is a violation if either condition is true:
+        The method checks only the renewals that were sent after a response had confirmed the deletion. Even upstream
+        etcd can acknowledge such a renewal during a leader change, so the acknowledgment is a violation only in two
+        cases:
 
         - The responding member had already applied the deletion.
-        - The response came from a former leader that should already have stepped down. Such a response has an older
-          Raft term than the deletion, and its request was sent more than ``step_down_seconds`` after the confirmation.
+        - The responding member was a former leader that should already have stepped down.
         """
         deletion = next((call for call in self._deletions if call.term), None)
         if deletion is None:
@@ -120,6 +120,7 @@ class _Lease:
         for renewal in self._renewals:
             seconds = renewal.start - deletion.end
             applied = has_key and renewal.revision >= deletion.revision  # without a key, the revision does not change
+            # An older Raft term identifies a former leader, which may keep serving until it has had time to step down.
             replaced = renewal.term < deletion.term and seconds > self._step_down
             if seconds > 0 and (applied or replaced):
                 yield (
@@ -156,21 +157,21 @@ class _Lease:
     def _contradicted_renewal(self, absence: LeaseCall) -> LeaseCall | None:
         """Return the grant or renewal that proves that the lease expired too early, or None if there is no such proof.
 
-        A successful grant or renewal promises that the lease exists for one TTL, counted from when the request was
-        sent. The promise is broken if a response reports within that time that the lease is missing. If the two
-        responses have different Raft terms, the promised time is shortened by TICK_SECONDS plus the measured scheduling
-        delay.
+        A successful grant or renewal guarantees that the lease exists for one TTL, counted from when the request was
+        sent. For example, a renewal with a TTL of 5 s is sent at time 10 s. A response at time 13 s that reports the
+        lease as missing contradicts that renewal.
 
         Args:
             absence: The request whose response reported that the lease is missing.
 
         Returns:
-            The latest grant or renewal whose promise was broken. None if no promise was broken, or if a LeaseRevoke
-            request can explain why the lease is missing.
+            The latest grant or renewal that ``absence`` contradicts. None if there is no contradiction, or if a
+                LeaseRevoke request can explain why the lease is missing.
         """
         if self._revoke_sent < absence.end and not self._is_the_first_revoke(absence):
             return None
         for renewal in reversed(self._renewals):
+            # After a leader change, the lease may end early by TICK_SECONDS plus the measured scheduling delay.
             tolerance = 0.0 if renewal.term == absence.term else TICK_SECONDS + self._history.lag
             if renewal.start < absence.end < renewal.start + renewal.ttl - tolerance:
                 return renewal

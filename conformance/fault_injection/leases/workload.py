@@ -81,7 +81,10 @@ class LeaseWorkload:
     def finish(self) -> LeaseHistory:
         """Wait until the leases with a TTL of at most SHORT_TTL have expired, and return the history.
 
-        The clients must have stopped and all faults must be over.  Raises NotReady.
+        The clients must have stopped and all faults must be over.
+
+        If no such lease with an attached key remains, the method grants a new lease and waits for that lease to expire.
+        Raises NotReady if ``grant_with_key`` cannot create the new lease.
         """
         node = self._cluster.nodes[0]
         attached = {call.lease for call in self.calls if call.action is Action.ATTACH and call.exists}
@@ -91,10 +94,12 @@ class LeaseWorkload:
         return LeaseHistory(self.calls, pauses, self._clock.late, self._cluster.election_seconds)
 
     def grant_with_key(self, node: Node, ttl: int) -> int:
-        """Return a new lease with an attached key.  Raises NotReady.
+        """Return a new lease with an attached key.
 
         On an overloaded machine, a lease can expire before its key is written. This method then tries again with twice
         the TTL.
+
+        Raises NotReady if a member has exited, or if no attempt succeeds within the recovery timeout.
         """
 
         def attempt() -> int | None:
@@ -106,9 +111,7 @@ class LeaseWorkload:
                 ttl *= 2
             return lease if exists else None
 
-        return self._cluster.retry(
-            attempt, f"member {node.name} repeatedly failed to grant a lease and attach a key to it"
-        )
+        return self._cluster.retry(attempt, f"attempts to create a lease with a key on member {node.name} kept failing")
 
     def await_expiry(self, node: Node, leases: Iterable[int]) -> None:
         """Poll ``node`` until the given leases have expired. No client may be renewing these leases.

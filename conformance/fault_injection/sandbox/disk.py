@@ -20,7 +20,10 @@ IMAGE_SIZE, MEMORY_SIZE = "4G", "1g"  # only the used part takes up space
 
 
 class Disk:
-    """An in-memory file system that is mounted in ``folder``. Raises UnsupportedHost."""
+    """An in-memory file system that is mounted in ``folder``.
+
+    The constructor raises UnsupportedHost if the ``mount`` command fails or is not installed.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / "disk"

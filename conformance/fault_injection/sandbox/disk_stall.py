@@ -36,7 +36,10 @@ def check_stalls() -> None:
 
 @contextmanager
 def stalled_syncs(group: int) -> Iterator[None]:
-    """Block the disk syncs of all processes in a process group that the test started. Raises UnsupportedHost."""
+    """Block the disk syncs of all processes in a process group that the test started.
+
+    Raises UnsupportedHost if strace is not installed or cannot attach to the processes.
+    """
     assert has_private_namespace("mounts"), (
         "refusing to attach strace outside a private PID namespace, because strace could stall unrelated processes"
     )

@@ -22,7 +22,8 @@ UNUSED_MAC = "02:00:00:00:00:ff"
 def make_machines(count: int) -> list[Machine]:
     """Create a bridge and simulated machines (network namespaces) that can reach each other and the clients.
 
-    Raises UnsupportedHost.
+    Raises UnsupportedHost if the test is not running in a private network namespace, or if a setup command such as
+    ``ip`` fails or is not installed.
     """
     if not has_private_namespace("network"):
         raise UnsupportedHost("network isolation requires Linux, iproute2 and permission to create namespaces")

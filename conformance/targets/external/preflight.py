@@ -77,8 +77,13 @@ class Survey:
 def survey(address: str, credentials: Credentials, login: Callable[[], UserCredentials] = UserCredentials) -> Survey:
     """Inspect the server at ``address`` without modifying it.
 
-    If authentication is enabled, the function calls ``login`` to get a user name and password. Raises CannotTest,
-    BadCertificate or OSError.
+    If authentication is enabled, the function calls ``login`` to get a user name and password.
+
+    Raises:
+        CannotTest: If the server is unreachable or does not respond like etcd, or if authentication is enabled and the
+            credentials do not give root access.
+        BadCertificate: If the TLS files are invalid or incomplete.
+        OSError: If a TLS file or the password file cannot be read.
     """
     with connect(address, credentials) as channel:
         auth_enabled = _is_auth_enabled(channel)
@@ -103,7 +108,11 @@ def _is_auth_enabled(channel: grpc.Channel) -> bool:
 
 
 def _as_root(address: str, credentials: Credentials, login: Callable[[], UserCredentials]) -> tuple[Credentials, str]:
-    """Return credentials with root permissions, and their user name. Raises CannotTest."""
+    """Return credentials with root permissions, and their user name.
+
+    Raises CannotTest if ``login`` cannot get the password, or if neither ``login`` nor the client certificate names a
+    user. Also raises CannotTest if a request that requires the root role fails.
+    """
     name = _certificate_user(credentials)
     try:
         user_login = login()

@@ -1,9 +1,12 @@
 """Decide which requests are safe to send to an already running server, based on the RPC and the server's state.
 
-The test suite skips a request whose effect cannot be undone reliably. It also skips a request that a test case expects
-to fail, if the request would do harm by succeeding. For example, a single node rejects a request to remove itself, but
-a three-member cluster would remove the member. These restrictions do not apply to servers that the test suite starts
-itself.
+The test suite skips two kinds of requests:
+
+- A request whose effect cannot be undone reliably.
+- A request that the test case expects to fail, but that could succeed on this server and do harm. For example, a single
+  node rejects a request to remove itself, but a three-member cluster would remove the member.
+
+These restrictions do not apply to servers that the test suite starts itself.
 """
 
 from __future__ import annotations

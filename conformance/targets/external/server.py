@@ -116,7 +116,11 @@ class ExternalServer:
         return shlex.join(["etcdctl", f"--endpoints={self.survey.url}", *([f"--cacert={ca}"] if ca else []), *words])
 
     def clean_up(self) -> None:
-        """Delete everything that a case has left behind. Raises CannotTest."""
+        """Delete everything that a case has left behind.
+
+        Raises CannotTest if a cleanup request fails despite retries. Raises ServerInUse, a subclass of CannotTest, if
+        the store has keys that another client wrote.
+        """
         self._with_retries(self._clean_up)
 
     def _clean_up(self, channel: grpc.Channel) -> None:
@@ -151,7 +155,11 @@ class ExternalServer:
         return f"{self.survey.address}: members, users, roles and alarms are unchanged, and {store}"
 
     def _with_retries(self, work: Callable[[grpc.Channel], Result]) -> Result:
-        """Run ``work``, and retry it if the server is restarting. Raises CannotTest."""
+        """Run ``work``, and retry it if the server is restarting.
+
+        Raises CannotTest if a request fails with a status that is not in TRANSIENT_CODES, or still fails after
+        RESTART_SECONDS. After such a timeout, later calls do not retry until a call has succeeded.
+        """
         end = time.monotonic() + (0 if self._unreachable else RESTART_SECONDS)
         while True:
             try:
@@ -170,7 +178,10 @@ class ExternalServer:
     def _describe_cleanup_failure(self, error: grpc.RpcError) -> str:
         problem = to_status(error)
         reason = f"{problem.code} {problem.text or ''}".rstrip()
-        return f"cannot clean up or check {self.survey.address}, so test data may remain on the server: {reason}"
+        return (
+            f"cannot clean up or check {self.survey.address}, so test data may remain on the server: {reason}. "
+            "Check the server for leftover keys, leases, users and roles"
+        )
 
 
 def _format_keys(keys: list[bytes]) -> str:
