@@ -68,7 +68,13 @@ class BlockEncoder:
 
 
 def read_blocks(path: Path, key: bytes, recording: str) -> Iterator[bytes]:
-    """Yield the data of each complete block. Raises RecordingError or OSError."""
+    """Yield the data of each complete block.
+
+    Raises:
+        RecordingError: If the file has an unknown header, or a block has a wrong checksum or cannot be decrypted or
+            decompressed. An incomplete last block is not an error.
+        OSError: If the file cannot be read.
+    """
     with path.open("rb") as file:
         end = os.fstat(file.fileno()).st_size
         if file.read(len(FILE_HEADER)) != FILE_HEADER:

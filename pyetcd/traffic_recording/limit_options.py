@@ -9,9 +9,11 @@ _SIZE: Final = re.compile(r"([0-9]{1,15}(?:\.[0-9]+)?) ?(?:([kmgt])(i?))?b?", re
 
 
 def parse_size(text: str) -> int:
-    """Parse a size such as ``4096``, ``500M`` or ``2GiB``, and return the number of bytes. Raises ValueError.
+    """Parse a size such as ``4096``, ``500M`` or ``2GiB``, and return the number of bytes.
 
     K, M, G and T are powers of 1,000, and Ki, Mi, Gi and Ti are powers of 1,024.
+
+    Raises ValueError if the text is not a number with an optional unit.
     """
     found = _SIZE.fullmatch(text)
     if found is None:

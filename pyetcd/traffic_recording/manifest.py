@@ -41,13 +41,18 @@ class Manifest:
 
 
 def write_manifest(directory: Path, manifest: Manifest) -> None:
-    """Write the manifest durably. Raises OSError."""
+    """Write the manifest durably. Raises OSError if the file cannot be written or synced."""
     content = {"format": FORMAT, **asdict(manifest)}
     write_atomically(directory / MANIFEST, json.dumps({**content, "checksum": _checksum(content)}, indent=2))
 
 
 def read_manifest(directory: Path) -> Manifest:
-    """Read the manifest. Raises RecordingError or OSError."""
+    """Read the manifest.
+
+    Raises:
+        RecordingError: If the manifest is missing or corrupt, or has a newer format than this version supports.
+        OSError: If the manifest cannot be read for another reason, such as missing permissions.
+    """
     path = directory / MANIFEST
     try:
         content = json.loads(path.read_bytes())

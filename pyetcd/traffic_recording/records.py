@@ -24,11 +24,12 @@ class Origin(NamedTuple):
     """The method and the sender of a request.
 
     Attributes:
-        path: The gRPC path, such as "/etcdserverpb.KV/Put". If ``protocol`` is "http", it is the path of the URL.
+        path: The gRPC method, such as "/etcdserverpb.KV/Put", or the path of the URL if ``protocol`` is "http".
         client: The client's address as HOST:PORT, which also identifies the connection.
         user: The etcd user. It is "" if the request has no credentials, or has a token whose user is unknown.
         credential: "token", "certificate", or "" if the request has no credentials.
-        protocol: "grpc", "json" for the JSON gateway, or "http" for other HTTP requests, which have no messages.
+        protocol: "grpc" for gRPC, "json" for the JSON gateway, or "http" for any other HTTP request. No request or
+            response messages are recorded for "http".
         member: The member that received the request.
         require_leader: Whether the request has the ``hasleader`` metadata.
         api_version: The value of the ``client-api-version`` metadata.
@@ -103,9 +104,10 @@ class Revision(NamedTuple):
 
 
 class Poll(NamedTuple):
-    """The result of polling the cluster for leases, compactions and auth changes, which a watch does not report.
+    """The result of one poll, in which the recorder reads the cluster's leases, compact revision and auth revision.
 
-    The poll started at ``began`` and ended at ``time``.
+    The recorder has to poll for these values, because a watch reports only changes to keys. The poll started at
+    ``began`` and ended at ``time``.
 
     Attributes:
         revision: The cluster's revision before the other values were read.

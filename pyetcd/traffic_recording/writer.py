@@ -30,26 +30,30 @@ SIZE_LIMIT: Final = "the recording reached its size limit"
 
 
 class RecordingWriter:
-    """Writes one recording. Call ``save_snapshot``, then ``start``, and finally ``close``.
+    """Writes a traffic recording to a directory. Call ``save_snapshot``, then ``start``, and finally ``close``.
 
-    The attributes ``calls`` and ``changes`` are logs, which accept records at any time before ``close``. Each log must
-    be used by only one thread. The records are queued until ``start`` is called. The caller must check the attribute
-    ``ending`` regularly, and call ``close`` once that attribute is set.
+    Add records to the two logs ``calls`` and ``changes`` at any time before ``close``. Records that are added before
+    ``start`` are queued. Each log must be used by only one thread.
+
+    The writer can stop recording on its own, for example at the size limit. The caller must therefore check the
+    attribute ``ending`` regularly, and call ``close`` once that attribute is set.
 
     Args:
         directory: A directory that is empty or does not exist.
         key: The encryption key, or empty bytes for no encryption.
         max_bytes: The size limit of all files together, or 0 for no limit. The snapshot is always written in full.
-        compress: Whether to compress the blocks.
+        compress: Whether to compress the records.
 
     Attributes:
+        calls: The log of the clients' requests and their responses.
+        changes: The log of changes to the cluster's data.
         ending: The reason why the writer has stopped recording requests, or "" while it is still recording.
         has_failed: Whether a failure has ended the recording early.
         size: The number of bytes that have been written.
 
     Raises:
         RecordingError: If the directory is not empty.
-        OSError: If the directory cannot be created.
+        OSError: If the directory or the log files cannot be created.
     """
 
     def __init__(self, directory: Path, *, key: bytes = b"", max_bytes: int = 0, compress: bool = True) -> None:
@@ -77,7 +81,9 @@ class RecordingWriter:
     def save_snapshot(self, chunks: Iterable[bytes]) -> None:
         """Write the snapshot, including its trailing SHA-256 digest, and overwrite any earlier incomplete download.
 
-        This method blocks until the file is synced. Raises OSError.
+        This method blocks until the file is synced.
+
+        Raises OSError if the file cannot be written or synced.
         """
         path = self.directory / (ENCRYPTED_SNAPSHOT_FILE if self._key else SNAPSHOT_FILE)
         encoder = BlockEncoder(self._key, self._id, path.name, compress=False)
@@ -92,7 +98,9 @@ class RecordingWriter:
     def start(self, *, recorder: str, server_version: str, revision: int) -> None:
         """Write the manifest, which makes the recording readable, and start the thread that writes the records.
 
-        This method blocks on disk I/O. ``manifest.Manifest`` describes the arguments. Raises OSError.
+        This method blocks on disk I/O. ``manifest.Manifest`` describes the arguments.
+
+        Raises OSError if the log files cannot be synced or the manifest cannot be written.
         """
         self._calls.sync()
         self._changes.sync()
