@@ -41,9 +41,11 @@ class Call(Protocol):
 
     The methods do nothing once the attribute ``open`` is False.
 
-    This class is a Protocol so that handlers compiled with mypyc also accept the fake calls that tests use. The real
-    implementations, GrpcCall and GatewayCall, inherit from this class. Both subclasses repeat the type annotations of
-    the fields. Without the annotations, mypy would infer each type from the first assigned value, which is often None.
+    The real implementations, GrpcCall and GatewayCall, inherit from this class. Tests use fake calls that do not. This
+    class is a Protocol so that handlers compiled with mypyc also accept those fake calls.
+
+    A subclass must repeat the type annotations of the attributes. Otherwise, mypy infers each type from the first
+    assigned value, which is often None.
     """
 
     __slots__ = ("deadline", "inbound", "observed", "on_cancel", "on_drain", "open")

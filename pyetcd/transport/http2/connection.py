@@ -100,8 +100,9 @@ def _raise(problem: Exception) -> None:
 class Connection:
     """The server side of one HTTP/2 connection.
 
-    Callers may read the attribute ``output`` to find out whether there are bytes to send. ``state.wake_at`` is the time
-    at which the caller must call ``tick``.
+    The class does no I/O and reads no clock. The caller passes incoming bytes to ``receive``, and may read the
+    attribute ``output`` to find out whether there are bytes to send. To run the connection's timers, the caller must
+    call ``tick`` at the time ``state.wake_at``.
 
     Args:
         now: The caller's monotonic time in seconds.

@@ -24,25 +24,25 @@ NEVER: Final = inf
 
 
 class ConnectionState:
-    """The state of an HTTP/2 connection, except for the sending state, which is in the attribute ``output``.
+    """The state of an HTTP/2 connection, which the frame handlers and the timers share.
 
-    These invariants hold between frames:
+    The state of the sending side is a separate object in the attribute ``output``. These invariants hold between
+    frames:
 
-    - ``streams`` has exactly the open and half-closed streams. ``last_stream`` is the highest stream ID that the client
-      has opened. If a lower ID is not in ``streams``, the server has reset that stream (``output.recently_reset``), the
-      client never used the ID (``skipped``), or the stream is closed.
-    - While a header block is incomplete (``assembly`` is set), only CONTINUATION frames may arrive.
-    - The remaining receive window (``window``) is at least half of its configured size, and at most that size.
-    - The time of the next timer run (``wake_at``) is no later than any of these times: the preface timeout
-      (``preface_at``), the final GOAWAY of a graceful stop (``drain_at``), the next keepalive check (``ping_at``) and
-      each call's deadline. While PING acknowledgments are pending, ``wake_at`` is also no later than their deadline
-      (``acks_due``).
-    - While a graceful stop waits for the last calls (``draining``), new streams are refused (``refusing``).
+    - ``streams`` contains exactly the open and half-closed streams.
+    - ``last_stream`` is the highest stream ID that the client has opened. A lower ID that is not in ``streams`` was
+      reset by the server (``output.recently_reset``), was never used by the client (``skipped``), or is closed.
+    - While a header block is incomplete, ``assembly`` is set and only CONTINUATION frames may arrive.
+    - ``window``, the remaining receive window, is between half of its configured size and that full size.
+    - ``wake_at``, the time of the next timer run, is no later than any pending deadline. The deadlines are
+      ``preface_at``, ``drain_at``, ``ping_at`` and the deadline of each call. ``acks_due`` also counts while PING
+      acknowledgments are pending. ``__init__`` describes each of these attributes.
+    - While a graceful stop waits for the last calls, ``draining`` and ``refusing`` are set, and new streams are
+      refused.
     - Once ``closing`` is set, no stream remains and no more frames are read.
-
-    The class uses ``__slots__``, because storing this many attributes in a dict would add 0.1 µs to each RPC.
     """
 
+    # Storing this many attributes in a dict would add 0.1 µs to each RPC.
     __slots__ = (
         "acks_due", "aging_at", "assembly", "closing", "complete_calls", "control", "drain_at", "draining", "greeted",
         "heads", "heavy", "last_read", "last_stream", "lasting", "lengths", "max_streams", "now", "on_error", "output",

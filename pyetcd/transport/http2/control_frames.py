@@ -49,12 +49,12 @@ def on_probe(state: ConnectionState, buffer: bytes, at: int) -> bool:
     A gRPC-Go client uses this pair of frames to estimate the bandwidth. After the client has received a response, the
     client sends the pair together with its next request.
 
-    The effect is the same as calling ``on_window_update`` and then ``on_ping``, with one exception. Neither frame
-    counts against the rate limit (limits.py), even if the window increment is tiny. The exception is safe, because the
-    fast path applies only if the server has sent data since the last PING. A client therefore cannot use the fast path
-    to flood the server.
+    The effect is the same as calling ``on_window_update`` and then ``on_ping``, except that neither frame counts
+    against the rate limits in limits.py.
     """
     output = state.output
+    # The fast path applies only if the server has sent data since the last PING. A client therefore cannot use it to
+    # flood the server, and it is safe to skip the rate limits even if the window increment is tiny.
     if not output.wrote or len(buffer) - at < PROBE_SIZE:
         return False
     window_head, increment, ping_head, data = _PROBE.unpack_from(buffer, at)

@@ -55,7 +55,11 @@ class MessageReader:
         self._buffer += data
 
     def next(self) -> bytes | None:
-        """Return the next complete message, or None if more bytes are needed. Raises GrpcStatusError."""
+        """Return the next complete message, or None if more bytes are needed.
+
+        Raises GrpcStatusError if the message exceeds the size limit, has an invalid compression flag, or cannot be
+        decompressed.
+        """
         buffer = self._buffer
         if len(buffer) < self._need:
             return None
@@ -84,7 +88,10 @@ def decompressor_missing(encoding: bytes) -> tuple[int, str]:
 
 
 def gunzip(body: bytes, limit: int) -> bytes:
-    """Uncompress a message, never inflating more than ``limit`` + 1 bytes.  Raises GrpcStatusError."""
+    """Uncompress a message, never inflating more than ``limit`` + 1 bytes.
+
+    Raises GrpcStatusError if the gzip data is invalid or truncated, or expands to more than ``limit`` bytes.
+    """
     if len(body) < 10:
         raise GrpcStatusError(
             Code.INTERNAL, f"grpc: failed to decompress the message: {'unexpected EOF' if body else 'EOF'}"

@@ -28,12 +28,14 @@ LONG: Final = 4096
 class BlockAssembly:
     """Collects the fragments of one header block until its last CONTINUATION frame arrives.
 
-    To protect the server, this class closes the connection if the block exceeds any of three limits:
+    To protect the server, this class raises HTTP2ConnectionError, which closes the connection, in three cases:
 
-    - The size of the block, which may be at most twice ``limit`` bytes. Smaller blocks whose headers exceed ``limit``
-      bytes are assembled, and method_lookup.py then resets only the request's stream.
-    - The number of frames, because a client could send any number of empty frames.
-    - The number of fields, because a one-byte field can decode to a large header.
+    - The block is larger than twice ``limit``, the maximum size of a request's headers in bytes.
+    - The block has too many frames. Without this check, a client could send any number of empty frames.
+    - The block has too many fields. This check is needed because a one-byte field can decode to a large header.
+
+    A request can exceed ``limit`` without reaching any of these three cases. Its block is assembled normally, and
+    method_lookup.py then resets only that request's stream.
     """
 
     __slots__ = (

@@ -188,12 +188,15 @@ class HeaderDecoder:
 
         The field is appended to ``fields``. As an exception, the value of grpc-timeout is stored in ``self.timeout``.
 
+        The low bits of the field's first byte identify the header name (RFC 7541 §6.2). The caller has already parsed
+        that byte, and passes the result in three arguments.
+
         Args:
-            prefix: The number of low bits in the field's first byte that hold the table index of the field's name. The
-                number is 4 or 6. With 6 bits, the field is also added to the dynamic table.
-            full: The largest value that fits in those bits.
-            index: The value of those bits. 0 means that the name follows as a string. A value equal to ``full`` means
-                that the index continues in the following bytes.
+            prefix: The number of those low bits, which is 4 or 6. With 6 bits, the field is also added to the dynamic
+                table.
+            full: The largest value that fits in the low bits, which is 15 or 63.
+            index: The value of the low bits, which is normally the table index of the name. 0 means that the name
+                follows as a string. A value equal to ``full`` means that the index continues in the following bytes.
         """
         if index == 0:
             name, position = _string(block, position + 1)

@@ -1,12 +1,18 @@
 """Per-connection limits, and rate limits against frame floods.
 
-Some frames make the server work or respond, but do not help any request make progress. Each such frame takes a token
-from a token bucket. The buckets limit RST_STREAM, SETTINGS and PRIORITY frames, empty DATA frames, WINDOW_UPDATE frames
-with a tiny increment, and frames on closed streams. An empty bucket causes the connection error ENHANCE_YOUR_CALM (RFC
-9113 §10.5).
+Some frames make the server work or respond, but do not help any request make progress:
 
-Every bucket refills over time. A busy client legitimately sends more control frames, so the bucket for control frames
-also gains tokens with each request and each response.
+- RST_STREAM, SETTINGS and PRIORITY frames
+- empty DATA frames
+- WINDOW_UPDATE frames with a tiny increment
+- frames on closed streams
+
+Token buckets limit the rate of these frames, and each frame takes one token. If a bucket is empty, the connection is
+closed with the error ENHANCE_YOUR_CALM (RFC 9113 §10.5).
+
+Each connection has one bucket for stream resets and one bucket for the other frames, which this module calls control
+frames. Both buckets refill over time. A busy client legitimately sends more control frames, so the bucket for control
+frames also gains tokens with each request and each response.
 
 PING frames are limited separately, by gRPC-Go's policy (docs/protocol/grpc.md#keep-alive-pings).
 """

@@ -88,15 +88,12 @@ class Output:
     """The sending half of an HTTP/2 connection, including its flow control (RFC 9113 §5.2).
 
     Two connection-wide limits apply to DATA frames. The first limit is the peer's connection window. The second limit
-    is the burst limit, which is the maximum number of bytes per socket write. ``room`` combines both limits, so that
-    the hot path has to check and decrease only one number.
+    is BURST, the maximum number of DATA bytes per socket write. ``room`` is what remains of the tighter limit, so the
+    hot path has to check and decrease only one number.
 
     Attributes:
         room: The number of DATA bytes that may still be queued before the next socket write. The value is zero while
-            the transport's write buffer is full. The value is recomputed whenever either limit changes, and whenever
-            the transport pauses or resumes.
-        _granted: The value that ``room`` had right after the last computation. ``_granted - room`` is the number of
-            bytes queued since then, which the next computation deducts from both limits.
+            the transport's write buffer is full.
         waiting: The queue of calls that have data to send and are not blocked by their stream window.
         stalled: The calls that have data to send but have used up their stream window.
     """
@@ -146,6 +143,11 @@ class Output:
     # -- windows ---------------------------------------------------------------------------------------------------
 
     def _grant(self) -> None:
+        """Recompute ``room`` after either connection-wide limit changes, or the transport pauses or resumes.
+
+        ``_granted`` keeps the computed value, so ``_granted - room`` is the number of bytes queued since the last
+        computation. The caller must account for those bytes in ``_window`` and ``_burst`` before calling this method.
+        """
         room = self._burst if self._burst < self._window else self._window
         self._granted = self.room = room if room > 0 and self.writable else 0
 
@@ -196,10 +198,10 @@ class Output:
 
         Return the number of calls that were blocked by their stream window and may now try to send again.
 
-        Each stream stores its window relative to the initial size, so this method does not have to visit each open
-        stream. If every stream had to be updated, a client could open many streams and then keep the server busy with
-        small SETTINGS frames (CVE-2026-78669).
+        Raises HTTP2ConnectionError if the new size makes the window of a stream exceed 2^31-1 bytes.
         """
+        # Each stream stores its window relative to the initial size, so no stream has to be updated. Otherwise, a
+        # client could open many streams and then keep the server busy with small SETTINGS frames (CVE-2026-78669).
         grown = size > self.initial_window
         self.initial_window = size
         self.small = min(MIN_MAX_FRAME, size)

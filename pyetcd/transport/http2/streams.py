@@ -43,7 +43,9 @@ def stream_state(state: ConnectionState, stream: int) -> StreamState:
 def apply_input(state: ConnectionState, stream: int, stream_input: StreamInput) -> bool:
     """Update a stream's state for a received frame. Return False if the frame must be dropped.
 
-    A connection error raises HTTP2ConnectionError.
+    Raises HTTP2ConnectionError if ``stream_states.TABLE`` classifies the frame as a connection error in the stream's
+    current state. A dropped frame counts against the rate limit for control frames, and exceeding that limit also
+    raises HTTP2ConnectionError.
     """
     call = state.streams.get(stream)
     outcome = TABLE[call.state if call is not None else stream_state(state, stream), stream_input]

@@ -49,16 +49,22 @@ def parse_url(url: str) -> Address:
 def bind(
     address: Address, reuse_port: bool = False, *, listen: bool = True, beside: Iterable[socket.socket] = ()
 ) -> socket.socket:
-    """Return a bound, listening, non-blocking socket. Raises CannotListen.
+    """Return a non-blocking socket that is bound to ``address`` and, by default, is listening.
 
-    As in Go, a host name resolves to its first IPv4 address if it has one. An unspecified address (empty, 0.0.0.0 or
-    ::) means all IPv4 and IPv6 addresses, and an address in TIME_WAIT can always be bound.
+    The function behaves like Go's listeners. A host name resolves to its first IPv4 address if it has one. An
+    unspecified address (empty, 0.0.0.0 or ::) means all IPv4 and IPv6 addresses. An address in TIME_WAIT can always be
+    bound.
 
     Args:
-        reuse_port: Allows other sockets to listen on the same port.
+        reuse_port: Whether other sockets may listen on the same port.
         listen: If false, connections are refused until the caller calls ``listen`` on the socket.
         beside: Sockets that are already bound, and whose addresses the new socket must not use. Linux does not report a
             conflict with a socket that is bound but not yet listening, so this function checks for the conflict itself.
+            The check is skipped if ``reuse_port`` is true.
+
+    Raises:
+        CannotListen: If the host name cannot be resolved or the address cannot be bound, for example because the
+            address is already in use.
     """
     if address.path:
         return _bind_path(address.path, listen)

@@ -46,7 +46,10 @@ class ApplicationReactor:
         return getattr(self._reactor, name)
 
     async def _resolve_host(self, host: str) -> list[str]:
-        """Return the IPv4 and IPv6 addresses of a host. Raises OSError."""
+        """Return the IPv4 and IPv6 addresses of a host.
+
+        Raises OSError if the host name is invalid or cannot be resolved.
+        """
         if isIPAddress(host) or isIPv6Address(host):
             return [host]
         pool = self._reactor.getThreadPool()

@@ -29,7 +29,8 @@ def listen_on(
 
     Args:
         listening: A socket that is already bound and listening. The Port takes ownership of the socket.
-        new_connection: Creates the HTTP/2 state of each unencrypted gRPC connection, or is None if none are served.
+        new_connection: A factory for the HTTP/2 state of each unencrypted gRPC connection, or None if the port does not
+            serve unencrypted gRPC.
         http_factory: An IProtocolFactory for HTTP/1.1 connections, or None if HTTP/1.1 is not served.
         greeting: A ProtocolDetection value, which selects how the port detects the protocol from the first bytes of an
             unencrypted connection.

@@ -52,7 +52,10 @@ def _listed(types: list[str]) -> str:
 
 
 def certificates(pem: bytes) -> list[x509.Certificate]:
-    """Return the chain of a certificate file, leaf first.  Raises TLSError."""
+    """Return the chain of a certificate file, leaf first.
+
+    Raises TLSError if the PEM data has no certificate, or has a malformed certificate.
+    """
     found, skipped = [], []
     for kind, text in blocks(pem):
         if kind == "CERTIFICATE":
@@ -117,7 +120,10 @@ def check_pair(cert_pem: bytes, key_pem: bytes) -> None:
 
 
 def read_pair(cert_file: str, key_file: str) -> tuple[bytes, bytes]:
-    """Read a certificate file and a key file, and check that they match. Raises TLSError."""
+    """Read a certificate file and a key file, and check that they match.
+
+    Raises TLSError if a file cannot be read or parsed, or if the key does not belong to the certificate.
+    """
     pair = read_file(cert_file), read_file(key_file)
     check_pair(*pair)
     return pair

@@ -24,9 +24,12 @@ class ClientContexts:
         self._context: ssl.SSLContext | None = None
 
     def current(self) -> ssl.SSLContext:
-        """Return the context for a new handshake. Raises ConnectionError.
+        """Return the context for a new handshake.
 
         The context is rebuilt if the certificate file, the key file or the trusted CA file has changed.
+
+        Raises ConnectionError if one of those files is unreadable or invalid, or if no configured cipher suite is
+        usable.
         """
         from pyetcd.transport.tls.certificate_files import TLSError, read_file
 

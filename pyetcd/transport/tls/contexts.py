@@ -99,7 +99,11 @@ def _no_password() -> str:
 
 
 def load_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
-    """Load the certificate and the key that this member presents into ``context``. Raises TLSError."""
+    """Load the certificate and the key that this member presents into ``context``.
+
+    Raises TLSError if a file is unreadable or invalid, the key is encrypted, or the key does not belong to the
+    certificate.
+    """
     refuse: Callable[[], str] = _no_password
     try:
         with _normalized_file(cert_file) as cert, _normalized_file(key_file) as key:
@@ -127,7 +131,10 @@ def _normalized_file(path: str) -> Iterator[str]:
 
 
 def choose_suites(context: ssl.SSLContext, info: TLSInfo) -> None:
-    """Set the protocol versions and cipher suites from the flags. Raises TLSError."""
+    """Set the protocol versions and cipher suites from the flags.
+
+    Raises TLSError if the maximum version is TLS 1.2 and none of the configured cipher suites is available for TLS 1.2.
+    """
     context.minimum_version = _VERSIONS[info.min_version or "TLS1.2"]
     context.maximum_version = _VERSIONS[info.max_version]
     names = openssl_names(info.cipher_suites) if info.cipher_suites else list(DEFAULT_SUITES)

@@ -72,7 +72,12 @@ class Security:
         self._versions = frozenset(range(lowest, highest + 1))
 
     def begin(self, hello: ClientHello) -> ssl.SSLContext:
-        """Return the context for a client that sent ``hello``. Raises ClientRejected."""
+        """Return the context for a client that sent ``hello``.
+
+        Raises ClientRejected if the client offers only unsupported TLS versions, or only application protocols other
+        than h2 and http/1.1. Also raises ClientRejected if the server's certificate file or key file has become
+        unusable.
+        """
         if hello.versions and self._versions.isdisjoint(hello.versions):
             raise ClientRejected(unsupported_versions(hello.versions), ALERT_PROTOCOL_VERSION)
         if hello.protocols and not {"h2", "http/1.1"} & set(hello.protocols):

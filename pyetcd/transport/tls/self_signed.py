@@ -23,7 +23,10 @@ _PEM = serialization.Encoding.PEM
 def self_signed(directory: Path, hosts: Iterable[str], years: int, log: LineLog) -> tuple[str, str]:
     """Return the paths of the certificate and the key in ``directory``, creating them if they do not exist.
 
-    ``hosts`` are the names and addresses for the certificate. Raises TLSError.
+    ``hosts`` are the names and addresses for the certificate.
+
+    Raises TLSError if ``years``, the certificate's validity period, is 0. Raises OSError if the directory or the files
+    cannot be created.
     """
     if years == 0:
         problem = "selfSignedCertValidity is invalid,it should be greater than 0"

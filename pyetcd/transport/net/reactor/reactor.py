@@ -143,10 +143,10 @@ class LoopReactor(AsyncioSelectorReactor):
 class GlobalReactor(LoopReactor):
     """A LoopReactor that can serve as the global reactor of any Twisted application.
 
-    LoopReactor uses the event loop's transports. Those transports lack some Twisted features that a pyetcd server does
-    not need, such as passing file descriptors over a Unix socket. Other applications may need the features, so this
-    class uses the event loop's transports only for plain TCP connections. All other connections use Twisted's own
-    transports.
+    LoopReactor is a Twisted reactor that uses its event loop's own transports. Those transports lack some
+    Twisted features, such as passing file descriptors over a Unix socket. A pyetcd server does not need those features,
+    but other applications may. This class therefore uses the event loop's transports only for plain TCP connections.
+    All other connections use Twisted's own transports.
 
     As Twisted's interfaces require, the method ``seconds`` returns the Unix time, and uncaught exceptions go to
     Twisted's log. Timers still use the monotonic clock.

@@ -24,7 +24,10 @@ class NameResolver:
         self._in_flight: dict[str, asyncio.Future[Found]] = {}
 
     async def addresses(self, host: str) -> list[str]:
-        """Return the addresses of a host in the order in which they are to be tried.  Raises OSError."""
+        """Return the addresses of a host in the order in which they are to be tried.
+
+        Raises OSError if the host name is invalid or cannot be resolved.
+        """
         if _is_address(host):
             return [host]
         lookup = self._in_flight.get(host)
