@@ -3,11 +3,13 @@
 This module reads no clock, so the caller passes in the current time. There are two modes
 (docs/protocol/flags.md#automatic-compaction).
 
-In *periodic* mode, the compaction interval is the retention period or one hour, whichever is shorter. The schedule
-records the current revision ten times per interval. The first compaction runs after a full retention period, and later
-compactions run once per interval. Each compaction targets the revision that was recorded one retention period earlier.
+*Periodic* mode keeps the history of a configured retention period. The first compaction runs after a full retention
+period. Later compactions run once per interval, which is the retention period or one hour, whichever is shorter. For
+example, with a retention period of 10 hours, the store is compacted every hour to the revision that it had 10 hours
+earlier. To know that revision, the schedule records the current revision ten times per interval.
 
-In *revision* mode, the schedule checks every five minutes and keeps the configured number of recent revisions.
+*Revision* mode keeps a configured number of recent revisions. The schedule checks every five minutes whether there are
+older revisions to compact.
 """
 
 from __future__ import annotations
@@ -26,11 +28,13 @@ _REVISION_INTERVAL = 300.0
 
 
 def parse_retention(mode: str, text: str) -> Retention:
-    """Parse the value of --auto-compaction-retention. Raises ValueSyntaxError.
+    """Parse the value of --auto-compaction-retention.
 
     A plain number such as ``"5"`` means five hours in periodic mode, and five revisions in revision mode. Any other
     value must be a duration such as ``"30m"``. As in etcd, revision mode converts a duration to nanoseconds and uses
     the result as the number of revisions.
+
+    Raises ValueSyntaxError if the text is neither a non-negative integer below 2^63 nor a valid duration.
     """
     try:
         number = int(text) if text.isascii() and "_" not in text and text == text.strip() else -1

@@ -25,7 +25,12 @@ class HelpRequested(Exception):
 
 
 def parse_command_line(arguments: Sequence[str]) -> Settings:
-    """Parse the arguments, which do not include the program name. Raises UsageError or HelpRequested."""
+    """Parse the arguments, which do not include the program name.
+
+    Raises:
+        UsageError: If a flag is malformed or unknown, or its value is missing or invalid.
+        HelpRequested: If the parser reaches ``-h`` or ``--help``.
+    """
     settings = Settings()
     position = 0
     while position < len(arguments):

@@ -26,7 +26,7 @@ KNOWN_GATES = ("AllAlpha", "AllBeta", *sorted(DEFAULTS))
 def parse_gates(text: str, current: dict[str, bool]) -> dict[str, bool]:
     """Return the feature gates in ``current``, updated from a string such as ``"A=true,B=false"``.
 
-    Raises ValueSyntaxError.
+    Raises ValueSyntaxError if a gate is unknown, or if its value is missing or is not a boolean.
     """
     wanted: dict[str, bool] = {}
     for part in text.split(","):

@@ -37,7 +37,9 @@ def load_config(
     """Return the configuration and the logger for a parsed command line (command_line.py).
 
     ``command`` is the full command line, which is logged. If a logger is passed as ``instead``, that logger is used,
-    and the log outputs in the configuration are not opened. If the command must exit, this function logs the reason and
+    and the log outputs in the configuration are not opened.
+
+    If the flags, the environment variables or the configuration file are invalid, this function logs the reason and
     raises FatalExit.
     """
     log, config_error = instead or Logger(), None

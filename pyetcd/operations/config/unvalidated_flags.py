@@ -39,7 +39,7 @@ class Settings:
     positional: list[str] = field(default_factory=list)
 
     def read(self, flag: Flag, text: str) -> None:
-        """Set a flag from its text. Raises ValueSyntaxError."""
+        """Set a flag from its text. Raises ValueSyntaxError if the text is not valid for the flag's type."""
         self.values[flag.name] = flag.kind.read(text, self.values[flag.name])
         self.given.add(flag.name)
 

@@ -46,7 +46,7 @@ class BackgroundFile:
         self._thread = threading.Thread(target=self._run, name="access log", daemon=True)
 
     def open(self) -> RotatingFile:
-        """Open the file if it is not open yet. Raises OSError."""
+        """Open the file if it is not open yet. Raises OSError if the file cannot be created or opened for writing."""
         if self._file is None:
             # Rotation renames the path, which must not happen to a pipe, a device or a link such as /dev/stdout.
             is_special = os.path.islink(self._path) or (os.path.exists(self._path) and not os.path.isfile(self._path))

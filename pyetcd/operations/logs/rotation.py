@@ -117,7 +117,10 @@ class RotatingFile:
             self.append(data)
 
     def append(self, lines: bytes) -> None:
-        """Write whole lines, after rotating the file if they would exceed its size limit. Raises OSError."""
+        """Write whole lines, after rotating the file if they would exceed its size limit.
+
+        Raises OSError if the write fails, for example because the disk is full. A failed rotation is ignored.
+        """
         with self._lock:
             if self._size and self._size + len(lines) > self._max_bytes:
                 with contextlib.suppress(OSError):  # if rotation fails, keep appending to the old file

@@ -1,9 +1,12 @@
 """Formats requests as etcd logs them: as one line of protobuf text, without values and passwords.
 
-The logs of etcd 3.7.1 use two formats, which come from two generations of its protobuf library. The first format looks
-like ``key:"a" range_end:"b"`` and puts nested messages in braces. The second format looks like
-``key:"a" value_size:1 `` and puts nested messages in angle brackets. etcd uses the second format for requests whose
-values it replaces with their sizes.
+The logs of etcd 3.7.1 use two formats, which come from two generations of its protobuf library:
+
+- The old format puts nested messages in angle brackets, and looks like ``key:"a" value_size:1 ``. etcd uses this format
+  for puts and transactions, whose values it replaces with their sizes. Lease grants, lease revocations and requests
+  with a password also use angle brackets (see ``_HIDDEN``).
+- The new format puts nested messages in braces, and looks like ``key:"a" range_end:"b"``. etcd uses this format for
+  other requests.
 """
 
 from __future__ import annotations
