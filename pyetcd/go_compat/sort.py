@@ -1,9 +1,11 @@
-"""Reproduce etcd's order of equal entries in a sorted Range response.
+"""Sort the keys of a Range response so that ties end up in the same order as in etcd.
 
-etcd sorts with Go's ``sort.Sort``, which is not stable for more than twelve entries. A client that sorts by version or
-value can see the order of equal entries. Go's algorithm is deterministic (pattern-defeating quicksort with a random
-generator seeded by the length), so making the same decisions produces the same order. This module is used only for
-input with ties, because every correct sort agrees on other input.
+A tie occurs if, for example, a client sorts by version and two keys have the same version. etcd sorts with Go's
+``sort.Sort``, which is not stable for more than twelve entries, so Python's stable sort would order ties differently.
+
+Go's algorithm is pattern-defeating quicksort. It is deterministic, because its random number generator is seeded with
+the length of the range. This module follows that algorithm step by step, and therefore produces the same order. It is
+used only for input with ties, because every correct sort agrees on other input.
 """
 
 from __future__ import annotations
@@ -80,12 +82,12 @@ def _scatter(data: list[Pair], a: int, b: int) -> None:
 def _choose_pivot(data: list[Pair], a: int, b: int) -> tuple[int, int]:
     """Choose a pivot for ``data[a:b]``. Return the pivot's index, and a swap count that hints at the existing order.
 
-    The pivot is the median of three candidates. In a long range, each candidate is itself the median of three
-    neighboring entries. The swap count is the number of comparisons that found two entries out of order while computing
-    those medians. A count of 0 suggests that the range is ascending, and the maximum count of 12 suggests that the
-    range is descending.
+    The swap count is the number of comparisons that found two entries out of order. No entries are moved. A count of 0
+    suggests that the range is ascending, and the maximum count of 12 suggests that the range is descending.
     """
     quarter, swaps = (b - a) // 4, 0
+    # The pivot is the median of three candidates. In a long range, each candidate is itself the median of three
+    # neighboring entries.
     positions = [a + quarter, a + quarter * 2, a + quarter * 3]
     if b - a >= _NINTHER:
         for n, at in enumerate(positions):

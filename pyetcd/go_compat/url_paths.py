@@ -19,7 +19,10 @@ class BadTarget(ValueError):
 def split_target(target: str) -> tuple[str, str]:
     """Split an HTTP request target into its escaped path and its raw query.
 
-    ``target`` must be decoded as Latin-1, so that each character stands for one byte of the request. Raises BadTarget.
+    ``target`` must be decoded as Latin-1, so that each character stands for one byte of the request.
+
+    Raises BadTarget if the target is neither an absolute URL nor a path that starts with "/". Also raises BadTarget if
+    the path has an invalid percent escape, or if the path or the query has a control character.
     """
     absolute = re.match(r"[A-Za-z][A-Za-z0-9+.-]*://[^/?]*", target)
     if absolute:

@@ -93,7 +93,10 @@ class PlainScalar(str):
 
 
 def parse_yaml(data: bytes) -> Any:
-    """Parse YAML or JSON, and return the first document. Raises YamlSyntaxError."""
+    """Parse YAML or JSON, and return the first document.
+
+    Raises YamlSyntaxError if the data is neither valid JSON nor valid YAML.
+    """
     with suppress(ValueError, RecursionError):
         return _parse_json(data)
     return next(_documents(data, _value), None)
@@ -102,7 +105,9 @@ def parse_yaml(data: bytes) -> Any:
 def parse_as_written(data: bytes) -> list[Any]:
     """Parse YAML or JSON, and return all documents without interpreting their unquoted values.
 
-    JSON numbers and plain (unquoted) YAML scalars are returned as PlainScalar objects. Raises YamlSyntaxError.
+    JSON numbers and plain (unquoted) YAML scalars are returned as PlainScalar objects.
+
+    Raises YamlSyntaxError if the data is neither valid JSON nor valid YAML.
     """
     with suppress(ValueError, RecursionError):
         return [_parse_json(data, PlainScalar)]
