@@ -18,7 +18,10 @@ class PageError(Exception):
 
 
 def parse(text: str) -> tuple[str, int]:
-    """Parse ``[HOST]:PORT``. The host defaults to the loopback interface. Raises PageError."""
+    """Parse ``[HOST]:PORT``. The host defaults to the loopback interface.
+
+    Raises PageError if the text does not end with a colon and a port number from 0 to 65535.
+    """
     host, colon, port = text.rpartition(":")
     if not colon or not port.isdecimal() or int(port) > 0xFFFF:
         raise PageError(f"--ui requires [HOST]:PORT, for example :8080, but got {text!r}")

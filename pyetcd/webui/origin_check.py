@@ -66,7 +66,9 @@ class LocalPort:
     def _check_token(self, headers: Message) -> str:
         token = headers.get("Authorization", "").removeprefix("Bearer ")
         if self._key and not secrets.compare_digest(token.encode(), self._key.encode()):
-            return "the access token is missing or incorrect"
+            return (
+                "the access token is missing or incorrect. Open the full URL that pyetcd printed, including the # part"
+            )
         return ""
 
     def _is_local_host(self, host: str) -> bool:

@@ -50,7 +50,9 @@ class PageServer(ThreadingMixIn, TCPServer):
             self.address_family = found[0]
             super().__init__(found[4][:2], handler)  # type: ignore[arg-type]
         except OSError as error:
-            raise PageError(f"--ui cannot listen on {address}: {error.strerror or error}") from None
+            raise PageError(
+                f"--ui cannot listen on {address}: {error.strerror or error}. Pass another host or port with --ui"
+            ) from None
 
     @property
     def port(self) -> int:
