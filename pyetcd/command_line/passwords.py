@@ -90,7 +90,9 @@ def _with_environment(user: str, password: str, environ: Mapping[str, str]) -> t
 def read_password(path: str) -> str:
     """Return the password in a file, without the trailing newlines or the byte order mark that editors add.
 
-    Raises CredentialsError or OSError.
+    Raises:
+        CredentialsError: If the file is not valid UTF-8, is empty, or has more than one line.
+        OSError: If the file cannot be read.
     """
     with open(path, "rb") as file:
         content = file.read()
@@ -113,4 +115,7 @@ def _prompt(user: str, prefix: str) -> str:
     try:
         return getpass(f"Password for {user} (--{prefix}user): ")
     except EOFError:
-        raise CredentialsError(f"no password was entered for user {user}") from None
+        raise CredentialsError(
+            f"no password was entered for user {user}. Enter the password at the prompt, or pass "
+            f"--{prefix}password-file"
+        ) from None
