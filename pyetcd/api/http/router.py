@@ -81,8 +81,8 @@ class HTTPRouter:
 
     - ``prefixes`` maps a path prefix such as ``/v3/`` to the handler for everything under it.
     - ``certificate_names_used`` is a function that returns whether the server identifies users by the common name in
-      their client certificates. The JSON gateway cannot identify users in that way. While the function returns True,
-      the router therefore rejects each gateway request whose client certificate has a common name.
+      their client certificates. If the function returns True, the router rejects JSON gateway requests whose client
+      certificate has a common name, because the gateway cannot identify users by certificate.
     - If ``controlled`` is false, the router does not check the Host header, does not add CORS headers, and passes
       OPTIONS requests to the handlers. The metrics port and the peer port use this mode.
     """

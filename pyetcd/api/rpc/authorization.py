@@ -30,7 +30,10 @@ CommonName = Callable[["Call"], "str | None"]
 
 
 def caller_with(token: bytes, auth: AuthStore) -> Caller:
-    """Return the caller to whom ``token`` was issued. Raises InvalidAuthToken."""
+    """Return the caller to whom ``token`` was issued.
+
+    Raises InvalidAuthToken if the token is unknown, invalid or expired.
+    """
     found = auth.tokens.find(token.removeprefix(BEARER), auth.revision)
     if found is None:
         raise InvalidAuthToken
@@ -53,9 +56,10 @@ class Guard:
     # -- identity ---------------------------------------------------------------------------------------------------
 
     def caller(self, call: Call) -> Caller | None:
-        """Return the identity of the user who sent the request. Raises InvalidAuthToken.
+        """Return the identity of the user who sent the request.
 
-        Return None if authentication is off or the request has no credentials.
+        Return None if authentication is off or the request has no credentials. Raises InvalidAuthToken if the request's
+        token is unknown, invalid or expired.
         """
         auth = self.auth
         if not auth.enabled:

@@ -174,7 +174,8 @@ class LeaseService:
     def learn(self, body: bytes) -> tuple[int, bytes]:
         """Decode a keep-alive request, and cache the result so that the same request need not be decoded again.
 
-        Return the lease ID and the encoded ID field for the response. Raises DecodeError.
+        Return the lease ID and the encoded ID field for the response. Raises DecodeError if ``body`` is not a valid
+        LeaseKeepAliveRequest, or contains a varint that exceeds 64 bits.
         """
         id = _parse_keep_alive(body).ID
         if overflows(body, rpc.LeaseKeepAliveRequest):

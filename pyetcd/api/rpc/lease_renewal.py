@@ -29,11 +29,12 @@ def renew_immediately(member: Member, id: int) -> int:
 
 
 class Renewal:
-    """Renews one lease on the leader, and waits first if an immediate response could be wrong.
+    """Serves one lease renewal (keep-alive request) on the leader.
 
-    The renewal waits in four cases:
+    Most renewals complete immediately. In four cases, an immediate response could be wrong, so the renewal waits:
 
-    - The lease is unknown, but an unapplied log entry may grant the lease. The renewal waits for the committed entries.
+    - The lease is unknown, but an unapplied log entry may grant the lease. The renewal waits until all committed
+      entries are applied.
     - No quorum has recently confirmed that this member is the leader. The renewal waits for a confirmation.
     - The lease has a checkpoint (a saved remaining TTL). The renewal waits until the checkpoint has been reset.
     - The lease has expired. The renewal waits until the lease is revoked or this member loses leadership.
@@ -66,7 +67,7 @@ class Renewal:
     def start(self) -> int:
         """Start the renewal. Return the TTL, 0 if the lease does not exist, or LATER if the renewal has to wait.
 
-        Raises NotPrimaryLessor.
+        Raises NotPrimaryLessor if this member is not the primary lessor (the leader that manages leases).
         """
         member, id = self._member, self._id
         lessor, leadership, now = member.lessor, member.leadership, member.now()

@@ -83,7 +83,11 @@ def count_field(count: int) -> bytes:
 
 
 def open_cursor(store: Store, q: Query) -> Cursor:
-    """Return the cursor from which the chunks of the range are read. Raises Compacted or FutureRevision."""
+    """Return the cursor from which the chunks of the range are read.
+
+    Raises Compacted if ``q.revision`` has been compacted, and FutureRevision if that revision does not exist yet. If
+    ``q`` has a sort target, the first read from the cursor raises these errors instead.
+    """
     return SortedChunks(store, q) if q.target else store.stream(q)
 
 

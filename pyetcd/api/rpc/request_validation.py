@@ -102,7 +102,8 @@ def changed_keys(ops: Sequence[rpc.RequestOp]) -> tuple[set[bytes], list[Interva
 
     - Nested transactions are checked in order, so a put in one nested transaction does not conflict with a delete in a
       later sibling transaction.
-    - A delete of all keys from a given key onward counts as the literal interval [key, "\\0"), which overlaps nothing.
+    - A delete with the range end "\\0" removes all keys from its key onward, but never conflicts with a put. The check
+      reads its range literally as [key, "\\0"), which is an empty interval.
     """
     puts: set[bytes] = set()
     deletes = [interval(op.request_delete_range) for op in ops if op.WhichOneof("request") == "request_delete_range"]

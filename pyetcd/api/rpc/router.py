@@ -43,13 +43,13 @@ class ServiceRouter:
         return start
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the Method object that counts the calls of ``method`` for the client's API version.
+        """Return the copy of ``method`` for the client's API version, so that metrics can count calls by version.
 
         The version comes from the ``client-api-version`` header in ``metadata``. Each version has a cached copy of
         ``method`` with separate counters, so counting by version adds no cost per request.
 
-        Clients can send any version string, so at most ``MAX_API_VERSIONS`` versions get a copy. The result is
-        ``method`` itself for any further version, and for a call without the header. Those calls are reported under the
+        Clients can send any version string, so at most ``MAX_API_VERSIONS`` versions get a copy. A call with a version
+        beyond that limit, or without the header, gets the original ``method``. The metrics report such calls under the
         version "unknown".
         """
         version = metadata.get(b"client-api-version")

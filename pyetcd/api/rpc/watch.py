@@ -34,8 +34,8 @@ Permit = Callable[[Call, bytes, bytes], str | None]
 class WatchService:
     """Serves Watch streams from the member's watch hub, which dispatches events to watchers.
 
-    While any watcher lags, the service also calls ``WatchHub.sync_step`` repeatedly, which sends the watcher its missed
-    events.
+    While a watcher is behind the current revision, the service calls ``WatchHub.sync_step`` repeatedly to send the
+    missed events.
 
     - ``progress_interval`` is the number of seconds between progress notifications. A value below 0.1 counts as 0.1.
     - ``jitter`` is a function that is called once per stream and returns a number from 0 to 1. That number lengthens

@@ -61,7 +61,8 @@ class Scanner:
         """Return the next value without surrounding whitespace, or None if more bytes are needed or the input has
         ended.
 
-        Raises JSONSyntaxError. After an error, every call raises the same error.
+        Raises JSONSyntaxError if the input is not valid JSON, or if the input ends in the middle of a value. After an
+        error, every call raises the same error.
         """
         if self._fault is not None:
             raise JSONSyntaxError(self._fault)

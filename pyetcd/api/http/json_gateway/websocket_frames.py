@@ -74,7 +74,10 @@ class FrameReader:
         self._buffer += data
 
     def next(self) -> tuple[int, bytes] | None:
-        """Return the kind and body of the next message, or None if more bytes are needed. Raises WebSocketError."""
+        """Return the kind and body of the next message, or None if more bytes are needed.
+
+        Raises WebSocketError if a frame header violates the WebSocket protocol, or if a message exceeds the size limit.
+        """
         while (found := self._frame()) is not None:
             kind, final, body = found
             if kind >= CLOSE:

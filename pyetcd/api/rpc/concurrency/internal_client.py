@@ -78,8 +78,8 @@ class InternalClient:
     The methods pass their result to the callback ``then``, and pass an error to the callback ``failed``. If ``failed``
     is omitted, an error fails the Lock or Election request that is being served.
 
-    The attribute ``waiting`` has an entry for each request that is waiting for a lock or an election. The value of an
-    entry is a function that ends the wait when the server shuts down.
+    The dict ``waiting`` maps each waiting request (a Lock, a Campaign or an Observe stream) to a function that ends the
+    wait. The server calls those functions when it shuts down.
     """
 
     def __init__(self, member: Member, max_txn_ops: int, guard: Guard | None = None) -> None:
@@ -180,7 +180,7 @@ class QueueWait:
     As in etcd, only the key directly ahead of the caller's key is watched.
 
     The callback ``then`` runs when the caller is first in the queue. The callback ``leave`` runs if the caller
-    disconnects or an error occurs, and must remove the caller's key from the queue.
+    disconnects or an error occurs. ``leave`` must remove the caller's key from the queue.
     """
 
     __slots__ = ("_client", "_leave", "_predecessor", "_then", "_watch", "call")

@@ -14,9 +14,9 @@ from pyetcd.transport.http2.call_interface import Call
 class InternalWatch:
     """A watcher that runs inside the server on behalf of the request ``call``.
 
-    ``deliver`` is called with each watch response that has events or that cancels the watcher after a compaction.
-    Responses are delivered in a separate event loop iteration, so ``deliver`` may read keys, propose writes and start
-    other watchers. If the watch fails, ``call`` also fails.
+    The callback ``deliver`` receives each watch response that has events. If a compaction cancels the watcher,
+    ``deliver`` also receives the cancel response. Responses are delivered in a separate event loop iteration, so
+    ``deliver`` may read keys, propose writes and start other watchers. If the watch fails, ``call`` also fails.
 
     Set ``is_paced`` if ``deliver`` sends the events to the client of ``call``. The watcher then pauses while the send
     buffer of ``call`` is full, as an ordinary watcher does for a slow client.
