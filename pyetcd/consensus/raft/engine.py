@@ -68,7 +68,10 @@ class Engine(Protocol):
         """Append one entry for each ``(data, request)`` pair. Raises NoLeader if no leader can accept them."""
 
     def propose_conf_change(self, data: bytes, request: object = None) -> None:
-        """Append one membership change (raftpb.ConfChange bytes).  Raises NoLeader."""
+        """Append one membership change (raftpb.ConfChange bytes).
+
+        Raises NoLeader if no leader can accept the change.
+        """
 
     def apply_conf_change(self, change: ConfChange) -> None:
         """Apply a committed and validated membership change.
@@ -77,9 +80,9 @@ class Engine(Protocol):
         """
 
     def read_index(self, context: object) -> None:
-        """Request a read index for the linearizable read that ``context`` identifies. Raises NoLeader.
+        """Request a read index for the linearizable read that ``context`` identifies.
 
-        The engine delivers the read index later, in ``Ready.reads``.
+        The engine delivers the read index later, in ``Ready.reads``. Raises NoLeader if this member knows of no leader.
         """
 
     @property

@@ -9,12 +9,12 @@ _APART: Final = 2
 
 
 class EarlyElection:
-    """Decides when this member starts an election after the leader's process has exited.
+    """Schedules this member's election after the leader's process has exited, without waiting for the election timeout.
 
-    The voters start their elections one after another, and repeat that sequence until there is a leader or a new term.
-    The repetition is needed because the first elections can fail. A member rejects vote requests for as long as the
-    member believes that the old leader is alive. A busy pyetcd member notices the leader's exit late, and an upstream
-    etcd member waits for a full election timeout.
+    The voters take turns, which avoids a split vote. For example, the voters A, B and C start elections in the order A,
+    B, C, A, B, C, until there is a leader or a new term. The repetition is needed because the first elections can fail.
+    A member rejects vote requests for as long as the member believes that the old leader is alive. A busy pyetcd member
+    notices the leader's exit late, and an upstream etcd member waits for a full election timeout.
     """
 
     __slots__ = ("_every", "_term", "_ticks")

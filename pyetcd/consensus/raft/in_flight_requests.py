@@ -112,11 +112,12 @@ class SharedReads:
 
     As in etcd, all reads that arrive while a ReadIndex request is in flight share the next ReadIndex request.
 
-    Each ReadIndex request has an ID, which is a byte string that Raft calls the context. A context must never be sent
-    twice, not even in a retry, because reuse can cause stale reads. A leader that runs etcd 3.5 or 3.6 confirms its
-    leadership by sending heartbeats that carry the context. If a retry reused a context, that leader would mistake a
-    late response to an earlier heartbeat for a confirmation of the retry. The leader could then serve the reads after
-    losing its leadership.
+    Each ReadIndex request has an ID, which is a byte string that Raft calls the context. Every request needs a new
+    context, even a retry. With a leader that runs etcd 3.5 or 3.6, a reused context could cause a stale read:
+
+    1. The leader confirms its leadership for the first request by sending heartbeats that carry the context.
+    2. A follower's response is delayed, and another member becomes the leader.
+    3. The old leader receives the retry, and then mistakes the delayed response for a confirmation of the retry.
 
     Args:
         run: A number that identifies this process and is part of every context. The number keeps the contexts distinct

@@ -1,6 +1,7 @@
-"""Ready, a batch of work from the Raft engine, and the order in which its parts must be performed.
+"""Defines ``Ready``, a batch of work that the Raft engine returns: what to write, send and apply.
 
-The order is the same for any number of voters (Raft thesis, sections 3.8 and 10.2.1):
+The member must process the fields of a batch by the following rules, for any number of voters (Raft thesis, sections
+3.8 and 10.2.1):
 
 1. ``snapshot`` is made durable before any other part of the batch.
 2. ``entries`` and then ``hard_state`` are written to the WAL in one write. If ``must_sync`` is true, the WAL is synced

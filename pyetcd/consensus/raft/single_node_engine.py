@@ -85,7 +85,10 @@ class SoloEngine:
         """Raise ValueError unless the log runs without a gap from the applied index to the commit index."""
         for expected, entry in enumerate(entries, start=self.applied_index + 1):
             if entry.index != expected:
-                raise ValueError(f"the Raft log has a gap: expected entry {expected}, found entry {entry.index}")
+                raise ValueError(
+                    f"the Raft log has a gap: expected entry {expected}, found entry {entry.index}. "
+                    "Restore the member from a snapshot"
+                )
         if self.last_index < hard_state.commit:
             raise ValueError(
                 f"the Raft log ends at entry {self.last_index}, but entry {hard_state.commit} was committed. "

@@ -24,9 +24,11 @@ class EntryType(IntEnum):
 class Entry:
     """A Raft log entry, which consists of a term, an index, a type and the proposed data.
 
-    ``type`` is an :class:`EntryType` as a plain int. ``request`` is an object that was passed to the engine together
-    with the proposal. That object exists only on the proposing member, and is lost at a restart. The object lets the
-    member skip decoding ``data``, but ``data`` alone defines what the entry means.
+    ``type`` is an :class:`EntryType` as a plain int.
+
+    ``request`` is an optional in-memory form of ``data``, which the member passed to the engine when it proposed the
+    entry. The proposing member uses ``request`` to avoid decoding ``data``. ``request`` is neither replicated nor
+    stored, so ``data`` alone defines what the entry means.
 
     This class is not a named tuple, for performance reasons. Every write creates an entry, and in the mypyc build,
     creating and reading a named tuple takes seven times as long as using this class.

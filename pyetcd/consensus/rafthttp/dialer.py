@@ -45,7 +45,11 @@ class Dialer:
         self._contexts = contexts
 
     async def connect(self, url: str, protocol: P) -> P:
-        """Open a connection to ``url`` for ``protocol``, and return the protocol. Raises OSError."""
+        """Open a connection to ``url`` for ``protocol``, and return the protocol.
+
+        Raises OSError if the host cannot be resolved or reached, if TLS cannot be established, or if the attempt times
+        out.
+        """
         address = parse_url(url)
         secure = address.scheme in ("https", "unixs")
         opening = self._open_secure(address, protocol) if secure else self._open(address, protocol)

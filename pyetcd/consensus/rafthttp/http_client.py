@@ -52,8 +52,8 @@ def read_head(head: bytes) -> HTTPResponse:
 class PeerConnection:
     """An HTTP connection to a peer.
 
-    The first request opens the connection. If the peer closes the connection, the next request reopens it. A failed
-    request raises OSError.
+    The first request opens the connection. If the peer closes the connection, the next request reopens it. A request
+    raises OSError if the connection cannot be opened, if the connection is lost, or if the response times out.
     """
 
     def __init__(self, dialer: Dialer) -> None:

@@ -1,4 +1,4 @@
-"""Reorders append messages (MsgApp) that arrive before the append messages that precede them in the log.
+"""Restores the log order of the leader's append messages (MsgApp) if they arrive out of order.
 
 etcd 3.7 sends the append messages of a batch in reverse order. Without this module, Raft would reject a message that
 arrives too early, and the leader would send the entries again. To transfer a backlog of 12 MB in messages of one

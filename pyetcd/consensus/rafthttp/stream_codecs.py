@@ -1,9 +1,11 @@
 """Encodes and decodes the two peer streams (docs/protocol/peers.md#streams).
 
-The ``message`` stream carries any message. The ``msgapp`` stream carries only appends, and has a short form for an
-append that continues the previous append. pyetcd reads both forms but always writes the full form. The full form costs
-30 more bytes per append. In return, the sender does not have to parse each encoded message to find out whether it
-continues the previous append.
+The ``message`` stream carries any Raft message. The ``msgapp`` stream carries only append messages (MsgApp).
+
+On the ``msgapp`` stream, an append message has a full form and a short form. The short form is allowed only if the
+entries directly follow the entries of the previous message. pyetcd reads both forms but always writes the full form,
+which costs 30 more bytes per message. In return, the sender does not have to parse each encoded message to find out
+whether the short form is allowed.
 """
 
 from __future__ import annotations
@@ -78,8 +80,8 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
 def _head(ends: bytes, term: int) -> bytes:
     """Encode the leading fields of an append message (MsgApp), up to and including the tag of the index field.
 
-    On a ``msgapp`` stream, the sender may omit these fields from an append that continues the previous append. The
-    receiver restores the fields with this function.
+    On a ``msgapp`` stream, the sender may omit these fields if the message's entries directly follow the entries of the
+    previous message. The receiver restores the fields with this function.
 
     Args:
         ends: The encoded fields for the message type, the recipient ID and the sender ID.
