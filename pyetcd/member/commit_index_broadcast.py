@@ -8,9 +8,9 @@ After each commit, the leader therefore chooses one of three times for the notif
 
 - With the next append message, if another write is likely to follow. If no write follows within WAIT seconds, the
   leader sends a separate message.
-- Before responding to the clients, if the leader has proposed a request other than a put, a delete or a transaction.
-  etcd uses this order too. The order matters because the client may immediately rely on the result at another member.
-  For example, the client may send a new auth token to a follower.
+- Before responding to the clients, if the commit includes a request to the leader that is not a put, a delete or a
+  transaction. etcd uses this order too. The order matters because the client may immediately rely on the result at
+  another member. For example, the client may send a new auth token to a follower.
 - Right after responding to the clients, in all other cases.
 """
 
@@ -67,7 +67,7 @@ class CommitBroadcaster:
 
         - Another write is likely to follow (see ``proposed``).
         - The commit has at most ``_FEW`` entries, which suggests a client that writes sequentially.
-        - Every proposed request is a put, a delete or a transaction.
+        - Every request in ``entries`` is a put, a delete or a transaction.
         - No follower has forwarded any of the entries. Such a follower needs the commit index to respond to its client.
         """
         self._committed_at = self._loop.now()

@@ -92,5 +92,5 @@ class Loop(EventLoop, Protocol):
 
         Code that serves several requests at once must catch each request's exception and call this handler, so that the
         other requests are still served. A callback that is scheduled for a single request can let its exceptions
-        propagate, because the event loop handles them (see event_loop.for_call).
+        propagate, because the event loop handles them (see event_loop_interface.for_call).
         """

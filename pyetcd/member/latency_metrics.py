@@ -78,8 +78,8 @@ class RequestTimings:
 
     Attributes:
         warning: Seconds after which applying an entry or serving a read is logged as slow (--warning-apply-duration).
-        patience: The threshold in seconds for the whole duration of a proposal, from its arrival to its response. A
-            slower proposal is passed to the callback ``on_slow_answer``.
+        patience: Seconds after which a proposal counts as slow, measured from its arrival to its response. The callback
+            ``on_slow_answer`` receives each slow proposal.
     """
 
     def __init__(self, warning: float = 0.1) -> None:

@@ -9,17 +9,18 @@ the member's event loop, so the server and the simulation can run the same code.
 An elected leader becomes the primary lessor (``primary``) once it has applied an entry of its own term. Only the
 primary lessor renews and expires leases.
 
-A lease always lasts for its full TTL after a renewal, even if the leader changes. Suppose that a quorum confirms a
-ReadIndex request that was made at time t, and let E be the election timeout:
+A lease always lasts for its full TTL after a renewal, even if the leader changes. The leader proves that it is still
+the leader by making a ReadIndex request, which a quorum confirms. Let t be the time at which the last confirmed request
+was made, and let E be the election timeout:
 
 1. The current leader acknowledges renewals only until t + E/2, so no client expects its lease to last beyond
    t + E/2 + TTL.
 2. Every later leader is elected after t, and gives each lease its full TTL plus E. A later leader therefore expires no
    lease before t + E + TTL.
 
-This guarantee does not depend on how long an election takes, or on how long the quorum's responses waited in a socket.
-If a renewal arrives more than half an election timeout after t, the current leader confirms its leadership with a new
-ReadIndex request before it responds. The same reasoning then applies to the new request.
+If a renewal arrives after t + E/2, the current leader makes a new ReadIndex request before it responds, which advances
+t. The guarantee does not depend on how long an election takes, or on how long the quorum's responses waited in a
+socket.
 """
 
 from __future__ import annotations
@@ -157,12 +158,12 @@ class Leadership:
         self.awaits_applier = bool(self._waiters) if self.is_primary else self.term != 0
 
     def leader_refuses_connections(self) -> None:
-        """Record that the leader refuses connections, so that leases stay safe during the early election that follows.
+        """Record that the leader refuses connections, so that the early election that follows cannot shorten a lease.
 
         An early election (fast failover) does not wait for the election timeout. However, the old leader may still be
         renewing leases, because the refusals may come from a firewall instead of an exited process. This method saves
-        the time at which a regular election would have started. If this member wins earlier than that time,
-        ``_lease_extension`` adds the difference to every lease.
+        the time at which a regular election would have started. For example, if this member wins 0.8 seconds before
+        that time, ``_lease_extension`` adds another 0.8 seconds to every lease.
         """
         self._regular_election_at = self._loop.now() + self._limits.election_timeout
 
@@ -228,14 +229,14 @@ class Leadership:
         self._revoker.stop()
 
     def _lease_time_limit(self) -> float:
-        """Return the latest deadline, in event loop time, for which this leader may revoke an expired lease.
+        """Return a cutoff in event loop time. This leader may revoke only the leases that expired by the cutoff.
 
-        The result is the earlier of two times:
+        The cutoff is the earlier of two times:
 
         - ``confirmed_until``, the time until which this member is certain to be the leader. After that time, another
           member may be the leader and may be renewing leases.
-        - The arrival of the oldest lease request that is waiting for a quorum or for entries to be applied, if there is
-          such a request. Without this limit, a lease could be revoked although its renewal arrived in time.
+        - The arrival time of the oldest waiting lease request, if any. A lease request can be waiting for a quorum, or
+          for entries to be applied. Without this limit, a lease could be revoked although its renewal arrived in time.
         """
         waiters = self._waiters
         return min(self.confirmed_until, waiters[0].since) if waiters else self.confirmed_until
@@ -255,19 +256,26 @@ class Leadership:
     def when_confirmed(self, action: Action, call: WaitingCall | None) -> None:
         """Call ``action`` once a quorum has confirmed that this member was the leader at the time of this call.
 
-        ``action`` never runs before this method returns. On success, ``action`` receives None. It receives
-        NotPrimaryLessor if this member steps down first, and Timeout if no quorum responds within the request timeout.
-        If this member is not the primary lessor (the leader that manages leases) to begin with, this method raises
-        NotPrimaryLessor and never calls ``action``.
+        ``action`` never runs before this method returns. Its argument is one of these values:
+
+        - None on success.
+        - NotPrimaryLessor if this member steps down first.
+        - Timeout if no quorum responds within the request timeout.
+
+        If this member is not the primary lessor (the leader that manages leases) at the time of the call, this method
+        raises NotPrimaryLessor and never calls ``action``.
         """
         self._wait(Waiter(action, call, self._loop.now(), False))
 
     def when_current(self, action: Action, call: WaitingCall | None) -> None:
         """Call ``action`` once a quorum has confirmed this leader and every entry committed so far is applied.
 
-        ``action`` receives None on success, or NotPrimaryLessor if this member steps down first. If the request timeout
-        expires, ``action`` receives Timeout (no quorum has responded) or ApplyWaitTimeout (the entries are not applied
-        yet).
+        The argument of ``action`` is one of these values:
+
+        - None on success.
+        - NotPrimaryLessor if this member steps down first.
+        - Timeout if no quorum responds within the request timeout.
+        - ApplyWaitTimeout if a quorum responds, but the entries are not applied within the request timeout.
 
         If this member is not the primary lessor (the leader that manages leases) at the time of the call, this method
         raises NotPrimaryLessor and never calls ``action``.

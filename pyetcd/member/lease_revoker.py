@@ -1,9 +1,8 @@
 """Revokes expired leases and saves the remaining TTL of long leases, both through Raft (docs/protocol/lease.md).
 
 A client that renewed in time must not lose its lease because this process was busy or paused. A lease therefore expires
-only after the server has read every renewal that arrived before the lease's deadline. Ten times a second, the revoker
-gives the lessor (the component that tracks leases) a timestamp. Every request that arrived by that timestamp has been
-read.
+only after the server has read every renewal that arrived before the lease's deadline. ``Lessor.read_until`` is the time
+up to which all incoming renewals have been read. The revoker advances that time ten times a second.
 """
 
 from __future__ import annotations

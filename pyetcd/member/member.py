@@ -287,8 +287,8 @@ class Member:
         The engine reports a failure by raising RuntimeError. This method passes the error to the ``crash`` callback,
         which makes the process exit, because the member cannot serve requests without the engine.
 
-        A failed engine raises the error again on every later call. If the engine fails outside this method, the next
-        tick therefore detects the failure at the latest.
+        A failed engine raises the error again on every later call. A failure outside this method is therefore detected
+        no later than the next Raft tick.
         """
         try:
             step(*arguments)

@@ -15,7 +15,7 @@ Done = Callable[[Result], object]
 
 
 class Proposal:
-    """A request that this member has proposed and that has not been applied or failed yet.
+    """A request that this member has proposed to Raft and that is waiting for its result.
 
     Attributes:
         field, message: The request to apply when the entry is committed. ``field`` is the name of the request's field

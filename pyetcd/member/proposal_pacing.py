@@ -20,15 +20,14 @@ MAX_WAIT: Final = 0.01
 
 
 class ProposalPacer:
-    """Decides when a member of a multi-node cluster passes its waiting proposals to Raft.
+    """Delays proposals briefly in a multi-node cluster, so that Raft replicates them in larger batches.
 
-    The member asks for a decision by calling ``admits``. If the proposals have to wait, the pacer later calls ``wake``
-    to make the member ask again.
+    The member calls ``admits`` to ask whether it may pass its proposals to Raft. If the proposals have to wait, the
+    pacer later calls ``wake`` to make the member ask again.
 
-    Proposals wait for the previous batch to be replicated, so that they can share the next batch. They wait only while
-    the attribute ``is_near`` is True, which indicates a low network delay between the members. With a high network
-    delay, waiting would only add latency. ``is_near`` becomes True when a batch is replicated within MAX_WAIT seconds,
-    and is reset when the leader changes.
+    Proposals wait until the previous batch is replicated, but no longer than MAX_WAIT seconds. With a high network
+    delay, waiting would only add latency. Proposals therefore wait only while the attribute ``is_near`` is True.
+    ``is_near`` becomes True when a batch is replicated within MAX_WAIT seconds, and is reset when the leader changes.
     """
 
     def __init__(self, loop: EventLoop, wake: Callable[[], object]) -> None:

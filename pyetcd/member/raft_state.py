@@ -27,8 +27,8 @@ class Consensus:
         engine: The current engine. It is replaced when a single node becomes a multi-node cluster.
         leader: The ID of the current leader, or 0 if there is no leader.
         vote: The ID of the member that this member voted for in the current term, if known.
-        successor: The pending replacement of the engine, or None. The engine is replaced once all proposals that were
-            made before the replacement was requested have been applied.
+        successor: The pending replacement of the engine, or None. The replacement waits until all earlier proposals
+            have been applied.
     """
 
     __slots__ = ("engine", "leader", "successor", "vote")

@@ -31,10 +31,14 @@ class TimeoutErrors:
     ) -> EtcdError:
         """Return the error for a proposal that was made at ``start_time`` and times out at ``now``.
 
-        The error is LeaderFailed if the proposal was made shortly before this member was elected. The error is
-        ConnectionLost if this member is a follower that lost its connection to the leader, or a leader that lost its
-        connections to a quorum. In all other cases, the error is Timeout. The function ``active_for`` returns the
-        seconds for which a member has been reachable.
+        The error names the likely cause:
+
+        - LeaderFailed: The proposal was made shortly before this member was elected.
+        - ConnectionLost: A connection was down while the proposal was waiting. On a follower, this means the connection
+          to the leader. On the leader, it means that fewer than a quorum of the members stayed connected.
+        - Timeout: All other cases.
+
+        ``active_for(id)`` returns the number of seconds for which the member ``id`` has been reachable.
         """
         if self._elected_at is not None and self._elected_at - self._window < start_time < self._elected_at:
             return LeaderFailed()
