@@ -93,7 +93,11 @@ def _skip(message: memoryview, at: int, kind: int) -> int:
 
 
 def parse_txn(kind: type[M], body: bytes) -> M:
-    """Parse a TxnRequest of any depth that etcd accepts. Raises DecodeError."""
+    """Parse a TxnRequest of any depth that etcd accepts.
+
+    Raises DecodeError if ``body`` is malformed, or if the transaction has more than MAX_DEPTH levels. A transaction
+    that exceeds the default nesting limit of protobuf also raises DecodeError if it has more than MAX_OPS operations.
+    """
     try:
         return kind.FromString(body)
     except DecodeError:

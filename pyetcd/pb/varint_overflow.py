@@ -28,16 +28,11 @@ class _Overflow(Exception):
 def overflows(body: bytes, kind: Any) -> bool:
     """Return whether the encoded message ``body`` has a varint that overflows.
 
-    protobuf must already have parsed ``body`` as a message of class ``kind``.
-
-    The function uses the faster of two strategies:
-
-    - A long message usually has only a few large fields, so the function checks each field directly.
-    - For a short message, or a long message with many fields, the function first searches the raw bytes for a possible
-      overflow. The fields are checked only if that search finds a match.
-
-    For a Kubernetes transaction, the byte search takes 1.7 µs, and checking each field takes 8.3 µs (``make micro``).
+    ``body`` must be a message that the protobuf library has already parsed successfully as the class ``kind``.
     """
+    # A long message usually has only a few large fields, so checking each field is fastest. For any other message, it
+    # is faster to search the raw bytes for a possible overflow, and to check the fields only after a match. For a
+    # Kubernetes transaction, the byte search takes 1.7 µs, and checking each field takes 8.3 µs (`make micro`).
     found = _search(body, kind, _FEW) if len(body) > _LONG else None
     if found is None:
         found = _RUN in body.translate(_HIGH) and _search(body, kind, len(body))
