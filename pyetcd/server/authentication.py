@@ -18,7 +18,11 @@ DEFAULT_JWT_TTL = 300.0
 
 
 def open_auth(token: str, simple_ttl: float, backend: Backend, now: Callable[[], float]) -> AuthStore:
-    """Load and return the auth store of ``backend``. Raises BadTokenOptions."""
+    """Load and return the auth store of ``backend``.
+
+    ``token`` is the value of --auth-token. Raises BadTokenOptions if that value is invalid, or names a key file that
+    cannot be used.
+    """
     auth = AuthStore(backend, token_provider(token, simple_ttl, now))
     auth.load()
     return auth
@@ -27,7 +31,8 @@ def open_auth(token: str, simple_ttl: float, backend: Backend, now: Callable[[],
 def token_provider(text: str, simple_ttl: float, now: Callable[[], float]) -> Tokens:
     """Return the token provider for ``simple``, ``jwt,sign-method=…,…`` or an empty string.
 
-    ``simple_ttl`` is --auth-token-ttl in seconds. JWTs use their own ``ttl`` option. Raises BadTokenOptions.
+    ``simple_ttl`` is --auth-token-ttl in seconds. JWTs use their own ``ttl`` option. Raises BadTokenOptions if the
+    token type is unknown, an option is invalid, or a JWT key is missing or cannot be used.
     """
     kind, options = split(text)
     if kind == "simple":

@@ -66,7 +66,12 @@ class LoadedState(NamedTuple):
 
 
 def open_member(config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
-    """Open or create the member in the data directory of ``config``.  Raises StartError, OSError."""
+    """Open or create the member in the data directory of ``config``.
+
+    Raises StartError if the directory is in use, if its data is corrupt or unusable, if the configuration is invalid,
+    or if loading the member fails with a disk error. Raises OSError if the directory itself cannot be created, opened
+    or imported because of a file system error.
+    """
     try:
         directory = _open_directory(config, log)
     except (DirectoryInUse, CorruptWal, DiskFailure) as error:
@@ -151,7 +156,11 @@ def _open_wal(
 
 
 def new_in_memory(config: Config, _log: Logger, loop: ServerLoop) -> LoadedState:
-    """Return the state of a new member that keeps all data in memory. Raises ConfigError."""
+    """Return the state of a new member that keeps all data in memory.
+
+    Raises ConfigError if --initial-cluster is invalid (see ``first_members``). Also raises ConfigError if the cluster
+    has several members and the Raft extension is missing or stale.
+    """
     own_id, cluster_id, members = first_members(config)
     storage = MemoryStorage(loop.soon)
     initialize(storage.backend)
@@ -184,7 +193,11 @@ def _create(
 
 
 def first_members(config: Config) -> tuple[int, int, list[MemberInfo]]:
-    """Return the member ID, the cluster ID and all members according to --initial-cluster. Raises ConfigError."""
+    """Return the member ID, the cluster ID and all members according to --initial-cluster.
+
+    Raises ConfigError if --initial-cluster has an invalid or duplicate URL, or does not list this member with exactly
+    the URLs in --initial-advertise-peer-urls.
+    """
     cluster = parse_initial_cluster(config.initial_cluster)
     own = [*cluster.get(config.name, ()), *config.initial_advertise_peer_urls]
     verify_bootstrap(cluster, config.name, config.initial_advertise_peer_urls, Lookups(url.hostname for url in own))
@@ -204,7 +217,7 @@ def _reopen(
 
     def repaired(torn: TornTail) -> None:
         log.warn(
-            "repaired the WAL by removing an incomplete record that a crash left at its end",
+            "repaired the WAL by removing an incomplete record that a crash left at its end; no action is needed",
             path=readable(torn.path),
             offset=torn.offset,
         )

@@ -161,7 +161,11 @@ class DiskStorage:
 
     def _checkpoint_failed(self, error: BaseException) -> None:
         """Log a failed database checkpoint. The WAL keeps all entries, so the next checkpoint can try again."""
-        self._log.error("failed to save a checkpoint of the database", error=str(error))
+        self._log.error(
+            "failed to save a checkpoint of the database. No data is lost, but the WAL grows until a checkpoint "
+            "succeeds. Check the disk for errors and free space",
+            error=str(error),
+        )
 
 
 def _entries(snapshot_count: int) -> int:

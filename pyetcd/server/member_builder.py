@@ -59,7 +59,10 @@ class MemberParts(NamedTuple):
 
 
 def connect(config: Config, log: Logger, loop: ServerLoop, state: LoadedState, crash: Crash) -> MemberParts:
-    """Build the member and its services from ``state``. Raises StartError."""
+    """Build the member and its services from ``state``.
+
+    Raises StartError if --auth-token is invalid, or names a key file that cannot be used.
+    """
     space = StorageUsage(state.storage.backend, state.storage.background)
     compactor = Compactor(state.storage.backend, loop, config.compaction_sleep_interval, config.compaction_batch_limit)
     compactions = CompactionTimings(compactor, loop.now, time.time, _compaction_logger(log, space))
@@ -106,7 +109,8 @@ def _member(
 
     def disk_failed(error: EtcdError) -> None:
         log.error(
-            "a disk write failed; the server still serves reads, but rejects writes until it is restarted",
+            "a disk write failed; the server still serves reads, but rejects writes until it is restarted. "
+            "Check the disk for errors and free space, and then restart the server",
             error=str(error),
         )
 

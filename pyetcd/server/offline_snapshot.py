@@ -54,7 +54,13 @@ class SavedSnapshot(NamedTuple):
 def save_snapshot(data_dir: str, wal_dir: str, target: Path, *, committed_only: bool = False) -> SavedSnapshot:
     """Write the state of the stopped member in ``data_dir`` to the new file ``target``.
 
-    Raises CannotReadMember, DiskFailure or OSError. A failure leaves no files behind.
+    A failure leaves no files behind.
+
+    Raises:
+        CannotReadMember: If the member is missing, running or corrupt, or if the WAL belongs to a member that the
+            database does not list. Also raised if ``target`` is inside a directory that holds the member's data.
+        DiskFailure: If the temporary copy of the database cannot be opened or written.
+        OSError: If ``target`` already exists, or a file cannot be read or written.
     """
     check_not_exists(target)
     if any(target.resolve().is_relative_to(Path(data_dir, name).resolve()) for name in ("member", "pyetcd")):

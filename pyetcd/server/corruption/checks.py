@@ -96,11 +96,11 @@ class CorruptionChecks:
         self._hash(lambda first: self._ask_hashes(first.hash_revision, partial(self._hash_again, first, done)), done)
 
     def _hash_again(self, first: HashResult, done: Callable[[], None], peers: PeerHashes) -> None:
-        """Continue the periodic check after the peers have reported their hashes, by hashing the store a second time.
+        """Hash the store a second time during the periodic check, after the peers have reported their hashes.
 
-        The method first does a linearizable read, which brings this member's store up to date. After that read, no
-        healthy peer can have reported a higher revision or compact revision than this member has. The comparison that
-        follows therefore treats such a peer as corrupt. If the read fails, the check ends with a warning.
+        The method first does a linearizable read, which brings this member's store up to date. If a peer has reported a
+        revision or compact revision that is still higher than this member's, the peer must therefore be corrupt. If the
+        read fails, the check ends with a warning.
 
         Args:
             first: This member's hash from before it queried the peers.

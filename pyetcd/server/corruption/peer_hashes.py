@@ -38,7 +38,11 @@ def request_body(revision: int) -> bytes:
 
 
 def peer_hash(log_fields: dict[str, Any]) -> PeerHash:
-    """Return the hash in a JSON response. Raises LookupError or TypeError."""
+    """Return the hash in a JSON response.
+
+    ``log_fields`` is the decoded response body. Raises KeyError if the body has no ``header`` field, and AttributeError
+    if the body or its header is not a JSON object.
+    """
     return PeerHash(
         log_fields.get("hash", 0), log_fields.get("compact_revision", 0), log_fields["header"].get("revision", 0)
     )
@@ -47,8 +51,11 @@ def peer_hash(log_fields: dict[str, Any]) -> PeerHash:
 def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes, log: Logger) -> Iterable[int]:
     """Yield the IDs of the members whose data is inconsistent with the leader's data.
 
-    A member is inconsistent if its revision or compact revision is higher than the leader's, or if its hash differs
-    from the leader's hash for the same compact revision. An ID is yielded once for each inconsistency.
+    A member's ID is yielded once for each of these conditions that is true:
+
+    - The member's revision is higher than the leader's.
+    - The member's compact revision is higher than the leader's.
+    - The member has the same compact revision as the leader, but a different hash.
 
     Args:
         own: The leader's hash from before it queried the peers. The peers' hashes are compared with this hash.

@@ -1,8 +1,8 @@
 """Creates the data directory on which ``pyetcd compat replay`` starts the server under test.
 
-The directory has etcd's layout, so that etcd and pyetcd can both start on it. It looks like a new single-node cluster
-that has applied its first log entry, except that the database contains the keys, leases, users and roles of a snapshot.
-The database records no cluster version or storage version, so an older release of etcd also accepts it.
+The directory has etcd's layout, so that etcd and pyetcd can both start on it. The Raft state is that of a new
+single-node cluster that has applied its first log entry. The keys, leases, users and roles come from a snapshot. The
+database records no cluster version or storage version, so an older release of etcd also accepts it.
 
 The code of ``pyetcd compat replay`` does not import the server package, so the command runs this module as a separate
 program. The program reads a ``ReplayDirectory`` as JSON from its standard input, and prints the result of ``create`` as
@@ -72,10 +72,15 @@ class ReplayDirectory(NamedTuple):
 
 
 def create(settings: ReplayDirectory) -> dict[str, object]:
-    """Create the data directory from the snapshot. Raises BrokenFile, DiskFailure or OSError.
+    """Create the data directory from the snapshot.
 
     Return a dictionary with the snapshot's revision, its compact revision, whether authentication is enabled, and the
     ID and TTL of each lease.
+
+    Raises:
+        BrokenFile: If the snapshot is truncated or corrupt.
+        DiskFailure: If the WAL cannot be written.
+        OSError: If the data directory already exists, or another file operation fails.
     """
     if not has_digest(settings.snapshot):
         raise BrokenFile(f"{settings.snapshot}: the snapshot is truncated")

@@ -48,7 +48,8 @@ def etcd_database_path(data_dir: str) -> str:
 class EtcdDirectory:
     """A locked etcd data directory. Call read() to load the member's state.
 
-    The constructor raises InUse, UnusableDirectory or OSError.
+    The constructor raises InUse if another process, such as a running etcd, has locked the database file. It raises
+    UnusableDirectory if that file is missing, and OSError if the file cannot be opened.
     """
 
     def __init__(self, data_dir: str, wal_dir: str = "") -> None:
@@ -70,7 +71,11 @@ class EtcdDirectory:
     def read(self) -> ImportedMemberInfo:
         """Read the member's state, except for the database rows.
 
-        Raises BrokenFile, CorruptWal, UnusableDirectory or OSError.
+        Raises:
+            BrokenFile: If the database file is corrupt.
+            CorruptWal: If the WAL is corrupt, or ends before the last entry that the database has applied.
+            UnusableDirectory: If the WAL is missing, or continues from a snapshot whose file is missing.
+            OSError: If a file cannot be read.
         """
         if not list_segments(self.wal):
             raise UnusableDirectory(
@@ -89,7 +94,8 @@ class EtcdDirectory:
         if missing:
             raise UnusableDirectory(
                 f"the snapshot file {self._snapshot_name(missing[-1])} is missing. The WAL continues from that "
-                f"snapshot at entry {missing[-1]}, but the database {database} is only at entry {applied}"
+                f"snapshot at entry {missing[-1]}, but the database {database} is only at entry {applied}. "
+                "Put the snapshot file back, or restore the member from a backup"
             )
         found = ImportedMemberInfo(database, applied, contents, torn)
         if found.members.keys() - found.agreed:  # a restored database has the Raft configuration of another cluster
@@ -144,7 +150,9 @@ def _locked(database: str) -> int:
     try:
         fd = os.open(database, os.O_RDONLY)
     except FileNotFoundError:
-        raise UnusableDirectory(f"{database} is missing: this is not an etcd data directory") from None
+        raise UnusableDirectory(
+            f"{database} is missing: this is not an etcd data directory. Check --data-dir"
+        ) from None
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
@@ -250,9 +258,9 @@ def check_revisions(path: str, raws: Sequence[bytes], bodies: Sequence[bytes], s
 def _are_puts(raws: Sequence[bytes], bodies: Sequence[bytes], skip: int) -> bool:
     """Return whether a quick check shows that a batch of rows from the ``key`` bucket is valid.
 
-    The check passes if every row stores a put whose etcd key is shorter than 128 bytes. The length of such a key is
-    encoded in a single byte, which is quick to check. Nearly every batch passes, in a fifth of the time that validating
-    each row takes.
+    The check passes if every row is a put of a key that is shorter than 128 bytes. The length of such a key is encoded
+    in a single byte, which is quick to check. Nearly every batch passes. The check is five times as fast as validating
+    each row.
 
     False does not mean that a row is invalid. The caller must then validate each row. For the arguments, see
     ``check_revisions``.

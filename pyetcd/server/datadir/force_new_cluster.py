@@ -50,7 +50,11 @@ def _change(members: dict[int, MemberInfo], change: ConfChange) -> None:
 def force_new_cluster(wal: str, backend: Backend, applied: int, files: Files) -> None:
     """Append membership changes to the WAL of a stopped member, so that all other members are removed.
 
-    Raises CorruptWal, DiskFailure or OSError.
+    Raises:
+        CorruptWal: If the WAL is corrupt, or does not continue from ``applied``, the database's last applied entry.
+        WalLocked: If another process has the WAL open.
+        DiskFailure: If the changes cannot be written.
+        OSError: If a WAL file cannot be opened or read.
     """
     contents = recover(wal, applied, files)
     if contents.is_blank:

@@ -69,8 +69,15 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
 
     If etcd's data has not been imported yet, import the data first.
 
-    Raises InUse if a running etcd has the directory open, and DirectoryInUse if another process holds pyetcd's lock.
-    Also raises UnusableDirectory, BrokenFile, CorruptWal, DiskFailure or OSError.
+    Raises:
+        InUse: If a running etcd has the directory open.
+        DirectoryInUse: If another process holds pyetcd's lock.
+        UnusableDirectory: If the directory has incomplete or conflicting data, or etcd has run on it since the import.
+            Also raised if the import needs the Raft extension, and the extension is missing or stale.
+        BrokenFile: If etcd's database is corrupt.
+        CorruptWal: If etcd's WAL is corrupt.
+        DiskFailure: If the imported database or WAL cannot be written.
+        OSError: If another file operation fails.
     """
     import_dir = import_path(data_dir)
     found = classify_directory(data_dir, wal_dir)
@@ -95,12 +102,12 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
 def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
     """Check that etcd has not modified its database since the database was imported into ``import_dir``.
 
-    The check is skipped for a member that was imported from a multi-node cluster. Such an import hides the WAL from
-    etcd, so etcd cannot have applied more entries.
+    The check is skipped for a member that was imported from a multi-node cluster. Such an import moves the WAL files to
+    a subdirectory in which etcd does not find them (``retire_wal``), so etcd cannot have applied more entries.
 
     Returns:
-        False if the check passed, or True if the check was skipped. After True, the caller must hide the WAL again, in
-        case the import was interrupted before that step.
+        False if the check passed, or True if the check was skipped. After True, the caller must call ``retire_wal``
+            again, in case the import was interrupted before that step.
 
     Raises:
         UnusableDirectory: If the database has changed, or if the record of the import cannot be read.
@@ -202,7 +209,7 @@ def _announce(found: ImportedMemberInfo, log: Logger) -> None:
     log.info("restore consistentIndex", index=found.applied)
     if found.torn is not None:
         log.warn(
-            "skipping an incomplete record that a crash left at the end of the WAL",
+            "skipping an incomplete record that a crash left at the end of the WAL; no action is needed",
             path=found.torn.path,
             at=found.torn.offset,
         )
@@ -242,7 +249,8 @@ class CopyProgress(Protocol):
 def copy_rows(database: str, state: str, progress: CopyProgress, members: Container[int] | None = None) -> None:
     """Verify every page of a bbolt file, and then copy every row of every bucket.
 
-    If ``members`` is given, member records with other IDs are dropped. Raises BrokenFile.
+    If ``members`` is given, member records with other IDs are dropped. Raises BrokenFile if the file has a corrupt page
+    or an invalid row.
     """
     with BboltReader(database) as reader:
         reader.check()

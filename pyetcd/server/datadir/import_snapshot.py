@@ -51,7 +51,14 @@ class MirrorBuilder:
 
         Return the snapshot's most recently written keys, mapped to their mod revisions.
 
-        Raises RestoreError, BrokenFile, ConfigError or OSError. A failure leaves no files behind.
+        If the restore fails, it leaves no files behind.
+
+        Raises:
+            RestoreError: If ``data_dir`` is in use or not empty, or the snapshot has no checksum.
+            BrokenFile: If the snapshot is corrupt.
+            ConfigError: If --initial-cluster is invalid or does not match this member's name and peer URLs.
+            DiskFailure: If the new database or WAL cannot be written.
+            OSError: If any other file cannot be read or written.
         """
         config = self.config
         restore(

@@ -58,8 +58,13 @@ def wal_path(found: Contents, wal_dir: str) -> str:
 def copy_member(path: str, wal_dir: str, scratch: str) -> Iterator[tuple[RocksBackend, WalContents]]:
     """Yield a writable copy of a stopped member's database, and the WAL entries that the database lacks.
 
-    The copy is in the directory ``scratch``. The data directory stays locked until the ``with`` block ends. Raises
-    CannotReadMember, DiskFailure or OSError.
+    The copy is in the directory ``scratch``. The data directory stays locked until the ``with`` block ends.
+
+    Raises:
+        CannotReadMember: If ``path`` contains no member, the member is running, or the member's files are corrupt,
+            incomplete or conflicting.
+        DiskFailure: If RocksDB cannot open or write the copy.
+        OSError: If a file cannot be read or copied.
     """
     if not os.path.isdir(path):
         raise CannotReadMember(f"{path} is not a directory. Pass the member's data directory as --data-dir")

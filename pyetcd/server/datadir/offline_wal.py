@@ -14,7 +14,11 @@ from pyetcd.storage.worker_thread import SteppedWorker
 
 
 class OfflineWal:
-    """A WAL writer whose methods return only after the data is on disk. Raises DiskFailure, WalLocked or OSError."""
+    """A WAL writer whose methods return only after the data is on disk.
+
+    The constructor raises WalLocked if another process has the WAL open, and OSError if a WAL file cannot be opened.
+    ``append`` and ``record_snapshot`` raise DiskFailure if the write fails.
+    """
 
     def __init__(self, contents: WalContents, files: Files) -> None:
         self._files = files

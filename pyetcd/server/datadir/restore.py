@@ -59,7 +59,13 @@ class Restore:
 def restore(plan: Restore) -> None:
     """Restore a snapshot. All checks run before the first file is created, and a failure leaves no files behind.
 
-    Raises RestoreError, BrokenFile, ConfigError or OSError.
+    Raises:
+        RestoreError: If the data directory is in use or not empty, or the WAL directory already exists. Also raised if
+            the snapshot has no checksum, unless ``plan.skip_hash_check`` is set.
+        BrokenFile: If the snapshot is corrupt or its checksum does not match.
+        ConfigError: If ``plan.initial_cluster`` is invalid or does not match the member's name and peer URLs.
+        DiskFailure: If the new database or WAL cannot be written.
+        OSError: If any other file cannot be read or written.
     """
     cluster = parse_initial_cluster(plan.initial_cluster)
     verify_bootstrap(cluster, plan.name, plan.initial_advertise_peer_urls)

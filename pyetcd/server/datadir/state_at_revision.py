@@ -47,7 +47,10 @@ class SnapshotRevisions(NamedTuple):
 
 
 def read_revision_range(snapshot: Path) -> SnapshotRevisions:
-    """Read the revision range of a snapshot file. Raises BrokenFile or OSError."""
+    """Read the revision range of a snapshot file.
+
+    Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
+    """
     with BboltReader(str(snapshot)) as reader:
         compacted = int.from_bytes(dict(reader.rows(Bucket.META)).get(SCHEDULED, b"")[:8], "big")
         last = next((main_revision(from_key(key)) for key, _ in reader.rows(Bucket.KEY, backwards=True)), 1)
@@ -66,7 +69,7 @@ class SnapshotInfo(NamedTuple):
 def describe_snapshot(snapshot: Path) -> SnapshotInfo:
     """Read a snapshot file's current revision, compact revision, storage version and last few changes.
 
-    Raises BrokenFile or OSError.
+    Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
     """
     events, size = list[Event](), 0
     with BboltReader(str(snapshot)) as reader:
@@ -82,7 +85,9 @@ def describe_snapshot(snapshot: Path) -> SnapshotInfo:
 def key_rows(snapshot: Path) -> Iterator[tuple[bool, KeyValue]]:
     """Yield (is_delete, KeyValue) for every change in a snapshot file, in ascending revision order.
 
-    For a deletion, the KeyValue contains only the key and the revision. Raises BrokenFile or OSError.
+    For a deletion, the KeyValue contains only the key and the revision.
+
+    Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
     """
     with BboltReader(str(snapshot)) as reader:
         for key, body in reader.rows(Bucket.KEY):
@@ -105,7 +110,7 @@ def _key_of(body: bytes) -> bytes:
 def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
     """Return the KeyValue that a put at ``revision`` wrote to ``key``, or None if the snapshot has no such put.
 
-    Raises BrokenFile or OSError.
+    Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
     """
     found = None
     with BboltReader(str(snapshot)) as reader:
@@ -123,14 +128,15 @@ class PastState:
     Attributes:
         snapshot: The snapshot file to start from. The snapshot may be newer than ``revision``, provided that
             ``revision`` has not been compacted in the snapshot.
-        changes: A function that returns the revisions after the snapshot, if any, in ascending order. Each revision
-            comes with its events (mvccpb.Event).
+        changes: A function that returns the changes after the snapshot, if any, as ``(revision, events)`` pairs in
+            ascending order. Each event is an mvccpb.Event.
         revision: The revision to reconstruct.
         compacted: The compact revision of the reconstructed database.
         seconds: The granted TTL of each lease, by lease ID. A lease without an entry gets its TTL from the snapshot.
         living: A function that takes the snapshot's lease IDs, and returns the IDs of the leases that existed at
             ``revision``.
-        is_dense: Whether to omit the rows that a compaction at the compact revision would remove.
+        is_dense: Whether to omit the compacted rows. If False, those rows stay in the database until a server starts on
+            the database and finishes the compaction.
         bump: A number to add to ``revision``. If the number is nonzero, all earlier revisions are marked as compacted,
             as etcdutl does.
     """
@@ -150,7 +156,8 @@ class PastState:
         """Return the rows of a database bucket in ascending order.
 
         Read the ``key`` bucket before the ``lease`` bucket, because the keys determine which leases are needed. Raises
-        BrokenFile, OSError, or any exception from the callback ``self.changes``.
+        BrokenFile if the snapshot is corrupt, and OSError if the snapshot cannot be read. An exception from the
+        callback ``self.changes`` propagates to the caller.
         """
         if bucket == Bucket.KEY:
             marker = [(main_key(self.revision + self.bump), b"")] if self.bump else []
@@ -228,7 +235,10 @@ class PastState:
 
 
 def state_in(snapshot: Path) -> PastState:
-    """Return the state at the latest revision of a snapshot file. Raises BrokenFile or OSError."""
+    """Return the state at the latest revision of a snapshot file.
+
+    Raises BrokenFile if the file is corrupt, and OSError if the file cannot be read.
+    """
     return PastState(snapshot, list, *read_revision_range(snapshot))
 
 

@@ -92,7 +92,8 @@ class DiscoveryService:
     def join(self, own_id: int, own: str) -> str:
         """Register this member, wait until all members have registered, and return the value for --initial-cluster.
 
-        ``own`` is this member's part of that value, in the form ``name=URL``. Raises ConfigError.
+        ``own`` is this member's part of that value, in the form ``name=URL``. Raises ConfigError if the discovery
+        service has no valid cluster size, or if other members have already filled the cluster.
         """
         try:
             cluster = self._join(f"{self._prefix}/members/{format_id(own_id)}", own)
@@ -215,6 +216,9 @@ def _credentials(config: Config) -> grpc.ChannelCredentials:
 
 
 def _unchecked(config: Config) -> SSLContext:
-    """Return a TLS context that accepts any server certificate. Raises ConnectionError."""
+    """Return a TLS context that accepts any server certificate.
+
+    Raises ConnectionError if the files in --discovery-cert and --discovery-key cannot be loaded.
+    """
     own = TLSInfo(cert_file=config.discovery_cert, key_file=config.discovery_key)
     return ClientContexts(own, verify=False).current()

@@ -35,7 +35,10 @@ def run_concurrently(queries: Iterable[Callable[[], T]]) -> Iterator[T]:
 
 
 def addresses(host: str, timeout: float = LOOKUP_TIMEOUT) -> list[str]:
-    """Return the addresses of a host in the order in which to try them. Raises OSError."""
+    """Return the addresses of a host in the order in which to try them.
+
+    Raises OSError if the lookup fails, and TimeoutError if the lookup takes longer than ``timeout`` seconds.
+    """
     if _is_address(host):
         return [host]
     results: SimpleQueue[tuple[list[str] | None, BaseException | None]] = SimpleQueue()

@@ -90,10 +90,11 @@ def _address(host: str, resolve: Resolver) -> str:
 
 
 def lookup(name: str) -> list[tuple[str, int]]:
-    """Return the hosts and ports of the SRV records, in order of preference. Raises NotFound.
+    """Return the hosts and ports of the SRV records, in order of preference.
 
     Like Go's resolver, which etcd uses, this function tries the name servers and the search domains from resolv.conf
-    one at a time.
+    one at a time. Raises NotFound if no query returns a record, because the name has no SRV records or no name server
+    responds.
     """
     resolvers = read_resolvers(RESOLVERS)
     problem = ""
@@ -146,7 +147,11 @@ def _records(response: dns.message.Message) -> list[tuple[str, int]]:
 
 
 def _send(query: dns.message.Message, server: str, timeout: float) -> dns.message.Message:
-    """Send the query over UDP, and repeat it over TCP if the response is truncated. Raises OSError."""
+    """Send the query over UDP, and repeat it over TCP if the response is truncated.
+
+    Raises TimeoutError if no response arrives within ``timeout`` seconds. Raises OSError if the name server cannot be
+    reached or its response cannot be decoded.
+    """
     try:
         try:
             return _send_udp(query, server, timeout)

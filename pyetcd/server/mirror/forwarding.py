@@ -1,7 +1,7 @@
 """Forwards client writes to the source cluster of a migration while this member is not allowed to accept writes.
 
-This member is a mirror, which means that it replicates the source cluster. The mirror delays the response to each write
-until the mirror has replicated that write, so a client can read its own writes. The mirror also replaces the source
+This member is a mirror, which means that it replicates the source cluster. The mirror responds to a forwarded write
+only after it has replicated that write, so a client can read its own writes. The mirror also replaces the source
 cluster's response header with its own header. Linearizable reads on the mirror are as current as reads from the source
 cluster (linearizable_reads.py).
 

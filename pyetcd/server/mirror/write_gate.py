@@ -3,8 +3,9 @@
 The gate lets reads through. While writes are forwarded, linearizable reads first wait until this member has caught up
 with the source cluster.
 
-A held write waits in a queue. When the WritePolicy allows writes again, the held writes proceed in arrival order. If
-the policy changes to REFUSE instead, the held writes are rejected.
+The current WritePolicy determines what the gate does with a write. A held write waits in a queue. When the policy
+allows writes again, the held writes proceed in arrival order. If the policy changes to REFUSE instead, the held writes
+are rejected.
 
 The gate is an optional interceptor, so it adds no overhead to a member that does not install it.
 """

@@ -25,7 +25,8 @@ class ConnectionPool:
     async def ask(self, method: str, url: str, path: str, headers: Mapping[str, str], body: bytes) -> HTTPResponse:
         """Send a request.
 
-        If a reused connection turns out to be closed, retry on another connection. Raises OSError.
+        If a reused connection turns out to be closed, retry on another connection. Raises OSError if the request times
+        out, or if a new connection cannot be opened or is lost.
         """
         while (connection := self._take(url)) is not None:
             try:

@@ -75,7 +75,11 @@ class PeerCalls:
     async def ask(
         self, member: int, method: str, path: str, body: bytes = b"", headers: Mapping[str, str] | None = None
     ) -> HTTPResponse:
-        """Send a request to a member, trying each of its peer URLs until a response arrives. Raises OSError."""
+        """Send a request to a member, trying each of its peer URLs until a response arrives.
+
+        If the request fails at every URL, the OSError of the last attempt is raised. Raises ConnectionError if the
+        member is unknown or has no peer URL.
+        """
         known = self._member.membership.members.get(member)
         failure: OSError = ConnectionError(f"member {member:x} has no peer URL")
         for url in known.peer_urls if known is not None else ():

@@ -33,7 +33,8 @@ def first_engine(
 ) -> Engine:
     """Create the Raft engine of a new member.
 
-    The first log entries add ``members`` to the cluster. Raises ConfigError.
+    The first log entries add ``members`` to the cluster. Raises ConfigError if there are several members and the Raft
+    extension is missing or stale.
     """
     entries = bootstrap_entries([(member.id, member.to_json()) for member in members])
     if len(members) == 1:
@@ -45,10 +46,10 @@ def first_engine(
 def multi_node_engine(
     config: Config, membership: Membership, chance: Chance = random.randrange
 ) -> Callable[[Engine], Engine]:
-    """Return a function that converts a single-node engine to a multi-node engine. Raises ConfigError.
+    """Return a function that converts a single-node engine to a multi-node engine.
 
     A single node uses that function when a second member is about to be added. ``chance`` is the engine's source of
-    random numbers.
+    random numbers. Raises ConfigError if the Raft extension is missing or stale.
     """
     kind = _cluster_engine()
     return lambda alone: kind.succeed(alone, membership.conf_state(), **_settings(config, chance))
@@ -65,7 +66,7 @@ def next_engine(
     earlier: Sequence[Entry] = (),
     chance: Chance = random.randrange,
 ) -> Engine:
-    """Create the Raft engine of a restarting or joining member. Raises ConfigError.
+    """Create the Raft engine of a restarting or joining member.
 
     Args:
         config: The member's configuration.
@@ -78,6 +79,9 @@ def next_engine(
         earlier: The applied entries that directly precede ``entries``. The engine can send these entries, instead of a
             full snapshot, to a peer that is slightly behind.
         chance: The engine's source of random numbers.
+
+    Raises:
+        ConfigError: If the Raft extension is missing or stale, unless this member is the only voter.
     """
     membership = Membership(backend, 0, config.max_learners)
     membership.load()

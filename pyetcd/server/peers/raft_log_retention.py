@@ -18,9 +18,9 @@ class LogTail:
     meantime, the peer would need one snapshot after another. Truncation is therefore postponed until the peer has
     received all entries that the truncation would remove.
 
-    The wait has a deadline, but can be long. A large database loads slowly, and a peer with a slow disk can take
-    seconds to write each batch of entries. The wait ends early if the peer is disconnected after it has received the
-    snapshot, so a crashed peer cannot make the log grow for minutes.
+    The postponement has a time limit. The limit is long, because a large database loads slowly and a slow disk can take
+    seconds to write each batch of entries. If the peer disconnects after it has received the snapshot, truncation
+    resumes early. A crashed peer therefore cannot make the log grow for minutes.
 
     Args:
         spare: The number of applied entries that a truncation keeps, for peers that lag slightly.

@@ -202,8 +202,9 @@ def replace_state(
 ) -> None:
     """Reload every component of the member after a snapshot has replaced the contents of the backend.
 
-    The snapshot must contain a later state of the same cluster. The caller computes the last three arguments beforehand
-    on a background thread, because scanning a million keys would block the event loop for a second.
+    The snapshot must contain a later state of the same cluster. The caller computes ``index``, ``unfinished`` and
+    ``attached`` beforehand on a background thread, because scanning a million keys would block the event loop for a
+    second.
 
     Args:
         member: The member to reload.

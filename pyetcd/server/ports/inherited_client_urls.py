@@ -84,7 +84,10 @@ class InheritedAddresses:
             if url not in self._refused:
                 self._refused.add(url)
                 self._log.warn(
-                    "cannot listen on a URL from --inherited-client-urls yet; retrying", url=str(url), error=str(error)
+                    "cannot listen on a URL from --inherited-client-urls yet; retrying. If the removed member's "
+                    "process is still running, stop that process",
+                    url=str(url),
+                    error=str(error),
                 )
 
     def _close_listeners(self) -> None:

@@ -54,9 +54,10 @@ class BoundListener:
     taken: socket.socket | None = None
 
     def hand_over(self) -> socket.socket:
-        """Start listening on the socket, and return the socket. Raises ListenError.
+        """Start listening on the socket, and return the socket.
 
-        The caller becomes responsible for closing the socket.
+        The caller becomes responsible for closing the socket. Raises ListenError if the socket cannot listen, for
+        example because another process has bound the same address and started listening first.
         """
         assert self.taken is not None
         try:
@@ -89,7 +90,10 @@ class Listeners:
         return bool(self._config.listen_client_http_urls)
 
     def bind(self) -> None:
-        """Bind all sockets. If any socket cannot be bound, no socket stays bound. Raises ListenError."""
+        """Bind all sockets. If any socket cannot be bound, no socket stays bound.
+
+        Raises ListenError if an address cannot be bound, or if the listen URLs or the TLS settings are invalid.
+        """
         try:
             self._bind_peers()
             self._bind_clients()
@@ -176,7 +180,11 @@ class Listeners:
             self._secure_clients(secure, info)
 
     def bind_client(self, url: Url) -> BoundListener:
-        """Bind an additional client socket while the member is running. Raises CannotListen or ListenError."""
+        """Bind an additional client socket while the member is running.
+
+        Raises CannotListen if the address cannot be bound. Raises ListenError if ``url`` uses TLS and the TLS files for
+        client connections cannot be loaded.
+        """
         listener = BoundListener(url, plain=not url.is_secure, secure=url.is_secure)
         self._bind(listener)
         if url.is_secure:

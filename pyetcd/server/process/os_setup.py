@@ -38,8 +38,8 @@ def lock_memory() -> None:
     etcd locks only the memory map of its database. pyetcd keeps the latest values on its heap, so this function locks
     all memory that the process currently uses.
 
-    Memory that is allocated later is locked only if RLIMIT_MEMLOCK is unlimited or the process runs as root. Otherwise,
-    reaching the limit could make an allocation fail during a write.
+    Memory that is allocated later is locked only if RLIMIT_MEMLOCK is unlimited or the process runs as root. With a
+    finite limit, locking that memory could make an allocation fail in the middle of a write.
 
     Raises OSError if the process lacks CAP_IPC_LOCK and RLIMIT_MEMLOCK is too low.
     """
@@ -50,7 +50,11 @@ def lock_memory() -> None:
     libc = ctypes.CDLL(None, use_errno=True)
     if libc.mlockall(_MCL_CURRENT | _MCL_FUTURE if unlimited else _MCL_CURRENT):
         number = ctypes.get_errno()
-        raise OSError(number, f"--memory-mlock: cannot lock the server's memory: {os.strerror(number)}")
+        raise OSError(
+            number,
+            f"--memory-mlock: cannot lock the server's memory: {os.strerror(number)}. "
+            "Raise the locked-memory limit (ulimit -l), grant CAP_IPC_LOCK, or remove --memory-mlock",
+        )
 
 
 def notify_ready(log: Logger | None = None, environ: Mapping[str, str] = os.environ) -> bool:

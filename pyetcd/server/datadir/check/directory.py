@@ -39,10 +39,13 @@ def check_directory(path: str, wal_dir: str = "", *, original: bool = False, pro
     """Run all checks on a data directory.
 
     If the directory was imported from etcd and ``original`` is true, check etcd's original files instead of the
-    imported copy. Raises CannotCheck or OSError.
+    imported copy.
+
+    Corruption is reported in the result. Raises CannotCheck if ``path`` is not a data directory or another process is
+    using the directory. Raises OSError if the directory cannot be accessed.
     """
     if not os.path.isdir(path):
-        raise CannotCheck(f"{path} is not a data directory")
+        raise CannotCheck(f"{path} is not a data directory: no directory exists at that path")
     try:
         lock = lock_directory(path)
     except DirectoryInUse as error:

@@ -17,8 +17,9 @@ def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> 
     ``applied`` is the index of the last entry that the database has applied. The function uses this index to recognize
     a harmless gap in the WAL, where a snapshot from the leader has replaced entries.
 
-    Set ``ours`` to True if pyetcd, rather than etcd, wrote the WAL. The function then also checks that an unreadable
-    record at the end is only a torn write, and not a committed entry that was damaged later.
+    Set ``ours`` to True if pyetcd, rather than etcd, wrote the WAL. If the last record is unreadable, the function then
+    also checks whether the entry was committed. A write that a crash interrupted is harmless, but damage to a committed
+    entry is reported as a problem.
     """
     segments = list_segments(wal)
     if not segments:
