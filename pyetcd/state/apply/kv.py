@@ -54,7 +54,11 @@ def split(framed: bytes) -> list[bytes]:
 
 
 def compact(store: Store, r: rpc.CompactionRequest) -> ApplyResult:
-    """Start a compaction. Raises Compacted or FutureRevision."""
+    """Start a compaction.
+
+    Raises Compacted if the store is already compacted at or after ``r.revision``, and FutureRevision if that revision
+    does not exist yet.
+    """
     compaction = store.compact(r.revision)
     return ApplyResult(store.revision, compaction=compaction)
 
@@ -128,7 +132,10 @@ class KVApplier:
             self.lessor.detach(lease, key)
 
     def revoke(self, lease_id: int) -> ApplyResult:
-        """Revoke a lease and delete its keys in ascending order, as one revision. Raises LeaseNotFound."""
+        """Revoke a lease and delete its keys in ascending order, as one revision.
+
+        Raises LeaseNotFound if the lease does not exist.
+        """
         changes = self.store.erase_keys(self.lessor.revoke(lease_id))
         self.count_revoked(len(changes))
         return ApplyResult(self.store.revision, b"", changes)

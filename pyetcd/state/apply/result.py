@@ -68,8 +68,7 @@ class SlicedWork:
         steps: A generator that applies the request. It yields None after each time slice, and its last item is the
             result. The generator raises EtcdError only before anything has changed. Until the generator ends, reads see
             the previous state, and no other entry may be applied.
-        rest: The cleanup that remains after the result has been handled, as iterators that free the request's memory in
-            slices.
+        rest: Iterators that free the request's memory in time slices. They run after the result has been handled.
         fits: False if the request exceeded the database size quota. As in etcd, such a request is still applied, but
             the client receives an error.
     """

@@ -118,7 +118,8 @@ class StateMachine:
     def read_txn(self, request: Txn) -> Iterator[ApplyResult | None]:
         """Execute a read-only transaction in short steps (time slices).
 
-        The iterator yields None between the steps, and yields the result last. Raises EtcdError.
+        The iterator yields None between the steps, and yields the result last. The iterator raises an EtcdError if a
+        Range in the chosen branch fails, for example because its revision has been compacted.
         """
         return txn.read(self.writes, request)
 

@@ -5,8 +5,11 @@ order. Otherwise, the operations of the failure branch run in order.
 
 All compares see the state before the transaction.
 
-As in etcd, there are three steps: choose the branch of the transaction and of each nested transaction, check everything
-that may fail, and execute. Execution cannot fail, so a rejected transaction has no effect.
+As in etcd, a transaction runs in three steps:
+
+1. Choose the branch of the transaction and of each nested transaction.
+2. Check every operation in the chosen branches for errors.
+3. Execute the operations. This step cannot fail, so a rejected transaction has no effect.
 """
 
 from __future__ import annotations
@@ -223,7 +226,8 @@ def is_serializable(r: Txn) -> bool:
 def read(writes: KVApplier, r: Txn) -> Iterator[ApplyResult | None]:
     """Execute a read-only transaction on the current state. Yield None periodically, and finally the result.
 
-    Raises Compacted or FutureRevision.
+    Raises Compacted if a Range in the chosen branch requests a compacted revision, and FutureRevision if the requested
+    revision does not exist yet.
     """
     store = writes.store
     revision = store.revision

@@ -72,9 +72,12 @@ class Signer:
 
 
 def signer(method: str, public: bytes, private: bytes) -> Signer:
-    """Return the signer for ``sign-method``, ``pub-key`` and ``priv-key``. Raises BadTokenOptions.
+    """Return the signer for ``sign-method``, ``pub-key`` and ``priv-key``.
 
     ``public`` and ``private`` are the contents of the key files. Each of them is empty if its option was not given.
+
+    Raises BadTokenOptions if the method is unknown, or if the two keys do not form a pair. Also raises BadTokenOptions
+    if a required key is missing, cannot be parsed, or has the wrong type for the method.
     """
     if method not in METHODS:
         raise BadTokenOptions("auth: invalid auth options")
@@ -147,5 +150,8 @@ def _checked(kind: str, half: str, load: Callable[[], Any]) -> Any:
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
         raise BadTokenOptions(f"cannot read the JWT {half.lower()} key: {error}") from None
     if not isinstance(key, wanted[kind][half == "Public"]):
-        raise BadTokenOptions(f"the JWT {half.lower()} key does not match the signing method: expected key type {kind}")
+        raise BadTokenOptions(
+            f"the JWT {half.lower()} key does not match the signing method: expected key type {kind}. "
+            "Check the sign-method and the key files in --auth-token"
+        )
     return key

@@ -30,7 +30,10 @@ def allowed_cost(cost: int) -> int:
 
 
 def hash_password(password: bytes, cost: int, salt: bytes) -> bytes:
-    """Return the bcrypt hash of a password. ``salt`` must be 16 random bytes. Raises PasswordTooLong."""
+    """Return the bcrypt hash of a password. ``salt`` must be 16 random bytes.
+
+    Raises PasswordTooLong if the password exceeds bcrypt's limit of 72 bytes.
+    """
     import bcrypt
 
     if len(password) > LONGEST:

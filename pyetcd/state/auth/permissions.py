@@ -130,7 +130,8 @@ _key: Final = attrgetter("key")
 def check_grant(r: rpc.AuthRoleGrantPermissionRequest) -> None:
     """Validate the permission in a grant request, without looking up the role.
 
-    Raises PermissionNotGiven or InvalidAuthManagement.
+    Raises PermissionNotGiven if the request has no permission. Raises InvalidAuthManagement if the key is empty or the
+    key range contains no keys.
     """
     if not r.HasField("perm"):
         raise PermissionNotGiven
@@ -160,7 +161,10 @@ def grant(role: authpb.Role, perm: authpb.Permission) -> None:
 
 
 def revoke(role: authpb.Role, key: bytes, range_end: bytes) -> None:
-    """Remove the role's permission on exactly this key range. Raises PermissionNotGranted."""
+    """Remove the role's permission on exactly this key range.
+
+    Raises PermissionNotGranted if the role has no permission with this ``key`` and ``range_end``.
+    """
     known = role.keyPermission
     found = [at for at, each in enumerate(known) if each.key == key and each.range_end == range_end]
     if not found:

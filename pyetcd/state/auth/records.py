@@ -41,7 +41,10 @@ class AuthRecords:
             self._commit()
 
     def _user(self, name: str) -> authpb.User:
-        """Return a copy of a user's record, for the caller to modify and store. Raises UserNotFound."""
+        """Return a copy of a user's record, for the caller to modify and store.
+
+        Raises UserNotFound if the user does not exist.
+        """
         user = self.users.get(name)
         if user is None:
             raise UserNotFound

@@ -70,7 +70,10 @@ class AuthStore(AuthRecords):
     # -- authorization ----------------------------------------------------------------------------------------------
 
     def check_root(self, caller: Caller | None) -> None:
-        """Raise UserEmpty, UserNotFound or PermissionDenied unless the caller has the ``root`` role.
+        """Check that the caller has the ``root`` role. Every caller passes while authentication is disabled.
+
+        Raises UserEmpty if the request has no user, UserNotFound if the user does not exist, and PermissionDenied if
+        the user lacks the role.
 
         Unlike the checks for key permissions, this check accepts a token that was issued before the latest change to
         users or roles. It never raises AuthOldRevision.
@@ -177,7 +180,11 @@ class AuthStore(AuthRecords):
     # -- authentication -----------------------------------------------------------------------------------------------
 
     def stored_password(self, name: str) -> bytes:
-        """Return the password hash of a user. Raises AuthNotEnabled, AuthFailed or NoPasswordUser."""
+        """Return the password hash of a user.
+
+        Raises AuthNotEnabled if authentication is disabled, AuthFailed if the user does not exist, and NoPasswordUser
+        if the user was created with the ``no_password`` option.
+        """
         if not self.enabled:
             raise AuthNotEnabled
         user = self.users.get(name)
@@ -252,7 +259,7 @@ class AuthStore(AuthRecords):
         self._commit()
 
     def roles_of(self, name: str) -> list[str]:
-        """Return the names of a user's roles in ascending order. Raises UserNotFound."""
+        """Return the names of a user's roles in ascending order. Raises UserNotFound if the user does not exist."""
         return list(self._user(name).roles)
 
     def user_names(self) -> list[str]:
@@ -298,7 +305,9 @@ class AuthStore(AuthRecords):
         self._commit()
 
     def permissions_of(self, name: str) -> list[authpb.Permission]:
-        """Return the permissions of the role ``name`` for a RoleGet response. Raises RoleNotFound.
+        """Return the permissions of the role ``name`` for a RoleGet response.
+
+        Raises RoleNotFound if the role does not exist.
 
         For the ``root`` role, the result is normally one permission that covers all keys. If pyetcd emulates an etcd
         version before 3.6, the result instead has only the permissions that were explicitly granted to the ``root``

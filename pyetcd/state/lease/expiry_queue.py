@@ -2,8 +2,8 @@
 
 Lease renewals do not update the heap, because renewals are very frequent and must be as cheap as possible. An update
 would add 0.6 µs to each renewal, as measured by `make micro`. A heap entry may therefore be earlier than the lease's
-deadline. When an entry is due, the lessor (the component that tracks leases) compares the entry with the lease's
-current deadline, and reschedules the entry if the lease has not expired yet.
+deadline. When an entry is due, the lessor (the component that tracks leases) checks the lease's current deadline. If
+the lease has been renewed in the meantime, the lessor reschedules the entry.
 """
 
 from __future__ import annotations

@@ -101,7 +101,7 @@ class Lessor:
     def revoke(self, id: int) -> list[bytes]:
         """Remove a lease and return its keys in ascending order.
 
-        The caller must delete the keys in one revision. Raises LeaseNotFound.
+        The caller must delete the keys in one revision. Raises LeaseNotFound if the lease does not exist.
         """
         lease = self._leases.pop(id, None)
         if lease is None:
@@ -117,7 +117,10 @@ class Lessor:
         return sorted(lease.keys)
 
     def attach(self, id: int, key: bytes) -> None:
-        """Attach ``key`` to the lease ``id``, and detach the key from any other lease. Raises LeaseNotFound."""
+        """Attach ``key`` to the lease ``id``, and detach the key from any other lease.
+
+        Raises LeaseNotFound if the lease ``id`` does not exist.
+        """
         lease = self._leases.get(id)
         if lease is None:
             raise LeaseNotFound
@@ -187,7 +190,8 @@ class Lessor:
     def time_to_live(self, id: int, now: float) -> tuple[int, int, list[bytes]] | None:
         """Return a lease's granted TTL, remaining TTL and keys, or None if the lease does not exist.
 
-        Both TTLs are in seconds. Raises NotPrimaryLessor.
+        Both TTLs are in seconds. Raises NotPrimaryLessor if the lease exists but this member is not the leader, because
+        only the leader tracks the remaining TTL.
         """
         lease = self._leases.get(id)
         if lease is None:
@@ -218,8 +222,8 @@ class Lessor:
         """Renew a lease. Raises NotPrimaryLessor if this member is not the leader.
 
         A renewal that arrives before the lease's deadline must succeed, even if the request then waits in the socket
-        until after the deadline. A lease therefore counts as expired only when ``read_until`` has reached the deadline.
-        ``read_until`` is the time up to which the member has read all incoming requests.
+        until after the deadline. The attribute ``read_until`` is the time up to which the member has read all incoming
+        requests. A lease counts as expired only when ``read_until`` has reached the deadline.
 
         Returns:
             The lease's TTL in seconds, None if the lease does not exist, or 0 if the lease has expired but has not been
@@ -266,8 +270,9 @@ class Lessor:
     def checkpoints_overwritten(self, id: int, serial: int) -> None:
         """Record that the checkpoint of the lease ``id`` has been reset, so that the lease can be renewed.
 
-        A checkpoint saves a lease's remaining TTL on every member. A renewal makes that value too low, so the leader
-        first resets the checkpoint through the Raft log. Call this method after the reset has been applied.
+        A checkpoint saves a lease's remaining TTL on every member. After a renewal, the saved TTL would be too short.
+        The leader therefore resets the checkpoint through the Raft log before it renews the lease. Call this method
+        after the reset has been applied.
 
         ``serial`` is the value that ``checkpoint_serial`` had when the reset was proposed. If another checkpoint has
         been proposed for the lease since then, that checkpoint stays in effect and ``has_checkpoint`` still returns

@@ -165,9 +165,9 @@ class Compaction:
     def _keeps_anything(self) -> Generator[None, None, bool]:
         """Return whether the compaction keeps at least one backend entry whose revision is at most ``self.revision``.
 
-        The result selects which entries the compaction's hash covers, which reproduces a quirk of etcd. Normally, the
-        hash leaves out the entries that this compaction removes and that are no newer than the previous compaction. If
-        the result is False, the hash includes those entries.
+        The result is needed to reproduce a quirk of etcd's compaction hash. For example, assume that the previous
+        compaction was at revision 10, and that this compaction removes an entry at revision 10 or earlier. If the
+        result is True, the hash omits that entry. If the result is False, the hash includes that entry.
 
         This generator yields periodically, and the result is the generator's return value.
         """

@@ -71,8 +71,10 @@ class HashCache:
 class Hasher:
     """Computes the HashKV checksum of backend rows, which the caller passes to ``feed`` in ascending order.
 
-    Every row that is newer than ``compact_revision`` is included in the checksum. Any other row is also included,
-    unless the row is in ``skip`` or is a tombstone at exactly ``compact_revision``.
+    The checksum covers all rows, with two exceptions:
+
+    - Rows at or before ``compact_revision`` that are in ``skip``.
+    - Tombstones at exactly ``compact_revision``.
 
     Args:
         compact_revision: The revision of the previous compaction.
@@ -135,10 +137,10 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
-    """Return the ``skip`` argument of the Hasher for a HashKV request at ``revision``.
+    """Return the rows that a HashKV request at ``revision`` may leave out of its checksum.
 
-    The result is a list of sets, which hold the backend keys of the rows that the checksum may leave out. ``compacted``
-    is the revision of the store's last real compaction.
+    The result is a list of sets of backend keys, for the ``skip`` argument of Hasher. ``compacted`` is the revision of
+    the store's last real compaction.
 
     As in etcd, HashKV selects those rows by simulating a compaction at ``revision``. The function ``kept`` decides
     which row of each key survives the simulation. Unlike a real compaction, the simulation also removes a tombstone at

@@ -172,9 +172,11 @@ class History:
     def compact_key(self, key: bytes, live: int, revision: int, limit: int) -> list[bytes]:
         """Remove from the history the revisions of ``key`` that a compaction at ``revision`` discards.
 
-        The key's newest revision at or before ``revision`` is kept, unless that revision is a tombstone from before
-        ``revision``. ``live`` is the key's current revision as a packed integer (revision.py), or 0 if the key is
-        deleted.
+        The compaction keeps the key's last change at or before ``revision``, and discards all earlier changes. If that
+        last change is a deletion before ``revision``, the compaction discards the deletion too. For example, a
+        compaction at revision 7 of a key with puts at revisions 3, 5 and 9 discards only revision 3.
+
+        ``live`` is the key's current revision as a packed integer (revision.py), or 0 if the key is deleted.
 
         Return the backend keys of the removed revisions, so that the caller can delete them from the backend. At most
         ``limit`` revisions are removed. If the limit is reached, call this method again.

@@ -26,8 +26,8 @@ class Index:
     Attributes:
         revision: The store's current revision, which is the revision of the last change, or 1 for an empty store.
         compact_revision: The revision of the last compaction, or -1 if there was none.
-        dropping: For each running compaction, oldest first, the backend keys that the compaction has removed from the
-            index but not yet from the backend.
+        dropping: One set of backend keys for each running compaction, oldest first. Each set identifies the rows that
+            the compaction has removed from the index but not yet from the backend.
         drafting: True while a large write is being applied over several event loop iterations (incremental_write.py).
             No other write is allowed during that time.
         generation: The number of times that a snapshot has replaced the contents.
@@ -78,9 +78,11 @@ class Index:
                     break
 
     def resolve(self, revision: int, current: int) -> int:
-        """Return the revision to read when a request asks for ``revision``. Raises FutureRevision or Compacted.
+        """Return the revision to read when a request asks for ``revision``.
 
-        The rule is in docs/protocol/kv.md#revision-of-a-read.
+        A ``revision`` of 0 or less means ``current``. Raises FutureRevision if ``revision`` is after ``current``, and
+        Compacted if a positive ``revision`` is before the compact revision. The rule is in
+        docs/protocol/kv.md#revision-of-a-read.
         """
         if revision > current:
             raise FutureRevision

@@ -1,10 +1,12 @@
 """The in-memory tree of all existing keys. Each leaf holds sorted keys and their current encoded KeyValues.
 
 To read a key range, the tree only has to slice a few Python lists. To count the keys in a range, the tree adds up the
-lengths of the leaves. The tree consists of four parallel lists, which hold the leaves, the first key of each leaf, the
-number of keys in each leaf, and the size of each leaf in bytes. ``sum`` over plain integers runs in C, so adding up
-2,000 leaves (a million keys) takes microseconds. The tree therefore does not cache any totals. Cached totals would have
-to be updated by every write.
+lengths of the leaves.
+
+The tree has only one level above the leaves, which consists of four parallel lists. The lists hold the leaves, the
+first key of each leaf, the number of keys in each leaf, and the size of each leaf in bytes. ``sum`` over plain integers
+runs in C, so adding up 2,000 leaves (a million keys) takes microseconds. The tree therefore does not cache any totals.
+Cached totals would have to be updated by every write.
 """
 
 from __future__ import annotations

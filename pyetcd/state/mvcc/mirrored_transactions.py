@@ -21,11 +21,13 @@ SLICE: Final = 200
 
 
 def replay_revision(store: Store, main: int, events: Iterable[Event]) -> tuple[list[Change], list[bytes]]:
-    """Apply the events of revision ``main`` in sub-revision order, and make ``main`` the current revision.
+    """Replicate one revision of another store (the source) into ``store``.
 
-    The events come from another store (the source). Return the changes, and the keys for which ``store`` has diverged
-    from the source. A key has diverged if a put produces a KeyValue that differs from the event's KeyValue, or if a
-    delete does not find the key.
+    ``main`` is the revision number, and becomes the current revision of ``store``. ``events`` are the events of that
+    revision in sub-revision order.
+
+    Return the applied changes, and the keys for which ``store`` has diverged from the source. A key has diverged if a
+    put produces a KeyValue that differs from the event's KeyValue, or if a delete does not find the key.
 
     ``main`` may be more than one revision ahead of the store. Raises ValueError if ``main`` is not after the store's
     revision.

@@ -1,4 +1,7 @@
-"""Executes range queries, in one step for plain queries of the current revision and otherwise in bounded time slices.
+"""Executes range queries.
+
+A simple query (``Query.plain``) of the current revision runs in one step. Any other query runs in short steps (time
+slices), so that other requests can run between the steps.
 
 A query at an older revision reads the key range in batches, and writes can occur between the batches. Each batch
 therefore looks up its starting position by key. A concurrent deletion cannot hide a key from the query, because the
@@ -36,9 +39,11 @@ def range_at(index: Index, q: Query, current: int) -> RangeResult:
 
     ``current`` is the current revision, or the next revision inside a transaction.
 
-    Raises Compacted, FutureRevision or InvalidSortOption. Reading directly from the in-memory tree takes 1.2 µs for one
-    key and 37 µs for 1,000 keys, compared with 6.4 µs and 87 µs through range_steps (`make micro`).
+    Raises Compacted if ``q.revision`` has been compacted, and FutureRevision if that revision does not exist yet.
+    Raises InvalidSortOption if the sort order or the sort target is unknown.
     """
+    # Reading directly from the in-memory tree takes 1.2 µs for one key and 37 µs for 1,000 keys, compared with 6.4 µs
+    # and 87 µs through range_steps (`make micro`).
     if q.plain and (q.revision <= 0 or q.revision == current):
         if q.end:
             return _interval(index.live, q, current)
@@ -325,7 +330,8 @@ class RangeStreamCursor:
     def next(self, limit: int) -> tuple[list[bytes], bool]:
         """Return the next ``limit`` encoded KeyValues, and whether more follow.
 
-        A ``limit`` of 0 or less returns all remaining KeyValues. Raises Compacted.
+        A ``limit`` of 0 or less returns all remaining KeyValues. Raises Compacted if the cursor's revision has been
+        compacted.
         """
         if self._index.compact_revision > self.revision:
             raise Compacted
@@ -344,7 +350,10 @@ class RangeStreamCursor:
         return entries, more
 
     def remaining(self) -> int:
-        """Return the number of entries that ``next`` has not returned yet. Raises Compacted."""
+        """Return the number of entries that ``next`` has not returned yet.
+
+        Raises Compacted if the cursor's revision has been compacted.
+        """
         if self._index.compact_revision > self.revision:
             raise Compacted
         return count(self._index, self._next, self._end, self.revision)

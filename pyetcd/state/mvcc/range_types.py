@@ -116,9 +116,9 @@ class Change:
             mod_revision.
         prev: The key's KeyValue before the transaction, in the same encoding, or None if the key did not exist or its
             previous version has been compacted.
-        created: True for a put whose create revision equals its mod revision, which means that this revision created
-            the key. As in etcd, the watch event for such a put has no prev_kv, even if ``prev`` is set. ``prev`` can
-            be set if the transaction deleted the key and then put it again.
+        created: True for a put that created the key in this revision (create_revision equals mod_revision). If a
+            transaction deletes a key and then puts the key again, ``created`` is True and ``prev`` is also set. As in
+            etcd, the watch event for a created key never has a prev_kv.
     """
 
     __slots__ = ("created", "deleted", "key", "kv", "prev")

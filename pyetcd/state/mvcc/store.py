@@ -63,7 +63,8 @@ class Store(Index):
     def range(self, q: Query) -> RangeResult:
         """Return the result of a query. Unlike ``range_steps``, this method never yields to the event loop.
 
-        Raises Compacted, FutureRevision or InvalidSortOption.
+        Raises Compacted if ``q.revision`` has been compacted, and FutureRevision if that revision does not exist yet.
+        Raises InvalidSortOption if the sort order or the sort target is unknown.
         """
         return range_at(self, q, self.revision)
 
@@ -77,7 +78,10 @@ class Store(Index):
         return range_steps(self, q, self.revision)  # The first slice takes all entries that this read needs.
 
     def stream(self, q: Query) -> RangeStreamCursor:
-        """Return a cursor pinned to a revision, for RangeStream. Raises Compacted or FutureRevision."""
+        """Return a cursor pinned to a revision, for RangeStream.
+
+        Raises Compacted if ``q.revision`` has been compacted, and FutureRevision if that revision does not exist yet.
+        """
         return RangeStreamCursor(self, q)
 
     def changes(
@@ -103,9 +107,10 @@ class Store(Index):
             most: The maximum number of changes. Fewer changes are returned if the values are large.
 
         Returns:
-            A pair of the changes, grouped by revision, and the ``sub`` argument for the next read. The second item is 0
-            unless the read stopped inside a revision. The caller cannot compute that sub-revision by counting changes,
-            because compaction leaves gaps between sub-revisions.
+            The pair ``(revisions, next_sub)``. ``revisions`` is a list of ``(revision, changes)`` pairs. If the read
+                stopped inside a revision, pass that revision as ``start`` and ``next_sub`` as ``sub`` to continue.
+                Otherwise, ``next_sub`` is 0. The caller cannot compute ``next_sub`` by counting changes, because
+                compaction leaves gaps between sub-revisions.
         """
         return watch_history.changes(self, start, end, limit_revisions, with_prev, sub, most)
 
@@ -180,10 +185,13 @@ class Store(Index):
     # -- compaction and hashes
 
     def compact(self, revision: int) -> Compaction:
-        """Compact the store at ``revision``. Readers see the effect immediately. Raises Compacted or FutureRevision.
+        """Compact the store at ``revision``. Readers see the effect immediately.
 
         Return a Compaction, whose ``step`` method removes the old revisions in batches. This method writes ``revision``
         to the backend, so that a restart can resume the removal. Commit the backend before you call ``step``.
+
+        Raises Compacted if the store is already compacted at or after ``revision``, and FutureRevision if that revision
+        does not exist yet.
         """
         self._compaction = schedule(self, self.hashes, revision, self.compaction)
         return self._compaction
@@ -198,7 +206,11 @@ class Store(Index):
         return None if newest is None or newest.done else newest
 
     def hash_kv(self, revision: int) -> HashResult:
-        """Return the HashKV of a revision (docs/protocol/maintenance.md#hashkv). Raises Compacted or FutureRevision."""
+        """Return the HashKV of a revision (docs/protocol/maintenance.md#hashkv).
+
+        Raises Compacted if ``revision`` has been compacted and no hash is cached for that revision. Raises
+        FutureRevision if ``revision`` does not exist yet.
+        """
         return next(result for result in self.hash_kv_steps(revision) if result is not None)
 
     def hash_kv_steps(self, revision: int) -> Iterator[HashResult | None]:
@@ -256,7 +268,8 @@ class WriteTxn:
     def range(self, q: Query) -> RangeResult:
         """Run a query that sees the transaction's changes so far.
 
-        Raises Compacted, FutureRevision or InvalidSortOption.
+        Raises Compacted if ``q.revision`` has been compacted, and FutureRevision if that revision does not exist yet.
+        Raises InvalidSortOption if the sort order or the sort target is unknown.
         """
         return range_at(self._store, q, self.revision)
 

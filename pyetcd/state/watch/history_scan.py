@@ -1,8 +1,10 @@
 """Scans the revision history once (a history pass) for a set of watchers that are behind the current revision.
 
-The scan collects the events for each watcher in one response. A response is sent when it has 1000 revisions. The
-responses are also sent when their total size exceeds a limit, and when the scan reaches the current revision. A
-revision is never split across responses. A revision with very many changes is read in parts and sent as its own
+The scan builds one response at a time for each watcher. A watcher's response is sent as soon as it has 1000 revisions.
+The responses of all watchers are sent when their total size exceeds a limit, or when the scan reaches the current
+revision.
+
+A revision is never split across responses. A revision with very many changes is read in parts and sent as its own
 response.
 """
 
@@ -149,9 +151,10 @@ class HistoryPass:
     # -- a revision in parts ------------------------------------------------------------------------------------
 
     def _read_on(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
-        """Process the next part of a revision that is too large for one read. Send its events after the last part.
+        """Process the next part of a revision that is too large to read in one step.
 
-        The large revision is ``self._cursor``. Its events are collected in one response per watcher.
+        ``self._cursor`` is the number of the large revision. The revision's events are collected in one response per
+        watcher, and the responses are sent after the last part.
 
         Args:
             history: The ``(revision, changes)`` pairs that were just read. If the first pair belongs to the large

@@ -162,9 +162,8 @@ class Watcher:
     Attributes:
         end: None for a single key, b"" for all keys from ``key`` on, or else the exclusive end of the range.
         has_options: Whether the watcher has filters or a nonzero ``fragment``.
-        fast_path: Whether the WatchHub, which delivers new events, may send every matching event without checking the
-            watcher's options and start revision. This is true only if ``has_options`` is false and the start revision
-            is not in the future.
+        fast_path: True only if ``has_options`` is false and the start revision is not in the future. The WatchHub,
+            which delivers new events, can then send every event in the key range without further checks.
         fragment: The response size in bytes at which a response is split into fragments. 0 disables fragmentation.
         progress_due: Whether the watcher gets the next periodic progress notification. An event clears this flag.
     """

@@ -1,9 +1,11 @@
 """Finds the watchers of a key.
 
 Single-key watchers are in a dict. For range watchers, the keyspace is split into segments at the start and the end of
-every watched range, so that all keys in a segment have the same watchers. A lookup finds the key's segment with a
-binary search, and gets the watched ranges that cover the segment. Those ranges are computed on first use and then
-cached. The cache entry is invalidated when a watched range that covers the segment is added or removed.
+every watched range, so that all keys in a segment have the same watchers. For example, watches on [a, d) and [c, f)
+create the segments [a, c), [c, d) and [d, f). A lookup finds the key's segment with a binary search.
+
+The watched ranges that cover a segment are computed on first use and then cached. The cache entry is invalidated when a
+watched range that covers the segment is added or removed.
 
 A lookup in an interval tree that is written in Python would take several microseconds per changed key. A binary search
 over thousands of segment boundaries takes 0.25 µs.
