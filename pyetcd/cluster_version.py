@@ -46,7 +46,7 @@ def parse_release(text: str) -> ClusterVersion:
 def parse_target(text: str) -> ClusterVersion:
     """Parse the target version of a downgrade, which is ``X.Y`` or a semantic version.
 
-    Raises WrongDowngradeVersionFormat.
+    Raises WrongDowngradeVersionFormat if ``text`` has neither form.
     """
     for written in (text, text + ".0"):
         with suppress(ValueError):

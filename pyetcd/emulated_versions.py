@@ -4,9 +4,9 @@ The differences from 3.7 were found by replaying test cases against each earlier
 responses with the recorded responses of etcd 3.7.1. ``tests/compat/releases.py`` runs the comparison, and
 docs/reference/etcd-versions.md lists what is emulated.
 
-The table ``RELEASES`` is read once, when the member starts. The emulation adds almost no cost per request, because a
-running server checks at most one attribute of a ``Release``, and only in the operations whose behavior differs between
-versions.
+The table ``RELEASES`` is read once, when the member starts. The emulation adds almost no cost per request. An operation
+whose behavior differs between versions checks at most one attribute of a ``Release``, and other operations check
+nothing.
 """
 
 from __future__ import annotations

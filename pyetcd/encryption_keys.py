@@ -17,9 +17,10 @@ class KeyFileError(ValueError):
 
 
 def read_key(path: str) -> bytes:
-    """Return the 32-byte key that a file contains in hex or base64. Raises KeyFileError or OSError.
+    """Return the 32-byte key that a file contains in hex or base64.
 
-    The file can have any text encoding that an editor or a shell may have used.
+    The file can have any text encoding that an editor or a shell may have used. Raises KeyFileError if the file does
+    not contain such a key, and OSError if the file cannot be read.
     """
     with open(path, "rb") as file:
         text = "".join(_decode(file.read(MAX_FILE_BYTES)).split())
