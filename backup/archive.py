@@ -30,7 +30,11 @@ class Archive:
 
     ``problems`` describes any damage to the manifest or to the idle marker. The manifest lists the files that the
     archive must contain. The idle marker records the latest time at which the source still had no new changes. A
-    restore does not need these two files. Raises ArchiveMismatch, CorruptArchive or OSError.
+    restore does not need these two files.
+
+    The constructor raises ArchiveMismatch if ``storage`` holds no archive, or if the archive has an unsupported format.
+    It raises CorruptArchive if ``archive.json`` is corrupt or is missing from an existing archive. It raises OSError if
+    the storage cannot be read.
     """
 
     def __init__(self, storage: Storage) -> None:
@@ -91,7 +95,8 @@ class Archive:
     def blocks(self, changes: ChangeFile) -> Iterator[tuple[str, ArchiveBlock]]:
         """Yield each block of a change file, together with the file's path for error messages.
 
-        Raises CorruptArchive, ArchiveFileMissing or OSError.
+        Raises CorruptArchive if the file is corrupt, ArchiveFileMissing if the file no longer exists, and OSError if
+        the file cannot be read.
         """
         path = self.path_of(changes.name)
         for _, block in decode_file(self.storage.read(changes.name), changes, path):

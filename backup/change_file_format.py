@@ -44,13 +44,17 @@ def join(files: Iterable[bytes]) -> bytes:
 
 
 def iter_frames(data: bytes, header: bytes, name: str, start: int = 0) -> Iterator[tuple[int, bytes]]:
-    """Yield the end offset and the compressed data of each block. Raises CorruptArchive with the file's name.
+    """Yield the end offset and the compressed data of each block.
 
     ``start`` is the offset of ``data`` in the file.
+
+    Raises CorruptArchive if ``data`` does not begin with ``header``, or if a block is truncated or has a wrong
+    checksum. The error message identifies the file as ``name``.
     """
     if not data.startswith(header):
         raise CorruptArchive(
-            f"{name} is corrupt, or a later version of pyetcd wrote it: the file has an unknown header"
+            f"{name} is corrupt, or a later version of pyetcd wrote it: the file has an unknown header. If a later "
+            "version wrote the archive, upgrade pyetcd"
         )
     offset = len(header)
     while offset < len(data):
@@ -64,10 +68,11 @@ def iter_frames(data: bytes, header: bytes, name: str, start: int = 0) -> Iterat
 
 
 def decode_file(data: bytes, file: ChangeFile, name: str) -> Iterator[tuple[int, ArchiveBlock]]:
-    """Yield the end offset and the contents of each block of a change file. Raises CorruptArchive.
+    """Yield the end offset and the contents of each block of a change file.
 
-    The blocks must have contiguous revisions, and must cover exactly the revisions and times in the file's name. This
-    check detects a file that was truncated between two blocks.
+    Raises CorruptArchive if the file header is unknown, if a block is corrupt, or if revisions are missing between two
+    blocks. Also raises CorruptArchive if the blocks do not match the revisions and the end time in the file's name.
+    That check detects a file that was truncated between two blocks.
     """
     offset, reached, end_of_blocks = len(FILE_HEADER), file.first - 1, None
     for end, packed in iter_frames(data, FILE_HEADER, name):
@@ -84,7 +89,10 @@ def decode_file(data: bytes, file: ChangeFile, name: str) -> Iterator[tuple[int,
 
 
 def decode_block(data: bytes, name: str, offset: int) -> ArchiveBlock:
-    """Decode the block that was read from a change file at ``offset``. Raises CorruptArchive."""
+    """Decode the block that was read from a change file at ``offset``.
+
+    Raises CorruptArchive if the block is truncated, has a wrong checksum or cannot be parsed.
+    """
     _, packed = next(iter_frames(data, b"", name, offset), (0, b""))
     return _parse_block(packed, name, offset)
 
@@ -99,7 +107,7 @@ def _parse_block(packed: bytes, name: str, offset: int) -> ArchiveBlock:
 def timestamped_changes(block: ArchiveBlock, name: str) -> Iterator[tuple[int, int, list[Event]]]:
     """Yield each revision of a block with the time at which the backup received it, and with its events.
 
-    Raises CorruptArchive.
+    Raises CorruptArchive if the events do not cover exactly the revisions ``block.first`` to ``block.last``, in order.
     """
     revisions, moments, arrived = list(block.arrived_revisions), list(block.arrived_at), 0
     for revision, events in iter_changes(block, name):
@@ -109,7 +117,10 @@ def timestamped_changes(block: ArchiveBlock, name: str) -> Iterator[tuple[int, i
 
 
 def iter_changes(block: ArchiveBlock, name: str) -> Iterator[Change]:
-    """Yield every revision of a block, from first to last. Raises CorruptArchive."""
+    """Yield every revision of a block, from first to last.
+
+    Raises CorruptArchive if the events do not cover exactly the revisions ``block.first`` to ``block.last``, in order.
+    """
     expected, events = block.first, list[Event]()
     for event in rpc.WatchResponse.FromString(block.changes).events:
         revision = event.kv.mod_revision

@@ -18,10 +18,12 @@ def encode_json(fields: Mapping[str, Any]) -> bytes:
 
 
 def decode_json(data: bytes, path: str, legacy_fields: Set[str] = frozenset()) -> dict[str, Any]:
-    """Return the fields of a JSON file, including its checksum. Raises CorruptArchive.
+    """Return the fields of a JSON file, including its checksum.
 
     Earlier pyetcd versions wrote no checksum, and ``legacy_fields`` names the fields that those versions wrote. A file
     is accepted without a checksum if all of its fields are in ``legacy_fields``.
+
+    Raises CorruptArchive if ``data`` is not a JSON object, or if a required checksum is missing or does not match.
     """
     try:
         fields: dict[str, Any] = json.loads(data)

@@ -18,7 +18,10 @@ CHUNK_BYTES = 1 << 16
 def open_snapshot(path: Path) -> AbstractContextManager[Path]:
     """Return a context manager that yields the path of the uncompressed snapshot.
 
-    The format is detected from the contents, and ``path`` is never modified. Raises CorruptArchive or OSError.
+    The format is detected from the contents, and ``path`` is never modified.
+
+    Entering the context manager raises CorruptArchive if decompression fails, or if a zip file does not contain exactly
+    one file. OSError is raised if ``path`` cannot be read or the temporary copy cannot be written.
     """
     with path.open("rb") as file:
         beginning = file.read(2)
@@ -39,7 +42,10 @@ def _read_zip(path: Path) -> Iterator[bytes]:
     with zipfile.ZipFile(path) as packed:
         names = [name for name in packed.namelist() if not name.endswith("/") and not name.startswith("__MACOSX/")]
         if len(names) != 1:
-            raise CorruptArchive(f"expected one snapshot file in {path}, found {len(names)} files")
+            raise CorruptArchive(
+                f"expected one snapshot file in {path}, found {len(names)} files. Extract the snapshot file, and pass "
+                "its path"
+            )
         with packed.open(names[0]) as file:
             yield from iter(lambda: file.read(CHUNK_BYTES), b"")
 

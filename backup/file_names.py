@@ -1,17 +1,21 @@
-"""The file names in an archive. Names encode revisions and times, so a listing shows what can be restored.
+"""Build and parse the names of an archive's files. The names alone show which revisions and times can be restored.
 
-Every revision belongs to a numbered timeline, which is a separate sequence of revisions. Restoring a cluster from an
-older backup starts a new timeline, because the cluster then reuses revision numbers for different changes. A change of
-the clock also starts a new timeline, so that the times within a timeline never decrease. In the code, the number of a
-timeline is called ``history``.
+An archive has two kinds of data files. A base snapshot is a full copy of the cluster's data. A change file holds the
+changes of consecutive revisions.
 
-A base snapshot's name has the timeline number, the revision, the compact revision, a number that encodes the
-authentication state (``BaseSnapshot.auth``) and the time:
+Every file belongs to a numbered timeline, which is a separate sequence of revisions. The code calls the number of a
+timeline ``history``. Two events start a new timeline:
+
+- The cluster is restored from an older backup. The cluster then reuses revision numbers for different changes.
+- The clock of the backup machine is changed. Times must never decrease within a timeline.
+
+A base snapshot is named ``base_TIMELINE_REVISION_COMPACTED_AUTH_TIME.db``. COMPACTED is the compact revision, and AUTH
+encodes the authentication state (see ``BaseSnapshot``). For example:
 
     base_0001_000000001234_000000001000_2_20261223T093105.123Z.db
 
-A change file's name has the timeline number, the first and last revision, and the times between which the changes
-arrived:
+A change file is named ``changes_TIMELINE_FIRST_LAST_SINCE_UNTIL``. The file holds the revisions FIRST to LAST, and
+covers the period from SINCE to UNTIL (see ``ChangeFile``). For example:
 
     changes_0001_000000001235_000000001300_20261223T093105.123Z_20261223T093106.140Z
 
@@ -57,13 +61,16 @@ class BaseSnapshot(NamedTuple):
 
 
 class ChangeFile(NamedTuple):
-    """The description of a change file, as encoded in the file's name.
+    """The revisions and the period that a change file covers, as encoded in the file's name.
 
-    The file holds the changes of revisions ``first`` to ``last``. If ``last < first``, the file holds no changes.
-
-    ``since`` and ``until`` are timestamps. At ``since``, the source cluster's revision was below ``first``. At
-    ``until``, the revision was at most ``last``. If ``late`` is true, the backup received the changes long after they
-    were written, so the times of the changes are unknown.
+    Attributes:
+        history: The number of the timeline (a separate sequence of revisions) that the file belongs to.
+        first: The first revision in the file.
+        last: The last revision in the file. If the file holds no changes, ``last`` is less than ``first``.
+        since: The start of the period, as Unix time in milliseconds. The source cluster had not reached revision
+            ``first`` at that time.
+        until: The end of the period. The source cluster had not gone past revision ``last`` at that time.
+        late: Whether the backup received changes so long after they were written that their times are unknown.
     """
 
     history: int

@@ -26,8 +26,8 @@ class GapKind(StrEnum):
 CAUSES = {
     GapKind.COMPACTED: "the source cluster compacted the revisions before the backup received them",
     GapKind.LATE: (
-        "the backup did not receive the changes in this period in real time, so their times are unknown; restore "
-        "with --revision"
+        "the backup did not receive the changes in this period in real time, so their times are unknown. To restore "
+        "to a point in this period, use --revision instead of --at"
     ),
     GapKind.RESTORED: (
         "the source cluster was restored from an older backup, so the archive starts a new timeline (sequence of "
@@ -45,11 +45,16 @@ CAUSES = {
 class Gap(NamedTuple):
     """A period that the archive does not cover, so that a restore to a time in this period is impossible.
 
-    If ``last`` is less than ``first``, no revision is lost, but the times of the changes in this period are unknown.
-    Otherwise, the revisions from ``first`` to ``last`` are lost.
+    Some gaps lose revisions. Other gaps lose no revision, and only the times of the changes are unknown.
 
-    Revision numbers can repeat after the source cluster is restored, so the archive has numbered sequences of
-    revisions, called timelines (see file_names.py). ``history`` is the number of the timeline that contains the gap.
+    Attributes:
+        since: The start of the period, as Unix time in milliseconds.
+        until: The end of the period.
+        kind: The cause of the gap.
+        history: The number of the timeline that contains the gap. A timeline is a separate sequence of revisions (see
+            file_names.py).
+        first: The first lost revision.
+        last: The last lost revision. If no revision is lost, ``last`` is less than ``first``.
     """
 
     since: int
@@ -155,18 +160,19 @@ def _at_the_ends(catalog: Catalog, breaks: list[Gap], ranges: list[RestorableRan
 
 
 def _damage(catalog: Catalog, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
-    """Check whether a missing file affects the revisions ``first`` to ``last``.
+    """Check whether a missing file explains why the revisions ``first`` to ``last`` cannot be restored.
 
     Args:
         catalog: The catalog of all files in the archive.
         breaks: The gaps between change files.
-        history: The number of the revision sequence that ``first`` and ``last`` belong to (see file_names.py).
+        history: The number of the timeline that the revisions belong to (see file_names.py).
         first: The first revision to check.
         last: The last revision to check.
 
     Returns:
-        MISSING_CHANGES if a lost change file held any of the revisions. Otherwise, MISSING_SNAPSHOT if a lost snapshot
-        held any of the revisions. Otherwise, None.
+        MISSING_CHANGES if at least one of these revisions was in a change file that is now missing.
+        Otherwise, MISSING_SNAPSHOT if at least one of these revisions was in a snapshot that is now missing.
+        Otherwise, None.
     """
     missing = [(each.history, each.first, each.last) for each in breaks if each.is_damage]
     if any(own == history and low <= last and high >= first for own, low, high in missing + catalog.losses.revisions):

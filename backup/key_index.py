@@ -51,8 +51,9 @@ class KeyIndex:
     """The index of one archive file, which lists the file's changes in order.
 
     Each attribute of the changes, such as the key or the revision, is stored in its own sequence. A change has the same
-    position in every sequence. ``data`` is the contents of an index file, and ``path`` is its location. Raises
-    CorruptArchive.
+    position in every sequence. ``data`` is the contents of an index file, and ``path`` is its location.
+
+    The constructor raises CorruptArchive if ``data`` has a wrong header, checksum or number of blocks.
     """
 
     def __init__(self, data: bytes, path: str) -> None:
@@ -137,7 +138,10 @@ def index_name(file: BaseSnapshot | ChangeFile) -> str:
 
 
 def read_index(archive: Archive, file: BaseSnapshot | ChangeFile) -> KeyIndex | None:
-    """Return the stored index of a file, or None if the archive has no usable index for the file. Raises OSError."""
+    """Return the stored index of a file, or None if the archive has no usable index for the file.
+
+    Raises OSError if the index exists but cannot be read.
+    """
     name = index_name(file)
     if name in archive.sizes:
         with suppress(CorruptArchive, ArchiveFileMissing):

@@ -80,7 +80,10 @@ class WriteCounter:
         threading.Thread(target=self._run, name="watch", daemon=True).start()
 
     def wait(self, seconds: float) -> None:
-        """Wait until the watch is established. Raises SourceError."""
+        """Wait up to ``seconds`` until the watch is established.
+
+        Raises SourceError if the time runs out, or if the first attempt has failed at every endpoint.
+        """
         self._tried.wait(seconds)
         if not self._has_connected:
             raise SourceError(self.problem)

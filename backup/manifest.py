@@ -36,13 +36,13 @@ class SourcePosition(NamedTuple):
 
 
 class Manifest(NamedTuple):
-    """The contents of ``manifest.json``.
+    """The contents of ``manifest.json``, which lists what the archive must contain so that a lost file is noticed.
 
     Attributes:
-        revisions: The revisions that were stored in change files.
-        files: The names of the snapshots, and of the change files that contain no revisions.
-        is_stopped: Whether the backup process shut down cleanly. If false, the archive may have been copied while the
-            backup was running. Such a copy can lack the newest files that the manifest lists.
+        revisions: The ranges of revisions that the archive's change files must contain.
+        files: The names of the other required files, such as snapshots and change files that contain no revisions.
+        is_stopped: Whether the backup process shut down cleanly. If false, the archive may be a copy that was made
+            while the backup was running. Such a copy can lack the newest files that the manifest lists.
         source: The last known Raft index and revision of the source cluster.
     """
 
@@ -63,7 +63,10 @@ class Manifest(NamedTuple):
 
 
 def decode_manifest(data: bytes, path: str) -> Manifest:
-    """Parse the contents of ``manifest.json``. Raises CorruptArchive."""
+    """Parse the contents of ``manifest.json``.
+
+    Raises CorruptArchive if ``data`` is not valid JSON, has a wrong checksum or lacks the fields of a manifest.
+    """
     fields = decode_json(data, path)
     try:
         revisions = tuple(RevisionSpan(*each) for each in fields["revisions"])

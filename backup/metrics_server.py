@@ -15,7 +15,10 @@ from .errors import BackupError
 
 @contextmanager
 def serve_metrics(address: str) -> Iterator[CollectorRegistry]:
-    """Yield a new registry, and serve it on ``[HOST]:PORT`` unless ``address`` is empty. Raises BackupError."""
+    """Yield a new registry, and serve it on ``[HOST]:PORT`` unless ``address`` is empty.
+
+    Raises BackupError if ``address`` is invalid, or if the server cannot listen on that address.
+    """
     registry = CollectorRegistry()
     with ExitStack() as serving:
         if address:

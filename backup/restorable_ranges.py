@@ -57,15 +57,16 @@ class Losses(NamedTuple):
 
 
 class Catalog:
-    """A catalog of an archive's snapshots and change files, which determines the restorable revisions and times.
+    """Determines from the names of an archive's files which revisions and times can be restored.
 
-    The catalog covers the entire archive, which can hold several timelines (see file_names.py). Attributes and
-    parameters named ``history`` identify a timeline by its number.
+    An archive can hold several timelines, each of which is a separate sequence of revisions (see file_names.py).
+    Attributes and parameters named ``history`` identify a timeline by its number.
 
     Attributes:
-        idle_marker: A record that the source cluster stayed unchanged for some time after the newest change file. That
-            idle period is also restorable.
-        runs: The change files, split into groups in which no revision is missing.
+        idle_marker: A record of how long the source cluster stayed unchanged after the newest change file, or None.
+            That idle period is also restorable.
+        runs: The change files, grouped into sequences of consecutive revisions. A new sequence starts wherever
+            revisions are missing or a new timeline begins.
     """
 
     def __init__(
@@ -138,15 +139,16 @@ class Catalog:
 
     @cached_property
     def losses(self) -> Losses:
-        """The revisions and files that the manifest lists and that have been lost from the archive.
+        """The revisions and files that have been lost from the archive.
 
-        Not every missing file is lost. A copy of an archive that was made while the backup was running can lack the
-        newest files in its manifest. The result therefore depends on the manifest:
+        The manifest lists what the archive must contain. Normally, everything that is listed but absent counts as lost.
 
-        - If the manifest records a clean shutdown, every missing file counts as lost. The same applies if the archive
-          has no change files.
-        - Otherwise, a missing file does not count if that file is newer than the last existing change file. A missing
-          snapshot also does not count if it can be rebuilt from an older snapshot and change files.
+        An archive that was copied while the backup was running is an exception, because the copy can lack the newest
+        files. An archive may be such a copy if it has change files and its manifest records no clean shutdown. In that
+        case, these absent files do not count as lost:
+
+        - A file that is newer than the last existing change file.
+        - A snapshot that can be rebuilt from an older snapshot and change files.
         """
         absent, last = self.absent, self.last
         if self.manifest.is_stopped or last is None:
@@ -197,7 +199,9 @@ class Catalog:
         """Return the preferred plan for restoring a revision, which is the first result of ``plans``.
 
         ``history`` is the number of the revision's timeline, and defaults to ``history_of(revision)``. If the time
-        ``moment`` is set, users and roles are restored as of that time. Raises NotRestorable.
+        ``moment`` is set, users and roles are restored as of that time.
+
+        Raises NotRestorable if the archive lacks a snapshot or a change file that the revision needs.
         """
         history = history or self.history_of(revision)
         if plan := next(self.plans(revision, history, moment), None):

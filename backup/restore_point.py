@@ -20,14 +20,16 @@ from .time_to_revision import ResolvedRevision
 
 @dataclass
 class Leases:
-    """The lease information that was recorded after the base snapshot.
+    """Tracks which leases exist at a restore point, based on the change files that follow the base snapshot.
+
+    A change file lists either all existing leases, or only the leases that were granted or have ended.
 
     Attributes:
-        seconds: The granted TTL of each recorded lease, by lease ID. Expired and revoked leases are included.
-        living: The IDs of the recorded leases that still exist.
-        ended: The IDs of the leases that have expired or were revoked.
-        are_all: Whether ``living`` is the complete set of existing leases. If false, the leases in the base snapshot
-            also exist, unless they are in ``ended``.
+        seconds: The granted TTL of each lease in the change files, by lease ID. Leases that have ended are included.
+        living: The IDs of the leases in the change files that have not ended.
+        ended: The IDs of the leases that have ended, which means that they expired or were revoked.
+        are_all: Whether a change file has listed all existing leases, so that ``living`` is complete. If false,
+            ``live_leases`` adds the leases of the base snapshot that have not ended.
     """
 
     seconds: dict[int, int] = field(default_factory=dict)
@@ -73,7 +75,8 @@ class RestorePoint:
     def changes(self) -> Iterator[Change]:
         """Yield the changes after the base snapshot. Each call reads them again.
 
-        Raises CorruptArchive, ArchiveFileMissing or OSError.
+        Raises CorruptArchive if a required change file is corrupt or a revision is missing. Raises ArchiveFileMissing
+        if a change file no longer exists, and OSError if a change file cannot be read.
         """
         known = self.way.base.revision
         for path, block in _blocks(self.archive, self.way):
@@ -126,15 +129,16 @@ def open_with_fallback(
 def open_restore_point(archive: Archive, plan: RestorePlan, moment: int = 0) -> Iterator[RestorePoint]:
     """Verify the snapshot and the change files that ``plan`` lists, and open them as a restore point.
 
-    Raises CorruptArchive, ArchiveFileMissing or OSError.
-
     If the timestamp ``moment`` is set, the restore point ignores the compactions that happened after that time.
+
+    Raises CorruptArchive if a required file is corrupt, or if the manifest shows that a file with required lease data
+    was lost. Raises ArchiveFileMissing if a file in ``plan`` no longer exists, and OSError if a file cannot be read.
     """
     if lost := next(filter(plan.needs, archive.catalog.losses.empty_files), None):
         raise CorruptArchive(
-            f"{archive.path_of(lost.name)} is missing. The file held no key changes, but without the file, the "
-            f"restored leases may be outdated. To restore anyway, move {MANIFEST}, which lists the required files, "
-            "out of the archive"
+            f"{archive.path_of(lost.name)} is missing. The file held no key changes, but the restored leases may be "
+            f"outdated without the file. To restore anyway, move {MANIFEST} (the list of required files) out of the "
+            "archive, and run the command again"
         )
     compacted, leases = plan.base.compacted, Leases()
     for _, block in _blocks(archive, plan):

@@ -30,9 +30,10 @@ def monotonic_now() -> int:
 
 
 def parse_retention(text: str) -> int:
-    """Parse a retention period, such as "30d" or "72h0m0s", into milliseconds. Raises BackupError.
+    """Parse a retention period, such as "30d" or "72h0m0s", into milliseconds.
 
-    "6m" is rejected because it means minutes in etcd and months in other backup tools, and a mistake would delete data.
+    Raises BackupError if ``text`` is not a duration or is ambiguous. For example, "6m" means minutes in etcd and months
+    in other backup tools, and a wrong guess would delete data.
     """
     if ambiguous := _MINUTES_OR_MONTHS.fullmatch(text.strip()):
         raise BackupError(
@@ -82,5 +83,5 @@ def format_file_time(timestamp: int) -> str:
 
 
 def parse_file_time(text: str) -> int:
-    """Parse the output of ``format_file_time``. Raises ValueError."""
+    """Parse the output of ``format_file_time``. Raises ValueError if ``text`` is not a valid date and time."""
     return round(datetime.fromisoformat(text).timestamp() * 1000)

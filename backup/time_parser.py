@@ -40,10 +40,13 @@ _FORMATS = [
 
 
 def parse_time(text: str, current_time: int, zone: tzinfo | None = None) -> int:
-    """Parse a point in time into Unix time in milliseconds. Raises BackupError.
+    """Parse a point in time into Unix time in milliseconds.
 
     A time without a time zone is in ``zone``, which defaults to the local time zone. A time of day means its latest
     occurrence before ``current_time``. For the formats, see docs/guides/backup/point-in-time-recovery.md.
+
+    Raises BackupError if the format or the time zone is unknown, or if the time is out of range. Also raises
+    BackupError if daylight saving time skips or repeats the time on the given date.
     """
     try:
         found = _parse(" ".join(text.split()), current_time, zone)
@@ -58,7 +61,10 @@ def parse_time(text: str, current_time: int, zone: tzinfo | None = None) -> int:
 
 
 def find_zone(name: str) -> tzinfo:
-    """Return the time zone for an offset, an abbreviation or a name such as Europe/Berlin. Raises BackupError."""
+    """Return the time zone for an offset, an abbreviation or a name such as Europe/Berlin.
+
+    Raises BackupError if ``name`` is unknown, or is an ambiguous abbreviation that the local time zone does not use.
+    """
     if offset := re.match(_OFFSET, name, re.IGNORECASE):
         length = timedelta(hours=int(offset["hours"]), minutes=int(offset["minutes"] or 0))
         return timezone(-length if offset["sign"] == "-" else length)
@@ -120,7 +126,10 @@ def _occurrences(day: date, fields: dict[str, str], zone: tzinfo | None) -> list
 
 def _only(text: str, occurrences: list[datetime]) -> int:
     if not occurrences:
-        raise BackupError(f'the time "{text}" does not exist, because the clocks skipped it for daylight saving time')
+        raise BackupError(
+            f'the time "{text}" does not exist, because the clocks skipped it for daylight saving time. Use a time '
+            "before or after the clock change, or add a UTC offset"
+        )
     if len(occurrences) > 1:
         options = " or ".join(f'"{each.isoformat(" ")}"' for each in occurrences)
         raise BackupError(f'ambiguous time "{text}": it occurs twice when daylight saving time ends. Use {options}')

@@ -1,11 +1,15 @@
 """Resolve a point in time to the revision that was current at that time.
 
-The archive has two kinds of timing information. A mark records the source's revision at a point in time. The backup
-creates a mark about once a second by polling the source. An arrival records when the backup received a change. A change
-normally arrives shortly after it was written, but arrives much later if the backup was not running.
+etcd does not record when a change was written, so the backup stores two kinds of timing information:
 
-A change therefore happened after the last mark with a lower revision, and before the arrival of the change. If those
-two times are far apart, the revision at any time between them is unknown.
+- A mark is a time and the source cluster's revision at that time. The backup polls for a mark about once a second.
+- An arrival is the time at which the backup received a change.
+
+Together, they limit when a change was written. For example, if a mark shows revision 7 at 10:00:00 and revision 8
+arrives at 10:00:01, then revision 8 was written within that second.
+
+A change arrives much later if the backup was not running. If the mark and the arrival are more than ten seconds apart,
+the revision at any time between them counts as unknown.
 """
 
 from __future__ import annotations
@@ -121,16 +125,11 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
 def _history_at(archive: Archive, timestamp: int) -> _History:
     """Return the change files of the timeline that was being recorded at ``timestamp``.
 
-    A timeline is a separate sequence of revisions (see file_names.py). Normally, only one timeline spans a given time.
-    If the clock was set back, several timelines can span ``timestamp``, and the function chooses the newest of those
-    timelines.
+    A timeline is a separate sequence of revisions (see file_names.py). Normally, only one timeline covers a given time.
+    If the clock was set back, several timelines can cover the time, and the function chooses the newest.
 
-    Raises NotRestorable if no timeline spans ``timestamp``, or if the time is ambiguous. The time is ambiguous in two
-    cases:
-
-    - An older timeline also spans ``timestamp``, and shows that the backup was polling the source at that time.
-    - The chosen timeline has a pause in polling at ``timestamp``, and a later timeline starts before the chosen
-      timeline ends.
+    Raises NotRestorable if no timeline covers ``timestamp``. Also raises NotRestorable if the clock was set back and
+    ``timestamp`` could refer to two different moments.
     """
     catalog = archive.catalog
     groups = [list(files) for _, files in groupby(catalog.changes, key=lambda each: each.history)]
@@ -143,6 +142,9 @@ def _history_at(archive: Archive, timestamp: int) -> _History:
     if len(covering) > 1 and covering[-1].since == timestamp == covering[-2].until:
         covering.pop()
     *earlier, chosen = covering
+    # The time is ambiguous in two cases. In the first case, an older timeline was also polling the source at this time.
+    # In the second case, the chosen timeline was not polling at this time, and a later timeline starts before the
+    # chosen timeline ends.
     is_superseded = any(each.since < chosen.until for each in histories[histories.index(chosen) + 1 :])
     if any(_is_observed(archive, each, timestamp) for each in earlier) or (
         is_superseded and not _is_observed(archive, chosen, timestamp)

@@ -22,7 +22,10 @@ EncryptionKeys = list[tuple[bytes, bytes]]
 
 
 def read_encryption_keys(path: Path) -> EncryptionKeys:
-    """Read the keys from an API server's EncryptionConfiguration file. Raises BackupError or OSError."""
+    """Read the keys from an API server's EncryptionConfiguration file.
+
+    Raises BackupError if the file is not a valid EncryptionConfiguration, and OSError if the file cannot be read.
+    """
     try:
         return [
             (ENCRYPTED + f"{name}:v1:{key['name']}:".encode(), b64decode(key["secret"]))
@@ -61,7 +64,10 @@ def decrypt(key: bytes, value: bytes, encryption_keys: EncryptionKeys) -> bytes:
                 return AESGCM(secret).decrypt(data[:12], data[12:], key) if provider == "aesgcm" else _cbc(secret, data)
             except (InvalidTag, ValueError):
                 continue  # Another resource may use another key with the same name.
-    raise ValueError("no key in the --encryption-provider-config file decrypts the object")
+    raise ValueError(
+        "no key in the --encryption-provider-config file decrypts the object. If the keys were rotated, pass the "
+        "EncryptionConfiguration file that was in use when the object was written"
+    )
 
 
 def _cbc(secret: bytes, data: bytes) -> bytes:

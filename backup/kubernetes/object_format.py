@@ -33,7 +33,11 @@ def is_object(value: Any) -> bool:
 
 
 def yaml_lines(fields: Object) -> list[str]:
-    """Format a Kubernetes object as lines of YAML, without ``managedFields``. Raises ValueError or RecursionError."""
+    """Format a Kubernetes object as lines of YAML, without ``managedFields``.
+
+    Raises RecursionError if the object is nested too deeply. With the C implementation of PyYAML, raises ValueError if
+    a string cannot be encoded as UTF-8.
+    """
     metadata = {name: value for name, value in fields.get("metadata", {}).items() if name != "managedFields"}
     text = yaml.dump({**fields, "metadata": metadata}, Dumper=_Dumper, allow_unicode=True, width=LINE_WIDTH)
     return text.removesuffix("\n").split("\n")

@@ -1,12 +1,18 @@
 """Convert the protobuf objects that the Kubernetes API server stores in etcd to their JSON form.
 
-``schemas.json`` is generated from the Go types of ``k8s.io/api`` by ``make kubernetes-schemas``. Its ``kinds`` table
-maps an API version and a kind, such as "apps/v1 Deployment", to a message name. Its ``messages`` table describes each
-field number with three values:
+Protobuf data identifies fields only by number, so the conversion takes the names and types from ``schemas.json``.
+``make kubernetes-schemas`` generates that file from the Go types of ``k8s.io/api``. The file has two tables.
 
-- The JSON name. An empty name means that the fields of the nested message belong to the enclosing object.
-- The type: a key of ``_SCALARS`` or ``_WRAPPERS``, or a message name. ``[]`` marks a list, and ``{}`` marks a map.
-- Whether JSON omits the field if it has its zero value.
+The ``kinds`` table maps an API version and a kind, such as "apps/v1 Deployment", to the name of a protobuf message.
+
+The ``messages`` table describes the fields of each message by field number. An example is ``"1": ["metadata",
+"meta/v1.ObjectMeta", false]``. The three values are:
+
+- The field's name in JSON. If the name is empty, the field is a message whose own fields appear directly in the
+  enclosing JSON object.
+- The field's type, which is a message name or a key of ``_SCALARS`` or ``_WRAPPERS``. The prefix ``[]`` marks a list,
+  and the prefix ``{}`` marks a map.
+- Whether JSON omits the field if its value is zero or empty, like Go's ``omitempty``.
 """
 
 from __future__ import annotations

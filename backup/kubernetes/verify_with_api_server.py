@@ -19,7 +19,7 @@ TIMEOUT_SECONDS = 90.0
 def count_objects(server: KubeAPIServer) -> int:
     """List the objects in the core, apps and apiextensions API groups, and return the number of objects.
 
-    Raises BackupError or OSError.
+    Raises BackupError if the API server responds with an error, and OSError if the connection fails or times out.
     """
     return sum(
         _count(server, f"{group}/{each['name']}")

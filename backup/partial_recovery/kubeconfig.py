@@ -34,7 +34,12 @@ class KubeAccess(NamedTuple):
 
 
 def read_kubeconfig(path: Path, context_name: str = "") -> KubeAccess:
-    """Return the settings of the named context, or of the current context. Raises BackupError or OSError."""
+    """Return the settings of the named context, or of the current context.
+
+    Raises BackupError if the file is invalid, lacks the context or uses an unsupported setting. Also raises BackupError
+    if a certificate is unusable or a credential plugin fails. Raises OSError if the kubeconfig file, or a file that it
+    refers to, cannot be read.
+    """
     try:
         config = yaml.safe_load(path.read_bytes())
         context = _find(config, "context", context_name or config.get("current-context") or "", path)

@@ -57,7 +57,10 @@ class KubernetesAPI:
             port = self._url.port or (443 if self._url.scheme == "https" else 80)
             self._connection = HTTPConnection(self._url.hostname or "", port, timeout=TIMEOUT_SECONDS)
         except (ValueError, HTTPException):
-            raise BackupError(f"the server {access.url!r} in the kubeconfig file is not a valid URL") from None
+            raise BackupError(
+                f"the server {access.url!r} in the kubeconfig file is not a valid URL. Use a URL such as "
+                "https://HOST:6443"
+            ) from None
         self._resources: dict[str, list[Object]] = {}
 
     def close(self) -> None:
@@ -123,7 +126,10 @@ class KubernetesAPI:
                 break
             time.sleep(attempt)
         if status == HTTPStatus.UNAUTHORIZED:
-            raise BackupError(f"the API server at {self._access.url} rejected the credentials in the kubeconfig file")
+            raise BackupError(
+                f"the API server at {self._access.url} rejected the credentials in the kubeconfig file. Check that "
+                "kubectl works with the same file and context"
+            )
         try:
             response: Any = json.loads(data)
         except ValueError:

@@ -102,10 +102,12 @@ class ObjectSelector:
         self.unreadable: dict[str, str] = {}
 
     def select(self, query: ObjectQuery) -> list[ArchivedObject]:
-        """Return the objects that match ``query``, and the objects that those objects own. Raises BackupError.
+        """Return the objects that match ``query``, and the objects that those objects own.
 
         The result also includes the Namespaces, CustomResourceDefinitions and PersistentVolumes that any of these
         objects needs.
+
+        Raises BackupError if ``query`` has a kind and a name, and more than one object matches.
         """
         if query.kind:
             selected = self._with_dependents(self._matching(query))
@@ -196,7 +198,10 @@ class ObjectSelector:
 
 
 def _parse(value: bytes) -> ArchivedObject:
-    """Decode a stored object. Raises ValueError."""
+    """Decode a stored object.
+
+    Raises ValueError if the value is not a Kubernetes object, or if the schemas lack one of its top-level fields.
+    """
     try:
         fields, unknown = decode_object(value) if value.startswith(MAGIC) else (json.loads(value), [])
     except (ValueError, RecursionError):

@@ -66,7 +66,10 @@ class KeyRecovery:
         if lease is None:
             return Action.SKIP, detail
         if not self.dry_run and not self._put(kv, lease, 0 if current is None else current.mod_revision):
-            return Action.FAIL, "another client changed the key during the recovery"
+            return Action.FAIL, (
+                "another client changed the key during the recovery, so the archived value was not written. To "
+                "replace the new value, run the command again with --overwrite"
+            )
         return Action.CREATE if current is None else Action.OVERWRITE, detail
 
     def _choose_lease(self, original: int) -> tuple[int | None, str]:

@@ -1,9 +1,14 @@
 """Re-create archived Kubernetes objects through a running API server.
 
-The recovery has two passes. The first pass creates the objects without owner references. A re-created owner gets a new
-UID, so an archived reference would point to an owner that no longer exists, and the garbage collector would delete the
-object. The second pass links the objects to their new owners and restores the status of custom resources. Between the
-passes an object has the label UNFINISHED, so that running the command again completes an interrupted recovery.
+An object's ``ownerReferences`` identify its owners by UID, and a re-created owner gets a new UID. If an object were
+created with its archived references, the garbage collector would find no owner and would delete the object. The
+recovery therefore has two passes:
+
+1. Create the objects without owner references.
+2. Add the owner references with the new UIDs, and restore the status of custom resources.
+
+An object that still needs the second pass has the label ``pyetcd/recovering-uid``. If the recovery is interrupted, the
+next run recognizes the object by that label and completes the second pass.
 """
 
 from __future__ import annotations
@@ -56,7 +61,11 @@ class ObjectRecovery:
         self._new_namespaces: set[str] = set()
 
     def run(self) -> Iterator[RecoveryOutcome]:
-        """Recover the objects, and yield the outcomes. Raises BackupError."""
+        """Recover the objects, and yield the outcomes.
+
+        Raises BackupError if the API server is unreachable or rejects the credentials. Also raises BackupError, before
+        any change, if a required namespace is being deleted or was being deleted at the selected time.
+        """
         self._check_namespaces()
         for archived in self._objects:
             try:

@@ -27,14 +27,17 @@ RECENT_BYTES, RECENT_CHANGES = 1 << 18, 32
 class ChangeBuffer:
     """A thread-safe buffer for the data that was received from the source cluster but is not yet in the archive.
 
-    The buffer holds changes, leases and marks. A mark records the source cluster's revision at a point in time. Only
-    complete revisions are buffered.
+    The buffer holds changes, leases and marks. A mark is a pair of a time and the cluster's revision at that time. The
+    buffer never holds only a part of a revision's events.
+
+    The buffer also keeps a copy of the most recent changes after they are written. The backup compares that copy with
+    the cluster's history to detect whether the cluster was restored from an older backup.
 
     Args:
         history: The number of the timeline (see file_names.py) that the revisions belong to.
-        last: The newest revision received. When a backup resumes, this is the last archived revision.
-        opening: The newest mark in the archive. The next change file starts at this mark.
-        recent: The newest archived changes, as serialized WatchResponses. Given only when a backup resumes.
+        last: The revision after which the buffer begins. When a backup resumes, this is the last archived revision.
+        opening: The mark at which the next change file starts. When a backup resumes, this is the newest archived mark.
+        recent: The most recent archived changes, as serialized WatchResponses. Given only when a backup resumes.
     """
 
     def __init__(self, history: int, last: int, opening: RevisionTimestamp, recent: Iterable[bytes] = ()) -> None:
@@ -85,18 +88,17 @@ class ChangeBuffer:
             self._earlier, self._has_all_recent = [], False
 
     def remember_earlier(self, events: Iterable[Event], last: int) -> None:
-        """Add the newest changes of a snapshot to the result of ``recent_changes``.
+        """Extend ``recent_changes`` with changes from a snapshot that were made before the buffer began.
 
         The backup compares ``recent_changes`` with the source cluster's history to detect whether the cluster was
-        restored from an older backup.
+        restored from an older backup. A new buffer has no changes of its own to compare, so the snapshot provides them.
 
-        The call has no effect if the buffer has already dropped some of its own recent changes to stay within
-        RECENT_BYTES.
+        The call has no effect if the buffer was created with archived changes (the argument ``recent``). The call also
+        has no effect if the buffer has already dropped recent changes to stay within RECENT_BYTES.
 
         Args:
             events: The newest changes in the snapshot.
-            last: The highest revision to add. Later events are ignored. This revision must not be higher than the
-                buffer's newest revision.
+            last: The highest revision to take from ``events``. The value must not exceed the buffer's newest revision.
         """
         with self.changed:
             if self._has_all_recent:

@@ -15,16 +15,18 @@ from .buffer import ChangeBuffer
 
 
 class Writer:
-    """Writes buffered changes to the archive's storage, which must be locked for writing.
+    """Writes the contents of a ChangeBuffer to the archive as change files.
 
-    ``on_late`` is called for each change file that has late changes. A change is late if it reached the backup with
-    such a long delay that the time of the write on the source cluster is unknown (see ``is_late``).
+    Args:
+        storage: The archive's storage, which the caller must have locked for writing.
+        on_late: A function that is called for each written file that has late changes. A change is late if the backup
+            received it too long after the write to know the time of the write (see ``is_late``).
 
     Attributes:
-        bytes: The number of bytes written since startup.
+        bytes: The total size of the change files written since startup.
         newest_file: The last change file that was written.
-        newest_mark: The latest time that the written files cover, with the source's revision at that time.
-        lock: A lock that is held during each write. Holding the lock pauses the writer.
+        newest_mark: The latest time that the written files cover, with the source cluster's revision at that time.
+        lock: A lock that is held during each write. Another thread can hold the lock to pause the writer.
     """
 
     def __init__(self, storage: Storage, on_late: Callable[[ChangeFile], object]) -> None:
@@ -43,7 +45,7 @@ class Writer:
         Set ``ends`` if the buffer is being written for the last time. The method then writes a change file even if
         there are no changes. That file records how long the source cluster was idle after its last change.
 
-        Raises OSError. After an error, the next call first writes the data that could not be written.
+        Raises OSError if a file cannot be written. The next call then writes the remaining data first.
         """
         with self.lock:
             self._write_pending()

@@ -13,9 +13,10 @@ T = TypeVar("T")
 
 
 class PinnedClient(ClusterClient):
-    """A cluster client that accepts responses from only one cluster, which is the first cluster that responded.
+    """A cluster client that accepts responses from only one cluster.
 
-    If a response has a different cluster ID, the client switches endpoints and raises WrongCluster.
+    The client remembers the cluster ID in the first response. If a later response has a different cluster ID, ``call``
+    and ``download`` switch to the next endpoint and raise WrongCluster.
     """
 
     _cluster = 0

@@ -19,14 +19,16 @@ WATCH_SECONDS = 30.0
 class SourceGuard:
     """Detects whether the source cluster was restored from an older backup.
 
-    A restored cluster reuses revision numbers for different changes. The new changes must not be mixed with the changes
-    that have already been collected in the ChangeBuffer ``buffer``.
+    A restored cluster reuses revision numbers for different changes. The backup must not append those changes to the
+    changes that it has already collected in ``buffer``.
+
+    Every restore interrupts the backup's watch. The backup therefore calls ``check`` before it opens each new watch.
 
     Attributes:
-        is_confirmed: Set while the cluster is known not to have been restored. The recording accepts new data only
-            while this event is set. The event is set after a successful check. The event is cleared whenever the
-            recording's watch ends, because every restore interrupts that watch.
-        position: The cluster's Raft index and revision, against which ``check_position`` compares.
+        is_confirmed: A threading.Event that the caller sets after ``check`` succeeds, and clears when the watch ends.
+            The backup accepts new data only while the event is set.
+        position: An earlier Raft index and revision of the cluster, which ``check_position`` compares with the current
+            values.
     """
 
     def __init__(self, source: ClusterClient, buffer: ChangeBuffer, position: SourcePosition) -> None:
@@ -53,15 +55,17 @@ class SourceGuard:
             start = self._compare_changes(start, expected)
 
     def _compare_changes(self, start: int, expected: list[Event]) -> int:
-        """Check that a watch from revision ``start`` delivers the ``expected`` events, or raise TimelineChanged.
+        """Check that the source cluster's history still contains the ``expected`` events, by watching from ``start``.
 
-        Return the revision from which to continue the comparison. If ``start`` is compacted, the result is the source's
-        compact revision.
+        Raises TimelineChanged if the watch gets past the last expected revision without delivering every expected
+        event.
 
-        The check uses a watch instead of Range requests, because a Range request can crash etcd. etcd crashes if one
-        transaction deleted and re-created the requested key, and the cluster was then compacted at the revision of that
-        transaction.
+        If the revision ``start`` is compacted, return the cluster's compact revision, so that the caller can try again
+        from that revision. Otherwise, return the last expected revision. A watch that is canceled or times out also has
+        that result, because such a watch is no evidence of a restore.
         """
+        # Use a watch, because a Range request can crash etcd. The crash happens if one transaction deleted and
+        # re-created the requested key, and the cluster was then compacted at the revision of that transaction.
         last, missing = expected[-1].kv.mod_revision, {each.SerializeToString() for each in expected}
         create = rpc.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=start, fragment=True)
         request = rpc.WatchRequest(create_request=create).SerializeToString()

@@ -20,7 +20,11 @@ ROUND_SECONDS = 20.0
 
 
 def add_indexes(storage: Storage, rows: Rows) -> None:
-    """Index the newest files that have no index, and delete unused indexes. Raises BackupError or OSError."""
+    """Index the newest files that have no index, and delete unused indexes.
+
+    Raises BackupError if the archive cannot be opened, if a listed file disappears, or if this process has lost the
+    archive's lock. Raises OSError if a storage operation fails.
+    """
     archive, deadline = Archive(storage), time.monotonic() + ROUND_SECONDS
     for name in archive.sizes:
         if name.startswith(INDEX_PREFIX) and name.removeprefix(INDEX_PREFIX) not in archive.sizes:

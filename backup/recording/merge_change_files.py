@@ -70,15 +70,15 @@ def _delete_originals(archive: Archive, merged: ChangeFile | None, parts: list[C
 
 
 def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[ChangeFile]]:
-    """Yield groups of adjacent small change files that can be merged.
+    """Yield groups of adjacent small change files that can be merged. A group can be empty.
 
-    ``run`` is a sequence of change files without missing revisions. Two kinds of files are never merged, because
-    ``find_gaps`` needs their original file names:
+    ``run`` is a sequence of change files without missing revisions, and ``sizes`` maps file names to sizes.
 
-    - The first file of ``run``. If a gap precedes this file, ``find_gaps`` uses the times in the file's name to find
-      the cause and the end of the gap.
-    - A ``late_`` file. Its name shows that the backup received the changes with a long delay, so their times are
-      unknown.
+    A merge replaces the original file names, but ``find_gaps`` needs two kinds of names. No group includes these files:
+
+    - The first file of ``run``. If a gap precedes this file, the times in its name show the cause and the end of the
+      gap.
+    - A file whose name starts with ``late_``. The name shows that the times of the file's changes are unknown.
     """
     group: list[ChangeFile] = []
     for each in run[1:]:

@@ -36,12 +36,16 @@ ARCHIVE = "writing to the archive"
 class Recorder:
     """Continuously backs up one cluster to an archive.
 
-    ``cluster`` is the cluster's ID. The caller must have locked ``storage`` for writing. ``describe`` is a function
-    that returns the revisions, the storage version and the newest changes of a snapshot file. Raises BackupError or
-    OSError if the archive cannot be read, and SourceError if the source is unreachable.
+    The constructor raises BackupError or OSError if the archive cannot be read, and SourceError if the cluster is
+    unreachable.
+
+    Args:
+        cluster: The cluster's ID.
+        storage: The archive's storage, which the caller must have locked for writing.
+        describe: A function that reads a snapshot file and returns its SnapshotInfo.
 
     Attributes:
-        gaps: How many gaps the archive has, including those that existed at startup.
+        gaps: The number of gaps (periods that cannot be restored), including the gaps that existed at startup.
         safe_until: The latest time that can be restored from ``storage``, as Unix time in milliseconds.
         is_readable: False while the archive cannot be opened, in which case no time can be restored.
     """
@@ -111,15 +115,15 @@ class Recorder:
 
         A timeline is a separate sequence of revisions. A new timeline is needed in three cases:
 
-        - The archive has nothing to resume from.
+        - The archive is new, or has nothing to resume from.
         - The source cluster was restored from an older backup.
         - The system clock was changed.
 
         Args:
             history: The number of the new timeline.
-            previous_end: The end time of the previous timeline. Pass this argument only after a restore. The new
-                timeline then starts at exactly that time instead of at the current time. ``find_gaps`` relies on the
-                equal times to distinguish a restore from a clock change.
+            previous_end: If the source cluster was restored, the time at which the previous timeline ended. The new
+                timeline then starts at exactly that time, which tells ``find_gaps`` that the cause was a restore. With
+                the default of 0, the new timeline starts at the current time.
         """
         mark = RevisionTimestamp(self.clock(), self._context.source.revision())
         opening = RevisionTimestamp(previous_end, 0) if previous_end else mark
@@ -159,7 +163,7 @@ class Recorder:
             since = time_format.format_time(changes.since)
             self.report_gap(
                 f"the backup fell behind the cluster at {since}, so the times of the delayed changes are unknown. To "
-                "restore to a point between that time and when the backup caught up, use --revision instead of --at"
+                "restore to a point during the delay, use --revision instead of --at"
             )
 
     def _report_jump(self, milliseconds: int) -> None:
@@ -169,16 +173,16 @@ class Recorder:
         self.errors.record(
             f"the system clock jumped {'forward' if milliseconds > 0 else 'back'} by "
             f"{time_format.format_duration(abs(milliseconds))}",
-            f"if the new time is wrong, correct the system clock within {hold}. During that period, the backup "
-            "ignores the jump. If the clock is not corrected, the backup accepts the new time and starts a new "
-            "timeline (a separate part of the archive)",
+            f"the backup ignores this clock jump for {hold}. If the new time is wrong, correct the system clock "
+            "within that period. If the new time is right, no action is needed. The backup then accepts the new time "
+            "and starts a new timeline (a separate part of the archive)",
         )
 
     def _report_corrupt_end(self, file: ChangeFile, damage: CorruptArchive) -> None:
         self.manifest_updater.forget_file(file.name)
         self.errors.record(
-            "the end of the archive is corrupt; removing the corrupt data and reading those changes from the "
-            "cluster again",
+            "the end of the archive is corrupt, so the backup is automatically removing the corrupt data and reading "
+            "those changes from the cluster again",
             damage,
         )
 

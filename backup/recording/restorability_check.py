@@ -54,9 +54,12 @@ class Auditor:
         self._threads[0].has_ended(1)
 
     def check_listing(self) -> None:
-        """List the archive, report new gaps, and update the manifest. Raises BackupError or OSError.
+        """List the archive, report new gaps, and update the manifest.
 
         If the newest revision cannot be restored because a file is missing or corrupt, a new snapshot is requested.
+
+        Raises BackupError if the archive cannot be opened, or if this process has lost the archive's lock. Raises
+        OSError if a storage operation fails.
         """
         session, written = self._recorder.session, self._recorder.writer.newest_file
         base, catalog = session.base, self._list()
@@ -72,7 +75,8 @@ class Auditor:
     def verify_files(self) -> None:
         """Verify the checksums of the files that are needed to restore the newest revision.
 
-        Raises BackupError or OSError.
+        A corrupt file raises no error here, and ``check_listing`` reports the file later. Raises BackupError if the
+        archive cannot be opened, and OSError if a file cannot be read.
         """
         archive = Archive(self._storage)
         history, revision = archive.catalog.newest

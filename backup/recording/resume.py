@@ -19,8 +19,10 @@ RECENT_FILES = 16
 def repair_end(archive: Archive, report: Callable[[ChangeFile, CorruptArchive], object]) -> Archive:
     """Cut off any corrupt data at the end of the archive. The backup then reads the removed changes from the source.
 
-    ``report`` is called for each corrupt file. Returns an Archive that lists the files after the repair. Raises
-    BackupError or OSError.
+    ``report`` is called for each corrupt file. Returns an Archive that lists the files after the repair.
+
+    Raises BackupError if the archive cannot be opened or a listed file disappears. Raises OSError if a storage
+    operation fails.
     """
     while newest := archive.catalog.last:
         try:
@@ -50,7 +52,10 @@ def resume_point(archive: Archive) -> tuple[ChangeBuffer, BaseSnapshot | None] |
     """Return the ChangeBuffer and the base snapshot that a restarted backup needs to continue the archive.
 
     The buffer starts after the last archived revision of the newest timeline. That revision can be restored from the
-    returned snapshot. Returns None if the newest timeline has no files. Raises BackupError or OSError.
+    returned snapshot. Returns None if the newest timeline has no files.
+
+    Raises BackupError if the newest change file is corrupt or a listed file disappears. Raises OSError if a file cannot
+    be read.
     """
     catalog = archive.catalog
     history, newest = catalog.history, catalog.last

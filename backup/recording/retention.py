@@ -32,20 +32,23 @@ SPARE_BYTES = 64 << 10
 
 
 def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBase) -> None:
-    """Build a base snapshot from the archive's files, so that restores replay fewer changes.
+    """Build an additional snapshot from the archive's files if one is due, so that restores replay fewer changes.
 
-    The argument ``before`` is a timestamp, and the snapshot holds the data from just before that time. The snapshot is
-    built only if both of these conditions hold:
+    A snapshot is due if it would be at least BASE_REVISIONS revisions ahead of the archive's newest snapshot.
 
-    - The snapshot would be at least BASE_REVISIONS revisions ahead of the newest snapshot.
-    - The users and roles in the archive are up to date. ``auth`` is the source cluster's current authentication state
-      (see ``BaseSnapshot.auth``).
+    No snapshot is built if the users and roles in the archive are outdated. Change files do not record users and roles,
+    so the new snapshot would copy them from an older snapshot. Restores would then prefer the new snapshot because of
+    its higher revision, and would get the outdated users and roles.
 
-    The second condition is needed because change files do not record users and roles. A snapshot that is built from the
-    archive could otherwise have outdated users and roles, and still be chosen for restores because of its higher
-    revision.
+    Args:
+        storage: The archive's storage.
+        before: A Unix time in milliseconds. The new snapshot holds the data from just before that time.
+        auth: The source cluster's current authentication state (see ``BaseSnapshot.auth``), or None if it is unknown.
+        make_base: The function that builds the snapshot.
 
-    Raises BackupError or OSError.
+    Raises:
+        BackupError: If the archive cannot be opened, or if ``make_base`` cannot build the snapshot.
+        OSError: If a storage operation fails, for example because the disk is full.
     """
     catalog = Archive(storage).catalog
     files = [
@@ -69,24 +72,26 @@ def apply_retention(
 ) -> None:
     """Delete expired files, so that the earliest restorable time moves forward to about ``oldest``.
 
-    Every restore needs a snapshot to start from. The function therefore normally builds and stores a snapshot that
-    replaces the expired files, and then deletes those files. If the disk is full, the function deletes the expired
-    files first, and then stores the snapshot.
+    Every restore needs a snapshot to start from. The function therefore normally stores a new snapshot that replaces
+    the expired files, and then deletes those files. If the disk is full, the function deletes the expired files first.
+    After an error, the next call resumes the cleanup.
 
     Args:
         storage: The archive's storage.
         oldest: The earliest time that must stay restorable, as Unix time in milliseconds.
-        leeway: A margin in milliseconds. Nothing is deleted unless the archive begins more than this margin before
-            ``oldest``.
+        leeway: A margin in milliseconds. The cleanup runs only if the archive begins before ``oldest - leeway``.
         make_base: The function that builds the snapshot.
         manifest_updater: The object that removes the deleted files from the manifest. By default, a new object is
             created.
-        pause_writes: A context manager that pauses the backup's writes. On a full disk, writes are paused from the
-            deletion until the snapshot is stored, so that the backup does not fill the freed space.
-        current_time: The current time. A file with a later date is assumed to have been written with a wrong clock, and
-            is deleted when the files after that file expire.
+        pause_writes: A context manager that pauses the backup's writes. It is used only on a full disk, so that the
+            backup does not fill the freed space before the snapshot is stored.
+        current_time: The current time. A file that is dated in the future was written with a wrong clock, so its date
+            is ignored. Such a file expires together with the files that follow it.
 
-    Raises BackupError or OSError. After an error, the next call resumes the cleanup.
+    Raises:
+        BackupError: If the archive cannot be opened, if a required snapshot is corrupt or missing, or if ``make_base``
+            cannot build the snapshot.
+        OSError: If a storage operation fails, or if even the deletion would not free enough space for the snapshot.
     """
     archive = Archive(storage)
     catalog = archive.catalog
@@ -150,14 +155,14 @@ class _Cleanup:
         self._make_base = make_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
-        """Delete the expired files without building a snapshot to replace them.
+        """Delete the files before a cutoff, without building a snapshot to replace them.
 
-        ``start`` gives the cutoff, as a revision and a time. Only the files before the cutoff are deleted. The first
-        existing snapshot after the cutoff becomes the earliest restorable point. The change files between the cutoff
-        and that snapshot stay in the archive, although their revisions can no longer be restored.
+        ``start`` gives the revision and the time of the cutoff. The oldest remaining snapshot becomes the earliest
+        restorable point. For example, suppose that the cutoff is revision 100 and the next snapshot has revision 150.
+        The change files for revisions 101 to 150 stay in the archive, but no snapshot is left to apply them to.
 
-        Nothing is deleted if that snapshot is corrupt (the method raises CorruptArchive), or if the deletion would
-        leave the archive without any snapshot.
+        Nothing is deleted if the deletion would remove the archive's last snapshot. If the oldest remaining snapshot is
+        corrupt, the method deletes nothing and raises CorruptArchive.
         """
         bases = self._archive.catalog.bases
         if remaining := [each for each in bases if not is_expired(each, start)]:

@@ -88,10 +88,10 @@ class Session:
 
     Attributes:
         base: The snapshot that the recorded changes can be applied to, or None until a snapshot has been downloaded.
-        settled_auth: The source's authentication state (see ``BaseSnapshot.auth``), once a poll has confirmed that
-            ``base`` has the same state. None before that confirmation, and while ``base`` is being replaced.
-        restorable_until: None unless the archive is damaged. After ``replace_base`` has reported damage, this is the
-            latest time that can still be restored. The value returns to None when a new snapshot has been downloaded.
+        settled_auth: The source cluster's authentication state (see ``BaseSnapshot.auth``), if ``base`` is known to
+            have the cluster's current users and roles. Otherwise, None.
+        restorable_until: The latest time that a damaged archive can still restore. ``replace_base`` sets this
+            attribute, and the download of a new snapshot resets it. The value is None while the archive is intact.
     """
 
     def __init__(
@@ -136,7 +136,9 @@ class Session:
 
     def replace_base(self, problem: str, restorable_until: int) -> None:
         """Download a new snapshot, because the archive can no longer restore the newest revision."""
-        self._context.errors.record("the archive is damaged, so a new snapshot is being taken", problem)
+        self._context.errors.record(
+            "the archive is damaged, so the backup is automatically taking a new snapshot", problem
+        )
         self._begin, self.restorable_until = self.buffer.last, restorable_until
         self.base = self.settled_auth = None
 
@@ -210,7 +212,7 @@ class Session:
             source.next_endpoint(source.endpoint)
             raise SourceError(
                 f"the snapshot came from a lagging member: the snapshot is at revision {found.revision}, but the "
-                f"backup requires revision {self._begin} or later"
+                f"backup requires revision {self._begin} or later. The backup retries the download automatically"
             )
         base = BaseSnapshot(self.buffer.history, found.revision, found.compacted, auth, timestamp)
         self._context.storage.take(incoming, base.name)

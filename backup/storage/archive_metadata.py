@@ -32,7 +32,11 @@ class ArchiveMetadata(NamedTuple):
 
 
 def read_metadata(storage: Storage) -> ArchiveMetadata | None:
-    """Return the archive's metadata, or None for an empty location. Raises ArchiveMismatch or CorruptArchive."""
+    """Return the archive's metadata, or None for an empty location.
+
+    Raises ArchiveMismatch if the location holds only unrelated files, or if the archive has an unsupported format.
+    Raises CorruptArchive if ``archive.json`` is corrupt, or if the location has backup files but no ``archive.json``.
+    """
     with suppress(ArchiveFileMissing):
         return _parse_metadata(storage.read(METADATA_FILE), f"{storage}/{METADATA_FILE}")
     names = storage.sizes()
@@ -99,7 +103,8 @@ def require_metadata(storage: Storage) -> ArchiveMetadata:
 def create_cipher(storage: Storage, record: ArchiveMetadata, key: bytes) -> Cipher | None:
     """Return the archive's cipher, or None if the archive is not encrypted and ``key`` is empty.
 
-    Raises EncryptionKeyError.
+    Raises EncryptionKeyError if the archive is encrypted and ``key`` is empty or wrong. Also raises EncryptionKeyError
+    if a key is given for an archive that is not encrypted.
     """
     if key and not record.key_check:
         raise EncryptionKeyError(
@@ -120,7 +125,7 @@ def create_cipher(storage: Storage, record: ArchiveMetadata, key: bytes) -> Ciph
 def lock_archive(storage: Storage, cluster: int, key: bytes = b"") -> Iterator[ArchiveMetadata]:
     """Lock this cluster's archive for writing, and create the archive if the location is empty.
 
-    Raises ArchiveMismatch, CorruptArchive, EncryptionKeyError or ArchiveInUse.
+    Raises ArchiveInUse if another process holds the lock. Also raises the same errors as ``check_archive_matches``.
     """
     check_archive_matches(storage, cluster, key)
     with storage.locked():
@@ -140,7 +145,8 @@ def _create_archive(storage: Storage, cluster: int, key: bytes) -> ArchiveMetada
 def check_archive_matches(storage: Storage, cluster: int | None, key: bytes) -> ArchiveMetadata | None:
     """Return the archive's metadata after checking it against the encryption key and, if known, the cluster ID.
 
-    Raises the same errors as ``lock_archive``.
+    Raises ArchiveMismatch if the archive belongs to another cluster, and EncryptionKeyError if ``key`` does not match
+    the archive. Also raises the same errors as ``read_metadata``.
     """
     record = read_metadata(storage)
     if record is None:

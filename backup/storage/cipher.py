@@ -51,18 +51,21 @@ class Cipher:
             yield aes.encrypt(nonce, chunk, FILE_HEADER)
 
     def decrypt(self, name: str, file: BinaryIO, location: object) -> Iterator[bytes]:
-        """Yield the decrypted chunks of a file. Raises CorruptArchive.
+        """Yield the decrypted chunks of the file ``name``.
 
-        ``location`` identifies the file in error messages.
+        Raises CorruptArchive if the file was modified, truncated or renamed. The error message identifies the file as
+        ``location/name``.
         """
         return self._decrypt(name, file.read(START_BYTES), _read_chunks(file, CHUNK_BYTES + TAG_BYTES), location)
 
     def decrypt_range(
         self, name: str, read: Callable[[int, int], bytes], start: int, size: int, location: object
     ) -> bytes:
-        """Decrypt only the chunks that contain a range of a file. Raises CorruptArchive.
+        """Decrypt only the chunks that contain a range of a file.
 
         ``read`` returns the encrypted bytes for an offset and a size.
+
+        Raises CorruptArchive if one of those chunks was modified or truncated, or if the file was renamed.
         """
         first, stored = start // CHUNK_BYTES, CHUNK_BYTES + TAG_BYTES
         number = (start + size - 1) // CHUNK_BYTES - first + 1

@@ -33,11 +33,13 @@ _TIME_OF_DAY = re.compile(r"[\w.-]*(?<![.\d])\d\d:\d\d(?!\d)")
 class Writable(NamedTuple):
     """The storage objects through which a backup process writes to a locked archive.
 
+    If the archive is a directory, new files are written to it directly. If the archive is a bucket, new files are first
+    written to a local queue, and are uploaded in the background.
+
     Attributes:
-        archive: The archive itself.
-        inbox: The storage to which new files are written. For a directory, this is ``archive``. For a bucket, this
-            storage writes to ``spool``.
-        spool: The local queue of the files that wait for their upload to a bucket.
+        archive: The storage of the directory or the bucket.
+        inbox: The storage to write new files to. This is ``archive`` for a directory, and the queue for a bucket.
+        spool: The local upload queue, or None for a directory.
         finish_uploads: A function that waits for the remaining uploads at shutdown, and returns whether all files were
             uploaded.
     """
@@ -49,11 +51,15 @@ class Writable(NamedTuple):
 
 
 class ArchiveLocation:
-    """An archive location, which is a directory or a bucket URL. The constructor raises BackupError or OSError.
+    """An archive location, which is a directory or a bucket URL.
 
     ``key`` is the encryption key, if any. ``spool`` is the local directory in which the backup process keeps files
     until they are uploaded or encrypted. ``notify`` is called with a message when the backup process has to wait for
     the archive's lock.
+
+    The constructor raises BackupError if the location or the bucket settings are invalid, or if a bucket URL is used
+    without the obstore package. It raises OSError if a directory cannot be listed or the bucket client cannot be
+    created.
     """
 
     def __init__(self, name: str, key: bytes = b"", spool: str = "", notify: Callable[[str], object] = print) -> None:
@@ -65,13 +71,20 @@ class ArchiveLocation:
         self._files: Storage = self._bucket or DirectoryStorage(Path(name))
 
     def readable(self) -> Storage:
-        """Open the archive for reading. Raises ArchiveMismatch, CorruptArchive, EncryptionKeyError or OSError."""
+        """Open the archive for reading.
+
+        Raises:
+            ArchiveMismatch: If the location holds no archive, or if the archive has an unsupported format.
+            CorruptArchive: If ``archive.json`` is corrupt or is missing from an existing archive.
+            EncryptionKeyError: If the encryption key is missing or wrong, or is given for an unencrypted archive.
+            OSError: If the location cannot be read.
+        """
         return with_decryption(self._files, self.key, self._local)
 
     def check_matches(self, cluster: int | None = None) -> None:
         """Check that the location is empty, or holds an archive that matches the encryption key and ``cluster``.
 
-        Raises the same errors as ``readable``.
+        Raises the same errors as ``check_archive_matches``.
         """
         check_archive_matches(self._files, cluster, self.key)
 
@@ -109,10 +122,10 @@ class ArchiveLocation:
 
 
 def local_path(text: str) -> str:
-    """Return the path of a directory, with ``~`` expanded. Raises BackupError.
+    """Return the path of a directory, with ``~`` expanded.
 
-    Some paths look like mistakes, such as a mistyped URL or an unexpanded shell variable. Such a path is accepted only
-    if the directory already exists and is not empty.
+    Raises BackupError if ``text`` is empty or looks like a mistake, such as a mistyped URL or an unexpanded shell
+    variable. The path of an existing directory that is not empty is always accepted.
     """
     if os.path.isdir(text) and os.listdir(text):
         return text

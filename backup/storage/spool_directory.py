@@ -42,7 +42,11 @@ class SpoolDirectory(DirectoryStorage):
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Lock the directory. Raises ArchiveInUse, ArchiveMismatch or CorruptArchive."""
+        """Lock the directory.
+
+        Raises ArchiveInUse if another process holds the lock. Raises ArchiveMismatch if the directory is used for
+        unrelated files, and CorruptArchive if ``spool.json`` is corrupt.
+        """
         if unrelated_file := find_unrelated_file(self.sizes(), RECORD):
             raise ArchiveMismatch(
                 f"{self} contains unrelated files, such as {unrelated_file}. Pass an empty directory to --spool"

@@ -21,18 +21,27 @@ class Storage(Protocol):
         """Return the size of every file by name. The result is empty if the location does not exist."""
 
     def read(self, name: str) -> bytes:
-        """Return the contents of a file. Raises ArchiveFileMissing."""
+        """Return the contents of a file. Raises ArchiveFileMissing if the file does not exist."""
 
     def read_range(self, name: str, start: int, size: int) -> bytes:
-        """Return up to ``size`` bytes of a file, from the offset ``start``. Raises ArchiveFileMissing."""
+        """Return up to ``size`` bytes of a file, from the offset ``start``.
+
+        Raises ArchiveFileMissing if the file does not exist.
+        """
 
     def opened(self, name: str) -> AbstractContextManager[Path]:
-        """Return a context manager that provides the file at a local path. Raises ArchiveFileMissing."""
+        """Return a context manager that provides the file at a local path.
+
+        Entering the context manager raises ArchiveFileMissing if the file does not exist.
+        """
 
     # -- writing ----------------------------------------------------------------------------------------------------
 
     def locked(self) -> AbstractContextManager[None]:
-        """Return a context manager that holds the single-writer lock. Raises ArchiveInUse."""
+        """Return a context manager that holds the single-writer lock.
+
+        Entering the context manager raises ArchiveInUse if another process holds the lock.
+        """
 
     def remove_leftovers(self) -> None:
         """Delete the incomplete files that a killed writer left behind."""

@@ -98,7 +98,10 @@ class ArchiveView:
     def ranges(self) -> list[RestorableRange]:
         """The ranges of revisions that can be restored. The list is never empty."""
         if not self._ranges:
-            raise BackupError(f"the archive {self._storage} has no restorable data yet")
+            raise BackupError(
+                f"the archive {self._storage} has no restorable data yet. Try again after the backup has stored its "
+                "first snapshot"
+            )
         return self._ranges
 
     def index(self, file: BaseSnapshot | ChangeFile) -> KeyIndex:

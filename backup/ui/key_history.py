@@ -81,7 +81,8 @@ class ChangeFinder:
     def versions(self, key: bytes, step: Step) -> Iterator[Version]:
         """Yield the changes to a key up to the revision ``step``, newest first.
 
-        The archive must be able to restore that revision. Raises QueryTimeout.
+        The archive must be able to restore that revision. Raises QueryTimeout if the search takes longer than
+        QUERY_SECONDS.
         """
         current = self._view.state(step).entries.get(key)
         cache = self._versions[key] = self._versions.pop(key, {})
@@ -96,9 +97,11 @@ class ChangeFinder:
             yield version
 
     def deletions(self, step: Step, after: Step | None = None) -> Iterator[Version]:
-        """Yield the key deletions at or before the archive position ``step``, newest first. Raises QueryTimeout.
+        """Yield the key deletions at or before the archive position ``step``, newest first.
 
         If the position ``after`` is given, only the deletions that are later than ``after`` are included.
+
+        Raises QueryTimeout if the search takes longer than QUERY_SECONDS.
         """
         start = after or Step(0, 0)
         segments = [each for each in self._view.segments_until(step) if (each.file.history, each.last) > start]
@@ -121,7 +124,8 @@ class ChangeFinder:
     def nearest(self, keys: KeySelector, step: Step, *, earlier: bool) -> Step | None:
         """Return the revision of the first change to ``keys`` after the revision ``step``, or None if there is none.
 
-        If ``earlier`` is true, return the last change before ``step`` instead. Raises QueryTimeout.
+        If ``earlier`` is true, return the last change before ``step`` instead. Raises QueryTimeout if the search takes
+        longer than QUERY_SECONDS.
         """
         segments = self._view.segments_until(step)
         later = self._view.segments[max(len(segments) - 1, 0) :]
@@ -141,12 +145,11 @@ class ChangeFinder:
         Raises QueryTimeout if the search takes longer than QUERY_SECONDS.
 
         Args:
-            segments: The files to search, oldest first. Each segment names a file and a range of revisions. Matches
-                outside that range are omitted.
-            cache: The matches that earlier searches found, by file name. The method adds an entry for each file that it
-                reads. A cache must always be used with the same search condition.
-            select: The search condition. This function receives a file's KeyIndex, which lists the file's changes. The
-                function returns ``{entry number in the index: key}`` for the changes that match.
+            segments: The files to search, oldest first, each with the range of revisions to search in that file.
+            cache: The matches of earlier searches, by file name. The method adds the matches of each file that it
+                reads. Use a separate cache for each search condition.
+            select: The search condition, as a function that receives the list of a file's changes (a KeyIndex). For
+                each matching change, the returned dictionary maps the change's position in that list to its key.
         """
         for file, first, last in _within_time_limit(reversed(segments)):
             if file.name not in cache:

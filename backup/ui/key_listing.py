@@ -18,14 +18,14 @@ SLASH = b"/"
 
 
 class Entry(NamedTuple):
-    """One row of a key listing, which is either a key or a folder.
+    """One row of a key listing in the web UI. A row is either a key or a folder, which groups the keys with a prefix.
 
     Attributes:
-        name: The name of the key or the folder.
-        keys: For a folder, the number of keys in the folder.
-        step: For a key, the position of its last change in the archive (see ``Step.number``).
-        size: For a key, the size of its value.
-        what: The key's status. In a listing of one revision, the status is "" for an existing key, or "deleted". In a
+        name: The full key, or the folder's prefix.
+        keys: The number of keys in the folder, or 0 if the row is a key.
+        step: The timeline and revision of the key's last change, encoded as one integer (see ``Step.number``).
+        size: The size of the key's value in bytes.
+        what: The key's status. In a listing of one revision, the status is "deleted", or "" for an existing key. In a
             comparison of two revisions, the status is "new", "changed", "deleted" or "passing". A "passing" key was
             created and then deleted between the two revisions.
     """

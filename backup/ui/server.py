@@ -26,9 +26,11 @@ ROUTES = ("timeline", "keys", "nearest", "deleted", "versions", "value", "downlo
 
 
 class BackupUIServer:
-    """Serves the web UI on background threads until ``close`` is called. Raises PageError.
+    """Serves the web UI on background threads until ``close`` is called.
 
     ``url`` includes the access token. ``on_error`` receives unexpected errors.
+
+    The constructor raises PageError if ``address`` is invalid, or if the server cannot listen on that address.
     """
 
     def __init__(self, address: str, answers: ArchiveAPI, on_error: Callable[[BaseException | None], object]) -> None:

@@ -64,14 +64,23 @@ class BucketLock:
         self._renewing = Lock()
 
     def acquire(self) -> None:
-        """Acquire the lock. Raises ArchiveInUse, BackupError or OSError."""
+        """Acquire the lock. If another backup process holds the lock, wait to see whether the lock expires.
+
+        Raises:
+            ArchiveInUse: If another backup process renews the lock or acquires it first.
+            BackupError: If the storage service does not support conditional writes, or if the lock object is invalid.
+            OSError: If a request to the storage service fails.
+        """
         for _ in range(ATTEMPTS):  # the last renewal of a killed run may still arrive
             holder, version = self._read()
             if holder and holder.writer != self._own.writer and holder.seconds:
                 self._wait_for_expiry(holder)
             if self._write(version):
                 return self._check_conditional_writes()
-        raise ArchiveInUse(f"cannot lock the archive {self._objects.url}: another backup process is acquiring the lock")
+        raise ArchiveInUse(
+            f"cannot lock the archive {self._objects.url}: another backup process is acquiring the lock. Stop that "
+            "backup process, or use a different archive"
+        )
 
     def hold(self) -> None:
         """Renew the lock if a renewal is due. Call this method before each write to the bucket.
@@ -101,7 +110,10 @@ class BucketLock:
         holder, version = self._read()
         if holder is None or holder.run != self._own.run:
             cause = f"{holder.process} has taken over the lock" if holder else "the lock object was deleted"
-            raise ArchiveInUse(f"stopped writing to the archive {self._objects.url}: {cause}")
+            raise ArchiveInUse(
+                f"this backup process stopped writing to the archive {self._objects.url}: {cause}. Check that no "
+                "other backup process uses the archive before you restart this process"
+            )
         if not self._write(version):
             raise RenewalRejected(
                 f"cannot renew the lock {self._objects.url}/{LOCK}: the lock object changed during the renewal"

@@ -64,7 +64,7 @@ class Objects:
         return sizes | {f"{each}/": 0 for each in found["common_prefixes"]}
 
     def get(self, name: str) -> tuple[bytes, UpdateVersion]:
-        """Return an object's contents and version. Raises ArchiveFileMissing."""
+        """Return an object's contents and version. Raises ArchiveFileMissing if the object does not exist."""
         with self._reading(name):
             found = self._store.get(name)
             version: UpdateVersion = {"e_tag": found.meta["e_tag"]}
@@ -73,12 +73,12 @@ class Objects:
             return bytes(found.bytes()), version
 
     def get_range(self, name: str, start: int, size: int) -> bytes:
-        """Return up to ``size`` bytes of an object. Raises ArchiveFileMissing."""
+        """Return up to ``size`` bytes of an object. Raises ArchiveFileMissing if the object does not exist."""
         with self._reading(name):
             return bytes(self._store.get_range(name, start=start, length=size))
 
     def read_chunks(self, name: str) -> Iterator[bytes]:
-        """Yield an object's contents in chunks. Raises ArchiveFileMissing."""
+        """Yield an object's contents in chunks. Raises ArchiveFileMissing if the object does not exist."""
         with self._reading(name):
             size = self._store.head(name)["size"]
             for start in range(0, size, CHUNK_BYTES):
