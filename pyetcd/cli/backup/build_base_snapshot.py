@@ -1,12 +1,13 @@
 """Builds a new base snapshot from an archive, in a child process.
 
 A base snapshot is a full copy of the data. A restore starts from a base snapshot and applies the later changes. The
-child process keeps the CPU and memory usage of the build from delaying the backup.
+build runs in a child process so that its CPU and memory usage does not delay the backup. The command line is:
 
-The child process runs ``python -m pyetcd.cli.backup.build_base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE``.
-HISTORY is the number of a timeline in the archive (see ``make``), and MOMENT is the snapshot's timestamp. The process
-reads the encryption key from standard input, in hex. The process then writes the snapshot to FILE, and prints the
-snapshot's compact revision.
+    python -m pyetcd.cli.backup.build_base_snapshot ARCHIVE HISTORY REVISION MOMENT FILE
+
+The child process writes the data as of REVISION to FILE, and prints the snapshot's compact revision. HISTORY is the
+number of the timeline that contains REVISION (see backup/file_names.py). MOMENT is the snapshot's time, as Unix time in
+milliseconds. The archive's encryption key is passed on standard input, in hex.
 """
 
 from __future__ import annotations
@@ -46,7 +47,8 @@ class BaseMaker:
     def __call__(self, base: BaseSnapshot, target: Path) -> int:
         """Build the snapshot that ``base`` describes, and write it to ``target``.
 
-        Return the revision at which the snapshot's history is compacted. Raises BackupError or OSError.
+        Return the revision at which the snapshot's history is compacted. Raises OSError if the disk is full or the
+        child process cannot be started. Raises BackupError if the child process fails for any other reason.
         """
         argv = [str(each) for each in (self.archive, base.history, base.revision, base.moment, target)]
         command = [*python_module(__name__), *argv]

@@ -30,7 +30,11 @@ ENTRY_BYTES = 200
 
 
 def show_history(args: argparse.Namespace) -> int:
-    """Print the matching changes, and return 1 if there are none. Raises BackupError, BrokenFile or OSError."""
+    """Print the matching changes, and return 1 if there are none.
+
+    Raises BackupError if a time option is invalid, if the archive cannot be opened, or if a required file is corrupt or
+    missing. Raises BrokenFile if a snapshot is not a valid bbolt database, and OSError if a file cannot be read.
+    """
     current_time = now()
     query = HistoryQuery(
         KeySelector(os.fsencode(args.key or ""), args.prefix or args.key is None),

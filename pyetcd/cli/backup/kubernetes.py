@@ -22,7 +22,7 @@ class APIServerMonitor:
     """
 
     def __init__(self, server: IsolatedAPIServer, on_failure: Callable[[str], object]) -> None:
-        """Start the API server. Raises NotReady.
+        """Start the API server. Raises NotReady if its binary cannot be executed.
 
         If the API server fails later, the monitor thread calls ``on_failure`` with the reason.
         """

@@ -12,14 +12,18 @@ from pyetcd.encryption_keys import KeyFileError, read_key
 
 
 def open_storage(args: argparse.Namespace) -> Storage:
-    """Open the archive for reading. Raises BackupError or OSError."""
+    """Open the archive for reading.
+
+    Raises BackupError if the location holds no usable archive, or if the encryption key is invalid or does not match
+    the archive. Raises OSError if the location or the key file cannot be read.
+    """
     return ArchiveLocation(args.archive, read_encryption_key(args)).readable()
 
 
 def read_encryption_key(args: argparse.Namespace) -> bytes:
     """Return the key from ``--encryption-key-file``, or empty bytes if the option is not set.
 
-    Raises EncryptionKeyError or OSError.
+    Raises EncryptionKeyError if the file does not contain a valid key, and OSError if the file cannot be read.
     """
     try:
         return b"" if args.key_file is None else read_key(args.key_file)

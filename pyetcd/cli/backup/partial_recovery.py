@@ -53,7 +53,14 @@ class ArchivedKeys(NamedTuple):
 
 
 def recover(args: argparse.Namespace) -> int:
-    """Run the recovery. Return 1 if a key or an object failed. Raises BackupError, SourceError or OSError."""
+    """Run the recovery. Return 1 if any key or object could not be recovered, and 0 otherwise.
+
+    Raises:
+        BackupError: If the selected data cannot be read from the archive, or if nothing matches the selection. Also if
+            the kubeconfig file is unusable, or if an error from the target prevents the whole recovery.
+        SourceError: If the connection options are invalid, or if the target etcd cluster is unreachable.
+        OSError: If a file cannot be read.
+    """
     return _recover_objects(args) if args.kubeconfig else _recover_keys(args)
 
 

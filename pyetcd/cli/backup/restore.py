@@ -16,7 +16,13 @@ USUAL_BUMP = 1_000_000_000
 
 
 def restore(args: argparse.Namespace) -> int:
-    """Write the snapshot file, and explain how to use it. Raises BackupError, BrokenFile or OSError."""
+    """Write the snapshot file, and explain how to use it.
+
+    Raises:
+        BackupError: If the options are invalid, or if the archive cannot restore the requested time or revision.
+        BrokenFile: If the archived snapshot is not a valid bbolt database.
+        OSError: If the output file already exists, or if a file cannot be read or written.
+    """
     if bool(args.bump_revision) != args.mark_compacted:
         raise BackupError(
             "--bump-revision and --mark-compacted must be used together, "
@@ -32,9 +38,9 @@ def restore(args: argparse.Namespace) -> int:
     if not args.bump_revision:
         bump = USUAL_BUMP * (1 + (highest - revision + USUAL_BUMP // 2) // USUAL_BUMP)
         print(
-            f"If clients have used the original cluster, pass '--bump-revision {bump} --mark-compacted' to "
-            "'snapshot restore'. Otherwise, a client that has already seen a higher revision will miss changes, "
-            "and a running Kubernetes API server keeps listing objects that no longer exist."
+            f"If clients have used the original cluster, pass '--bump-revision {bump} --mark-compacted' to 'snapshot "
+            "restore'. Without these options, a client that has already seen a higher revision will miss changes, "
+            "and a running Kubernetes API server will keep listing objects that no longer exist."
         )
     elif revision + args.bump_revision <= highest:
         warn(

@@ -27,7 +27,10 @@ REFRESH_SECONDS = 0.2
 def open_requested(archive: Archive, args: argparse.Namespace) -> AbstractContextManager[RestorePoint]:
     """Verify and open the restore point that the user selected with ``--at`` or with ``--revision`` and ``--timeline``.
 
-    If a snapshot is corrupt, the function prints a warning and uses another snapshot. Raises BackupError or OSError.
+    If a snapshot is corrupt, the function prints a warning and uses another snapshot.
+
+    Raises BackupError if the options are invalid, or if the archive cannot restore the requested time or revision.
+    Raises OSError if a file cannot be read.
     """
     return open_with_fallback(archive, resolve_revision(archive, args), warn)
 
@@ -68,7 +71,10 @@ def _latest(archive: Archive) -> ResolvedRevision:
     catalog = archive.catalog
     ranges = catalog.restorable_ranges()
     if not ranges:
-        raise NotRestorable(f"the archive {archive.storage} has no snapshot, so nothing can be restored")
+        raise NotRestorable(
+            f"the archive {archive.storage} has no snapshot, so nothing can be restored. If the backup has just "
+            "started, try again after it has stored its first snapshot"
+        )
     end = ranges[-1]
     if (end.history, end.last) < catalog.newest:
         gaps = find_gaps(catalog)
@@ -122,7 +128,8 @@ def to_server_state(
 
     Set ``is_dense`` to save space. The result then omits the history that the source cluster had already compacted.
 
-    Raises CorruptArchive, BrokenFile or OSError.
+    Raises CorruptArchive if the revision in the base snapshot differs from the revision in its file name. Raises
+    BrokenFile if the snapshot is not a valid bbolt database, and OSError if the snapshot cannot be read.
     """
     leases = restore_point.leases
     check_snapshot_revision(restore_point.archive, restore_point.way.base, restore_point.base)

@@ -34,7 +34,14 @@ from pyetcd.server.datadir.state_at_revision import describe_snapshot, key_rows
 
 
 def run_backup(args: argparse.Namespace) -> int:
-    """Back up the cluster until a shutdown signal arrives. Raises SourceError, BackupError or OSError."""
+    """Back up the cluster until a shutdown signal arrives.
+
+    Raises:
+        SourceError: If the connection options are invalid, or if the cluster rejects a request during startup.
+        BackupError: If an option is invalid, if the archive does not match the cluster or the encryption key, or if
+            another process holds or takes over the archive's lock.
+        OSError: If a file cannot be read or written during startup or shutdown.
+    """
     log, retention = PlainLog(), parse_retention(args.keep) if args.keep else 0
     if retention:
         log.info(f"retention is enabled: data older than {format_duration(retention)} will be deleted from the archive")

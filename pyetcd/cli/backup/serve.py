@@ -40,7 +40,11 @@ FAILED, BAD_USAGE = 1, 2
 
 
 def serve_restore_point(args: argparse.Namespace) -> int:
-    """Serve until a signal arrives, and then exit the process. Raises BackupError, BrokenFile or OSError."""
+    """Serve until a signal arrives, and then exit the process.
+
+    Raises BackupError if the archive cannot be opened or cannot restore the requested time or revision. Raises
+    BrokenFile if the snapshot is not a valid database, and OSError if a file cannot be read.
+    """
     gc.disable()  # As in cli/serve.py, garbage collection is disabled until the database is loaded.
     try:
         config, log = _config(args)
@@ -110,7 +114,11 @@ def _load(archive: Archive, args: argparse.Namespace) -> tuple[int, MemoryState]
 
 
 def _config(args: argparse.Namespace) -> tuple[Config, Logger]:
-    """Return the configuration and logger of a single node. Raises UsageError, HelpRequested or FatalExit."""
+    """Return the configuration and logger of a single node.
+
+    Raises UsageError if a server flag cannot be parsed, and HelpRequested if the server flags include ``--help``.
+    Raises FatalExit if the resulting configuration is invalid.
+    """
     urls = args.listen_client_urls
     peers = [f"--listen-peer-urls={PEERS}", f"--initial-advertise-peer-urls={PEERS}", f"--initial-cluster=past={PEERS}"]
     clients = [f"--listen-client-urls={urls}", f"--advertise-client-urls={urls}"]

@@ -24,7 +24,11 @@ from pyetcd.webui.address import PageError
 
 
 def serve_ui(args: argparse.Namespace) -> int:
-    """Serve the web UI until SIGINT or SIGTERM. Raises BackupError or OSError."""
+    """Serve the web UI until SIGINT or SIGTERM.
+
+    Raises BackupError if the archive cannot be opened, or if the server cannot listen on the ``--ui`` address. Raises
+    OSError if the archive or the key file cannot be read.
+    """
     with closing(OpenFileCache(open_storage(args))) as storage:
         _serve(args, storage)
     return 0

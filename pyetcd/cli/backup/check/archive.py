@@ -40,7 +40,7 @@ class RecordedHash(NamedTuple):
 def check_archive(archive: Archive, findings: Findings) -> None:
     """Check the snapshots, change files and hashes, and report to ``findings``.
 
-    Raises ArchiveFileMissing or OSError.
+    Raises ArchiveFileMissing if a listed file disappears during the check, and OSError if a file cannot be read.
     """
     hashes: list[RecordedHash] = []
     catalog = archive.catalog
@@ -149,7 +149,10 @@ def restored_hash(archive: Archive, answer: SourceHash, history: int = 0) -> int
     """Restore the data at the revision of a recorded hash, and return the HashKV value of the restored data.
 
     ``answer`` is the hash that the cluster reported, and ``history`` is the number of the timeline that contains the
-    hashed revision. Raises BackupError, BrokenFile or OSError.
+    hashed revision.
+
+    Raises BackupError if the revision is not in the archive, or if a required file is corrupt or missing. Raises
+    BrokenFile if the snapshot is not a valid bbolt database, and OSError if a file cannot be read.
     """
     with open_restore_point(archive, archive.catalog.plan_restore(answer.revision, history)) as found:
         store = Store(in_memory(to_server_state(dataclasses.replace(found, compacted=answer.compacted))))

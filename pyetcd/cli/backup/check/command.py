@@ -26,7 +26,11 @@ INTACT, CORRUPT = 0, 1
 
 
 def check(args: argparse.Namespace) -> int:
-    """Print the result of each step, and return 1 if any step failed. Raises BackupError or OSError."""
+    """Print the result of each step, and return 1 if any step failed.
+
+    A corrupt backup counts as a failed step. Raises BackupError if the check cannot run, for example because the
+    location holds no archive or the encryption key is wrong. Raises OSError if a file cannot be read or written.
+    """
     findings = Findings()
     try:
         _check(args, findings)
@@ -67,7 +71,10 @@ def _test_restore(snapshot: Path, args: argparse.Namespace, findings: Findings) 
     if any(each.endswith("/namespaces") for each in prefixes):
         _check_with_api_server(snapshot, args, findings)
     else:
-        findings.fail("the backup contains no namespaces, so it does not hold the data of a Kubernetes cluster")
+        findings.fail(
+            "the backup contains no namespaces, so it does not hold the data of a Kubernetes cluster. To check a "
+            "backup of other data, omit --kube-apiserver"
+        )
 
 
 def _check_with_api_server(snapshot: Path, args: argparse.Namespace, findings: Findings) -> None:

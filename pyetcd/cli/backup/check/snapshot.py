@@ -19,7 +19,10 @@ LINES = 30
 
 
 def check_snapshot(path: Path, findings: Findings) -> None:
-    """Read the entire snapshot file, and load it as a server would. Raises BrokenFile or OSError."""
+    """Read the entire snapshot file, and load it as a server would.
+
+    Raises BrokenFile if the file is corrupt or is not an etcd snapshot, and OSError if the file cannot be read.
+    """
     _check_file(str(path), findings)
     state = state_in(path)
     store = Store(in_memory(state))
