@@ -1,15 +1,18 @@
 """Estimates the size that etcd's bbolt database file would have with the same data.
 
-The quota (docs/protocol/kv.md#quota), the Status RPC and the metrics use this estimate.
+pyetcd does not store its data in bbolt. The quota (docs/protocol/kv.md#quota), the Status RPC and the metrics use this
+estimate so that they behave as in etcd.
 
-Each entry increases the estimate by the space that the entry would occupy in a leaf page. That amount depends only on
-the entry's size, so deleting the entry subtracts the same amount. For entries of equal size, the total matches the size
-of the tree that storage/bbolt/tree.py builds. etcd uses a few more pages, because an old copy of the last leaf stays in
-use until the next commit. The number of extra pages depends on the timing of etcd's background commits.
+Adding a key-value pair increases the estimate by the space that the pair would occupy in a bbolt leaf page. That space
+depends only on the pair's size, so deleting the pair subtracts the same amount. If all pairs have the same size, the
+estimate matches the size of the tree that storage/bbolt/tree.py builds.
+
+etcd uses a few more pages than estimated, because bbolt keeps an old copy of the last leaf page until the next commit.
+The number of extra pages depends on the timing of etcd's background commits.
 
 In a comparison with etcd, both servers received 4,000 puts of 20 B to 4 KB. The estimate was within 1% of etcd's size,
-and stayed within 1% after a compaction and after a defragmentation. With values of 1 MB, of which a leaf holds up to
-four, etcd's file is 10% larger than the estimate.
+and stayed within 1% after a compaction and after a defragmentation. With values of 1 MB, etcd stores up to four values
+in a leaf, and its file is 10% larger than the estimate.
 """
 
 from __future__ import annotations

@@ -9,10 +9,10 @@ A checkpoint at the Raft log index A has four steps:
 
 A crash between any two steps loses no data. The next start only has to replay more of the WAL.
 
-In measurements, a restart took 4 µs to read each WAL record and about 30 µs to apply each entry again. There is a
-checkpoint every 50,000 entries or 32 MiB of WAL, and replaying 50,000 entries takes about 1.7 seconds. A restart after
-kill -9 therefore takes at most two seconds longer than after a clean shutdown. More frequent checkpoints would make
-RocksDB write a larger number of smaller table files.
+A checkpoint starts after 50,000 entries or 32 MiB of WAL, whichever comes first. In measurements, a restart took 4 µs
+to read each WAL record and about 30 µs to apply each entry again, or about 1.7 seconds for 50,000 entries. A restart
+after kill -9 therefore takes at most two seconds longer than after a clean shutdown. More frequent checkpoints would
+make RocksDB write a larger number of smaller table files.
 """
 
 from __future__ import annotations

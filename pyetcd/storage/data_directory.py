@@ -157,12 +157,15 @@ def _make(directory: str) -> None:
 
 
 def lock_directory(path: str) -> int:
-    """Lock the directory against all other processes, and return a descriptor. Closing it releases the lock.
+    """Lock a data directory against all other processes, and return the file descriptor that holds the lock.
 
-    Every command that serves, migrates, restores or checks a directory takes this lock before reading the directory.
+    Closing the descriptor releases the lock. A missing directory is created. Every command that serves, migrates,
+    restores or checks a data directory takes this lock before reading the directory.
+
     The lock is on the directory itself, not on a file. The lock therefore survives a rename or the replacement of
-    subdirectories, and no lock file is left behind, even after a crash. A missing directory is created. Raises
-    DirectoryInUse or OSError.
+    subdirectories. No lock file is left behind, even after a crash.
+
+    Raises DirectoryInUse if another process holds the lock, and OSError if the directory cannot be created or opened.
     """
     fd = _inherited_lock(path)
     while fd is None:

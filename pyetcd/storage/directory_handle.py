@@ -1,12 +1,14 @@
-"""Refers to directories by descriptor, so that a server writes only into the directory that it opened.
+"""Refers to directories by file descriptor, so that a server writes only into the directory that it opened.
 
-An ordinary path resolves to whatever currently has that name. Suppose that a user removes the data directory of a
-running server, and starts a second server with the same path. The first server would then write to the second server's
-files. On Linux, a path can instead start at an open file descriptor, as in /proc/self/fd/7/wal. Such a path also works
-for RocksDB, which accepts only paths and opens them on its own threads.
+Suppose that a user removes the data directory of a running server, and starts a second server with the same path. If
+the first server used ordinary paths, it would now write to the second server's files.
 
-On a system without /proc, ordinary paths are used. On such a system, only DataDirectory.check_in_place() keeps the
-server from writing to another server's files.
+On Linux, the server therefore uses paths such as /proc/self/fd/7/wal, where 7 is a descriptor of the open directory.
+Such a path keeps referring to the original directory. The path also works for RocksDB, which accepts no descriptors and
+opens files on its own threads.
+
+A system without /proc has to use ordinary paths. The only protection on such a system is
+DataDirectory.check_in_place().
 """
 
 from __future__ import annotations

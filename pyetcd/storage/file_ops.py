@@ -29,10 +29,12 @@ class Files:
         self._sync_flag = getattr(os, "RWF_DSYNC", 0) if durable else 0
 
     def write(self, fd: int, data: bytes, offset: int) -> None:
-        """Write all of ``data`` at ``offset`` and return when it is on disk. Raises OSError.
+        """Write all of ``data`` at ``offset`` and return when it is on disk.
 
         If the kernel supports it, the data is written and synced in a single system call. The thread then has to
         reacquire the GIL only once.
+
+        Raises OSError if the write or the sync fails, for example because the disk is full.
         """
         if self._sync_flag:
             try:

@@ -1,11 +1,10 @@
-"""Writes a large batch of revisions to RocksDB in several parts, before the batch is committed.
+"""Writes a large batch of MVCC revisions to RocksDB in several parts, while keeping the batch atomic.
 
-The revisions are valid only after the commit. Until then, a marker row in RocksDB contains the key of the first
-uncommitted revision. The write of the first part also creates the marker, and the commit of the last part also deletes
-the marker.
+The parts must not take effect until the whole batch is committed. The first write therefore also stores a marker row,
+which holds the RocksDB key at which the batch begins. The commit writes the last part and deletes the marker.
 
-If the server finds the marker at startup, the server removes the uncommitted revisions. The log entry that produced
-those revisions is then applied again from the WAL.
+If the marker exists at startup, the server stopped before the commit. The server then deletes all revisions from the
+marked key on, and applies the Raft log entry that produced the batch again.
 """
 
 from __future__ import annotations
@@ -19,15 +18,15 @@ from pyetcd.storage.bbolt_size_estimate import share, shares
 class RocksEarlyBatch:
     """A large batch of revisions that is written to RocksDB in parts before its commit.
 
-    This class implements ``mvcc.backend.EarlyBatch``. If writing a part fails, the unwritten rows stay in memory. The
-    final commit then writes those rows, and reports an error if that write also fails.
+    This class implements ``mvcc.backend.EarlyBatch``. If writing a part fails, no error is raised, and the remaining
+    rows stay in memory. The commit tries to write those rows again, and raises an error if that attempt also fails.
 
     Args:
-        prefix: The key prefix of the revision bucket.
-        get: A function that reads a value from the backend.
+        prefix: The prefix of the RocksDB keys under which revisions are stored.
+        get: A function that reads a value from the database.
         write: A function that writes rows to RocksDB. It returns False if the write must be retried later.
-        join: A function that adds the unwritten rows to the final commit. It also receives the total size of the batch,
-            which is used to estimate the database size.
+        join: A function that adds the remaining rows to the commit. Its second argument is the number of bytes that the
+            whole batch adds to the estimated database size.
     """
 
     def __init__(

@@ -1,25 +1,21 @@
-"""Crash recovery, which reconciles the WAL with the database after a crash or a clean shutdown.
+"""Startup recovery, which finds the entries in the write-ahead log (WAL) that the database does not contain yet.
 
-Recovery has three steps:
+Every write to the database also stores the index of the last applied Raft entry. After a clean shutdown, the database
+has all applied entries. After a crash, the database can be behind the WAL. Recovery has three steps:
 
-1. The database is opened in whatever state it has on disk. The database contains the result of all entries up to some
-   index A. The index A is stored in the same atomic batch as the data. A clean shutdown flushes the database, so A is
-   then the last applied entry.
-2. The WAL is read from the segment that contains entry A + 1. An incomplete last record (a torn tail) is removed,
-   because its write was never acknowledged.
-3. The entries after A are passed to the Raft engine. Entries up to the commit index are applied immediately. The other
+1. Open the database, and read the index of its last applied entry. This index is called A below.
+2. Read the WAL from the segment that contains entry A + 1. If the last record is incomplete (a torn tail), remove that
+   record, because its write was never acknowledged.
+3. Pass the entries after A to the Raft engine. Entries up to the commit index are applied immediately. The other
    entries are applied when the next leader commits them.
 
-The database and the entries after A together contain every acknowledged write, because a response is sent only after
-its entry is synced.
+No acknowledged write is lost, because the server responds to a write only after its entry is synced to the WAL.
 
 Recovery fails in these cases:
 
-- The WAL begins after entry A + 1, which means that WAL segments or the database were removed.
-- The WAL ends before entry A, which means that synced writes were lost or that the power failed while --unsafe-no-fsync
-  was set.
-- The WAL has a corrupt record. An unreadable record that looks like a torn tail also counts as corrupt if a later
-  record shows that the lost entry was committed. See :func:`check_nothing_committed_after`.
+- The WAL begins after entry A + 1. WAL segments or the database were removed.
+- The WAL ends before entry A. Synced writes were lost, or the power failed while --unsafe-no-fsync was set.
+- The WAL has a corrupt record. :func:`check_nothing_committed_after` detects corruption that looks like a torn tail.
 """
 
 from __future__ import annotations
@@ -55,8 +51,9 @@ def recover(
         contents = _read_again(directory, applied)
     if contents.last_index < applied:
         raise CorruptWal(
-            f"{contents.segments[-1].path}: the WAL ends at entry {contents.last_index}, but the database is at "
-            f"entry {applied}"
+            f"{contents.segments[-1].path}: the WAL ends at entry {contents.last_index}, but the database is at entry "
+            f"{applied}. The WAL has lost entries. Replace this member, or restore a snapshot if this is the only "
+            "member"
         )
     _check_no_snapshot_is_missing(contents, applied)
     return contents
@@ -79,21 +76,19 @@ def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
 
 
 def check_nothing_committed_after(path: str, offset: int, last_index: int) -> None:
-    """Raise CorruptWal if an unreadable record that looks like a torn tail has lost a committed entry.
+    """Raise CorruptWal if truncating a WAL segment at ``offset`` would discard a committed entry.
 
-    A lost sector in the middle of the WAL can look like a torn write. Removing the records from that sector on could
-    discard entries that were acknowledged to clients.
-
-    The WAL stores an entry in one write, and stores a commit index that covers the entry in a later write. This
-    function therefore searches the rest of the segment for a commit index above ``last_index``. Such a commit index
-    proves that the unreadable entry was written completely, and that its data was lost afterward. A commit index of 1
-    is ignored, because a single-node cluster stores and commits its first entry in the same write.
+    Recovery truncates the WAL at a record that a crash left incomplete. However, a lost disk sector in the middle of
+    the WAL can look like such a record. Truncating the WAL at that sector could discard acknowledged writes.
 
     Args:
-        path: The WAL segment that contains the unreadable record.
-        offset: The position of the unreadable record in the segment.
+        path: The WAL segment.
+        offset: The position at which the readable records of the segment end.
         last_index: The index of the last entry that could be read.
     """
+    # An entry and the commit index that covers it are stored in separate writes. A commit index above last_index in the
+    # rest of the segment therefore proves that an entry was written completely and was lost afterward. A commit index
+    # of 1 proves nothing, because a single-node cluster stores and commits its first entry in the same write.
     remainder = read_from_offset(path, offset)
     states = framed_records(remainder, 0, len(remainder), RecordType.STATE)
     commit = max((_commit(state.data) for state in states), default=0)

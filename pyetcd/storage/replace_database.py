@@ -1,12 +1,14 @@
 """Replaces the database directory with a snapshot from another member, in a way that survives a crash.
 
-The replacement uses three temporary directories:
+The database is in the directory ``rocks``. The replacement has four steps:
 
-- ``rocks.partial`` holds the new database while the snapshot is being loaded.
-- ``rocks.received`` holds the new database once it is complete and the WAL has a record of the snapshot.
-- ``rocks.replaced`` holds the previous database until its last reader has finished.
+1. The snapshot is loaded into a new database in ``rocks.partial``.
+2. When the new database is complete and the WAL has a record of the snapshot, ``rocks.partial`` is renamed to
+   ``rocks.received``.
+3. ``rocks`` is renamed to ``rocks.replaced``, and ``rocks.received`` is renamed to ``rocks``.
+4. ``rocks.replaced`` is removed when the last reader of the old database has finished.
 
-A crash at any point leaves exactly one valid database, which settle() finds at the next start.
+After a crash, settle() completes the replacement if step 2 was done, and otherwise keeps the old database.
 """
 
 from __future__ import annotations

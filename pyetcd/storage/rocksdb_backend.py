@@ -1,16 +1,17 @@
-"""The RocksDB implementation of the MVCC Backend.
+"""Stores the server's MVCC data in RocksDB.
 
-There is one column family, and a prefix byte on each key identifies the bucket. RocksDB's own WAL is disabled, so data
-reaches the disk only when a memtable is flushed. A batch never spans two memtables, and memtables are flushed in order.
-A crash therefore leaves the complete state of some commit, and pyetcd's WAL has the later entries. Separate column
-families for the buckets would have to be flushed atomically, but the Python binding (rocksdict) can flush only one
-column family at a time.
+RocksDB's own WAL is disabled, because pyetcd's WAL already has every entry. Data therefore reaches the disk only when
+RocksDB flushes a memtable (its in-memory write buffer). A commit never spans two memtables, and memtables are flushed
+in order. After a crash, the database thus has the complete state of some commit.
 
-The ``key`` bucket, which stores the revisions, sorts before all other buckets. Each new revision has a greater key than
-all earlier revisions, so RocksDB table files from different times do not overlap within that bucket. Every commit also
-rewrites a few keys in the other buckets. Those keys sort after all revisions, so they affect only the last table file
-in each RocksDB level. RocksDB's own background compaction can therefore move the other table files between levels
-instead of merging them.
+Like etcd, pyetcd divides its data into buckets. All buckets share one RocksDB column family, and the first byte of each
+key identifies the bucket. Separate column families would have to be flushed together atomically, but the Python binding
+(rocksdict) can flush only one column family at a time.
+
+The order of the buckets keeps RocksDB's background compaction cheap. The ``key`` bucket, which stores the revisions,
+comes first. Revisions are written in ascending order, so their table files do not overlap. RocksDB can move such files
+between levels instead of merging them. The few keys that every commit rewrites are in the later buckets, so those keys
+affect only the last table file of each level.
 
 Measured with entries of 350 B, committing a single put takes 3.2 µs, and batches of 50 take 0.6 µs per put. Scanning a
 million revisions takes 0.45 s. Flushing 32 MB takes 0.1 s and does not hold the GIL.
@@ -48,16 +49,17 @@ _BUSY: Final = 2  # memtables being flushed; with one more, a write would block 
 
 
 class RocksBackend:
-    """An MVCC Backend that stores its data in RocksDB, in the directory ``path``. A missing directory is created.
+    """An MVCC Backend that stores its data in RocksDB.
 
     commit() writes a batch atomically, but not durably. flush() makes all earlier commits durable, and may run on
-    another thread. If RocksDB cannot write, these methods raise DiskFailure, and no later commit reaches the disk. All
-    reads raise DamagedState if the tables are corrupt (rocksdb_reader.py), and pass the error to the callback
-    ``damaged`` for logging.
+    another thread. If RocksDB cannot write, both methods raise DiskFailure, and no later commit reaches the disk. A
+    read raises DamagedState if the database files are corrupt.
 
-    While the database is open, RocksDB's background threads open further files under ``path``. A server therefore
-    passes a /proc path that is based on an open file descriptor, where available (directory_handle.py). Such a path
-    stays valid if the directory is renamed or replaced.
+    Args:
+        path: The database directory, which is created if it is missing. RocksDB keeps opening files under this path
+            while the database is open. A server therefore passes a path that stays valid if the directory is renamed or
+            replaced (see directory_handle.py).
+        damaged: A function that receives each DamagedState error for logging.
     """
 
     def __init__(
@@ -308,7 +310,11 @@ class RocksBackend:
             raise DiskFailure(readable(f"cannot flush the database: {error}")) from error
 
     def compact_files(self) -> None:
-        """Rewrite all tables without the deleted rows. This blocks, and may run on any thread. Raises DamagedState."""
+        """Rewrite all tables without the deleted rows. This blocks, and may run on any thread.
+
+        Raises DiskFailure if the database cannot be flushed first. Raises DamagedState if RocksDB reports a failed
+        background flush or compaction, for example because of a corrupt block.
+        """
         compact_options = CompactOptions()
         compact_options.set_exclusive_manual_compaction(False)
         self.flush()
@@ -330,7 +336,10 @@ class RocksBackend:
         return size or 0
 
     def close(self) -> None:
-        """Commit, flush and close the database, so that a restart has nothing to replay. Raises DiskFailure."""
+        """Commit, flush and close the database, so that a restart has nothing to replay.
+
+        Raises DiskFailure if the commit or the flush fails. The database is closed in that case too.
+        """
         try:
             self.commit()
             self.flush()
@@ -391,5 +400,8 @@ class RocksSnapshot:
         self._walks = {bucket: tables.opened(_PREFIX[bucket], end(bucket), 1) for bucket in Bucket}
 
     def rows(self, bucket: str) -> Iterator[Row]:
-        """Yield a bucket's entries in ascending order. Only one iteration may run at a time. Raises DamagedState."""
+        """Yield a bucket's entries in ascending order. Only one iteration may run at a time.
+
+        The iteration raises DamagedState if a table file is corrupt or cannot be read.
+        """
         return self._walks[Bucket(bucket)]()

@@ -37,13 +37,14 @@ class LinkedDirectory:
 def link_tables(source: str, target: str) -> None:
     """Create the directory ``target`` as a consistent copy of the open RocksDB database in ``source``.
 
-    The table files are hard-linked instead of copied. Raises OSError.
+    The table files are hard-linked instead of copied. The copy can also contain unused table files, such as the
+    unfinished output of a compaction.
 
-    RocksDB lists its tables in a manifest file, and removes a table only after it has recorded the removal in the
-    manifest. If the manifest is the same before and after the tables are linked, the copy therefore has every table
-    that the manifest lists. The copy can also have tables that the manifest does not list, such as the unfinished
-    output of a compaction.
+    Raises OSError if a file operation fails, or if RocksDB changes its set of table files during every attempt.
     """
+    # RocksDB lists its tables in a manifest file, and removes a table only after it has recorded the removal in the
+    # manifest. If the manifest is the same before and after the tables are linked, the copy therefore has every table
+    # that the manifest lists.
     os.mkdir(target, 0o700)
     for _ in range(_ATTEMPTS):
         with suppress(FileNotFoundError):  # RocksDB has removed a table or a manifest in the meantime

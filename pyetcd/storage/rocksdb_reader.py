@@ -1,9 +1,11 @@
 """Reads RocksDB tables so that corruption raises an error instead of looking like missing data.
 
-rocksdict 0.3.29 silently ends an iteration at a corrupt block. To detect that case, this module checks the end of every
-iteration with a second iterator, which seeks past the last returned row. The status of the second iterator either
-confirms that no rows follow or reports the corruption. This check takes 3 µs. Checking after every row, which
-rocksdict's raw iterators allow, would make a scan a third slower.
+rocksdict 0.3.29, the Python binding for RocksDB, silently ends an iteration at a corrupt block. When an iteration ends,
+this module therefore uses a second iterator to seek past the last returned row. The second iterator either confirms
+that no rows follow or reports the corruption.
+
+This check takes 3 µs per iteration. The alternative is to check for an error after every row, which would make a scan a
+third slower.
 
 RocksDB verifies the checksum of every block that it reads. Its error messages give the file and the offset.
 """
@@ -80,15 +82,15 @@ class RocksReader:
         self._check_exhausted(low, high)
 
     def opened(self, low: bytes, high: bytes, skip: int) -> Callable[[], Iterator[Row]]:
-        """Take a snapshot of the rows in ``[low, high)``, and return a function that iterates over that snapshot.
+        """Take a snapshot of the rows with keys in ``[low, high)``, and return a function that iterates over them.
 
-        The first ``skip`` bytes of each key are removed. The returned function can be called repeatedly, but only one
-        iteration may run at a time. While a reference to the returned function exists, RocksDB keeps the snapshot's
-        files, and the database cannot be closed.
+        The iteration yields (key, value) pairs, with the first ``skip`` bytes of each key removed. The returned
+        function can be called repeatedly, but only one iteration may run at a time.
 
-        The snapshot is implemented with a raw iterator, because the snapshot objects of rocksdict (the Python binding
-        for RocksDB) do not hide later writes.
+        Drop all references to the function when you are done. Until then, RocksDB keeps the snapshot's files, and the
+        database cannot be closed.
         """
+        # A raw iterator serves as the snapshot, because rocksdict's snapshot objects do not hide later writes.
         at: Any = self._db.iter(_below(high))
         return lambda: self._walk(at, low, skip)
 

@@ -1,10 +1,11 @@
-"""Reads and writes .snap files, which contain Raft's snapshot metadata in etcd's wrapper format.
+"""Reads and writes etcd's .snap files (docs/protocol/files.md#snapshot-records-and-files).
 
-The format is in docs/protocol/files.md#snapshot-records-and-files. etcd's tools and etcd versions before 3.7 look for
-the .snap file that matches the newest snapshot record in the WAL.
+A .snap file contains no keys. The file holds the Raft index, the term and the voting configuration at which a snapshot
+was taken. pyetcd writes these files for compatibility. etcd's tools and etcd versions before 3.7 look for the .snap
+file that matches the newest snapshot record in the WAL.
 
-A .snap file also has a ``data`` field, in which etcd stores its v2 membership tree. pyetcd does not use that field and
-leaves it empty, because pyetcd keeps the membership in its database.
+A .snap file also has a ``data`` field, in which etcd stores the cluster's members in the format of its v2 store. pyetcd
+leaves that field empty, because pyetcd keeps the members in its database.
 """
 
 from __future__ import annotations

@@ -3,9 +3,10 @@
 The snapshot is sent as one byte stream with three parts: the size of the file list (eight bytes), the file list as JSON
 (``[[name, size], ...]``), and the concatenated contents of the files.
 
-etcd transfers a snapshot as a single bbolt file instead. For a million keys, writing and loading a bbolt file takes 13
-s of CPU time, whereas table files only need to be copied. Corruption in a table file is detected by RocksDB, which
-verifies each block when it reads the block.
+etcd transfers a snapshot as a single bbolt file instead. Table files are faster, because they only need to be copied.
+Writing and loading a bbolt file with a million keys takes 13 s of CPU time.
+
+RocksDB detects a corrupt table file by verifying the checksum of each block that it reads.
 """
 
 from __future__ import annotations

@@ -1,16 +1,16 @@
 """The write-ahead log (WAL), which saves Raft's entries and hard state and reports when they are on disk.
 
-The event loop encodes the records, computes the rolling checksum and the offsets, and decides when a new segment
-begins. The system calls then run in one of two places:
+The hard state consists of the term, the vote and the commit index. If only the commit index has changed, the hard state
+is buffered until the next synced write, as in etcd. Losing that update in a crash is harmless (consensus/raft/ready.py,
+rule 2).
 
-- A small batch is written directly on the event loop, if the disk is fast, no other write is in progress, and the batch
-  does not fill the segment. Passing the batch to a thread would add two waits: the thread waits for a CPU, and then the
-  result waits for the event loop. On two cores shared with a busy API server, those waits halved the write rate.
-- Every other batch is written on a separate writer thread. While the disk is slow, small batches also use the writer
-  thread, so that a stalled disk does not block reads.
+The event loop encodes the records, computes their checksums and offsets, and decides when a new segment file begins.
+Each batch of records is then written in one of two places:
 
-If only the commit index has changed, the hard state record is buffered until the next synced write, as in etcd. Losing
-that record in a crash is harmless (consensus/raft/ready.py, rule 2).
+- A separate writer thread is the default, so that a slow or stalled disk does not block reads.
+- The event loop itself writes a small batch if the disk is fast, no other write is in progress, and the batch does not
+  fill the segment. The writer thread would first have to wait for a CPU, and its result would then have to wait for the
+  event loop. On two cores shared with a busy Kubernetes API server, those waits halved the write rate.
 
 After the first failed write, nothing more is written, because the kernel's state after a failed sync is unknown.
 """
@@ -124,13 +124,14 @@ class WriteAheadLog:
     # -- writing --------------------------------------------------------------------------------------------------
 
     def save(self, ready: Ready, done: Done) -> bool:
-        """Write the entries and then the hard state of ``ready``.
+        """Write the entries and then the hard state of ``ready``, and return whether the caller can continue at once.
 
-        Return True if the data is already synced, or if ``ready.must_sync`` is false and the data was buffered for the
-        next write. The caller then does not have to wait, and the callback ``done`` is never called.
+        Returns:
+            True if the data is already synced, or if it was buffered because ``ready.must_sync`` is false. The callback
+                ``done`` is never called in this case.
 
-        Return False if the caller has to wait for ``done``, which runs on the event loop after this method has
-        returned. ``done`` receives None on success, or DiskFailure if the write has failed permanently.
+            False if the caller must wait for ``done``, which runs on the event loop after this method has returned.
+                ``done`` receives None on success, or a DiskFailure if the write has failed permanently.
         """
         pending = self._pending
         if ready.entries:
@@ -198,12 +199,11 @@ class WriteAheadLog:
     def _note_state(self, entries: Sequence[Entry]) -> None:
         """Queue a Raft hard state record, to be written after ``entries`` in the same WAL write.
 
-        Crash recovery requires that a commit index is not stored in the same write as the entries that it covers. Some
-        of ``entries`` may already be committed, for example on a follower that is catching up. The record then gets the
-        index just before ``entries`` as its commit index.
+        The record's commit index is lowered if necessary, so that the index covers none of ``entries``. For example, a
+        lagging follower receives entries 10 to 20 with the commit index 15. The record then stores the commit index 9.
 
-        The WAL remembers to store the actual commit index in the next synced write, because the Raft engine does not
-        report that index again.
+        The Raft engine does not report the commit index 15 again. The method therefore sets ``_commit_withheld``, which
+        makes the next synced write store the actual commit index.
         """
         # Crash recovery treats a commit index in the WAL as proof that the entries up to that index were completely
         # written (recovery.check_nothing_committed_after). The proof holds only if the commit index is stored in a

@@ -1,11 +1,15 @@
 """Encodes and decodes the records of etcd's WAL (docs/protocol/files.md#log-records). This module does no I/O.
 
-A record consists of an eight-byte little-endian length field, a protobuf message {type=1, crc=2, data=3}, and zero
-padding to a multiple of eight bytes. The low 56 bits of the length field contain the message size. If there is padding,
-the top byte is 0x80 plus the number of padding bytes. The padding aligns every length field to eight bytes, so a length
-field never spans two disk sectors. After a torn write, a length field is therefore either complete or all zeros.
+A record has three parts:
 
-``crc`` is a rolling CRC-32C over the data of all records since the start of the WAL, across segments.
+1. An eight-byte little-endian length field. The low 56 bits contain the size of the message. If the record has padding,
+   the top byte is 0x80 plus the number of padding bytes.
+2. A protobuf message with the fields ``type`` (1), ``crc`` (2) and ``data`` (3). ``crc`` is a rolling CRC-32C over the
+   data of all records since the start of the WAL, across segments.
+3. Zero bytes that pad the record to a multiple of eight bytes.
+
+Because of the padding, a length field never spans two disk sectors. If a power loss interrupts a write, a length field
+is therefore either complete or all zeros.
 """
 
 from __future__ import annotations
@@ -224,13 +228,16 @@ class RecordDecoder:
     def _is_torn(self, start: int, end: int) -> bool:
         """Return whether an unreadable record may be the result of an interrupted write (a torn record).
 
-        As in etcd, a record is torn if one of its sectors is all zeros or if the file ends inside the record. pyetcd
-        adds two rules:
+        ``start`` is the offset just after the record's length field, and ``end`` is the offset of the record's end. The
+        record looks torn if any of these conditions holds. etcd uses only the first two conditions.
 
-        - A record is also torn if the last byte of its protobuf message and all later bytes in the file are zero. The
-          message of a complete record does not end in a zero byte.
-        - A record is not torn if another well-formed record begins inside it, before the first all-zero sector or the
-          end of the file. In that case, the length field of the unreadable record is corrupt.
+        - The record's bytes in one disk sector are all zero.
+        - The file ends inside the record.
+        - The file has only zeros from the last byte of the record's protobuf message on. A complete message does not
+          end in a zero byte.
+
+        Unlike etcd, the method also looks for a well-formed record that begins inside the unreadable record, before any
+        all-zero sector. Such a record shows that the length field is corrupt, so the result is False.
         """
         data = self.data
         edges = [start, *range((start // _SECTOR + 1) * _SECTOR, min(end, len(data)), _SECTOR), min(end, len(data))]

@@ -1,11 +1,11 @@
 """Reads a WAL directory and reconstructs the Raft log from its records.
 
-The WAL is append-only, but the Raft log is not.  docs/protocol/files.md#wal-recovery has the rules by which later
-records discard earlier entries.
+Raft can overwrite log entries, but the WAL is append-only. A later WAL record can therefore replace entries from
+earlier records. The rules are in docs/protocol/files.md#wal-recovery.
 
-The last write before a power loss can be missing or truncated, or any of its sectors can be missing. Such a torn tail
-was never acknowledged, and wal_segment_writer.repair() removes it. Any other unreadable record is reported as
-corruption with its file and offset, because acknowledged writes may follow it.
+A power loss can truncate the last write or lose any of its disk sectors. The incomplete end of the WAL is called a torn
+tail. Its write was never acknowledged, so wal_segment_writer.repair() can safely remove the torn tail. Any other
+unreadable record is reported as corruption with its file and offset, because acknowledged writes may follow it.
 """
 
 from __future__ import annotations
@@ -153,15 +153,16 @@ def select_segments(directory: str, after: int) -> list[Segment]:
 def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
     """Read the WAL, and return the Raft log entries with an index above ``after``, including uncommitted entries.
 
-    Raises CorruptWal if the WAL is corrupt. Raises TornTail if the last record is incomplete. After TornTail, call
-    wal_segment_writer.repair(), and then call this function again.
-
     Args:
-        after: The index after which the returned entries begin. To also read entries that the database already
-            contains, pass a value below ``applied``. If a snapshot from the leader has replaced those entries, the
-            first returned entry has the index ``applied + 1`` instead.
-        applied: The index of the last entry that was applied to the database. A value below ``after``, including the
-            default of 0, counts as ``after``.
+        after: The index after which the returned entries begin.
+        applied: The index of the last entry that was applied to the database. Pass this argument only if it is higher
+            than ``after``. For example, ``after=50, applied=80`` returns the entries from 51 on, although the database
+            already contains 51 to 80. If a snapshot from the leader has replaced some of those entries, the result
+            begins at entry 81 instead.
+
+    Raises:
+        CorruptWal: If a record is corrupt, or if a required segment or entry is missing.
+        TornTail: If the last record is incomplete. Call wal_segment_writer.repair(), and then read the WAL again.
     """
     segments = select_segments(directory, after)
     contents = WalContents(segments, last_index=max(0, segments[0].index - 1), base_index=after)
@@ -224,7 +225,10 @@ class LogReplay:
             raise ValueError(f"unknown record type {kind}")
 
     def finish(self) -> None:
-        """Run the repairs and checks that are possible only after all records have been read. Raises CorruptWal."""
+        """Run the repairs and checks that are possible only after all records have been read.
+
+        Raises CorruptWal if entries between ``contents.base_index`` and the last index of the log are missing.
+        """
         contents = self.contents
         for snapshot in contents.snapshots:
             if self._precedes_imported_leftovers(snapshot):
@@ -239,10 +243,11 @@ class LogReplay:
     def _precedes_imported_leftovers(self, snapshot: SnapshotRecord) -> bool:
         """Return whether all entries after ``snapshot`` are obsolete entries that were imported from etcd by mistake.
 
-        When an etcd follower installs a snapshot, it discards its log entries, but they remain in its WAL. An earlier
-        version of pyetcd imported those entries along with the valid data. The entries have a higher index than the
-        snapshot, but they are uncommitted and have a lower term, so they can be dropped. Any other entry must be kept,
-        because it may have been acknowledged to a client.
+        When an etcd follower installs a snapshot, the follower discards its Raft log, but the discarded entries remain
+        in its WAL files. An earlier version of pyetcd imported those entries along with the valid data.
+
+        Such entries follow the snapshot's index, but are uncommitted and have a lower term than the snapshot. The
+        caller can drop them. Any other entry must be kept, because it may have been acknowledged to a client.
         """
         contents = self.contents
         return (
@@ -319,12 +324,12 @@ class LogReplay:
     def _add_snapshot(self, snapshot: SnapshotRecord) -> None:
         """Process a snapshot record, and discard the log entries read so far if the snapshot has replaced them.
 
-        The record describes one of three events:
+        A snapshot record has one of three causes:
 
-        - The member saved its own database (a checkpoint). The entries are kept.
+        - The member flushed its own database (a checkpoint). The entries are kept.
         - The member installed a snapshot from a leader. That snapshot replaced the log, so the entries are discarded.
-        - The member received a snapshot from a leader, but crashed after writing the record and before installing the
-          snapshot. Such a record is newer than the database. The entries are kept.
+        - The member received a snapshot from a leader and wrote the record, but crashed before installing the snapshot.
+          The record's index is then higher than the database's applied index. The entries are kept.
         """
         contents = self.contents
         contents.snapshots.append(snapshot)

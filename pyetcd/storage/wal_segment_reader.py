@@ -1,11 +1,11 @@
 """Reads a WAL segment file, but skips the unused, preallocated space at the end of the file.
 
-Reading the entire file would read 64 MB at every start. Instead, only the used part is read into an anonymous memory
-mapping of the file's size. The rest of the mapping is never written, so it uses no memory. That part reads as zeros,
-just like the preallocated space in the file. Mapping the file itself would crash the process on a disk error instead of
-raising an exception.
+A segment is preallocated to 64 MB, and is often mostly empty. Reading only 3 MB of records takes 1 ms, whereas reading
+the entire file takes 30 ms (`make micro`).
 
-Reading 3 MB of records from a 64 MB segment takes 1 ms, whereas reading the entire file takes 30 ms (`make micro`).
+The records are copied into an anonymous memory mapping that is as large as the file. The rest of the mapping uses no
+memory and reads as zeros, just like the preallocated space. The file itself is not mapped, because a disk error would
+then crash the process instead of raising an exception.
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ Bytes = bytes | mmap.mmap
 def read_segment(path: str) -> Bytes:
     """Return the contents of a file.
 
-    The preallocated space at the end is returned as zeros without being read. Raises OSError.
+    The preallocated space at the end is returned as zeros without being read. Raises OSError if the file cannot be
+    read.
     """
     with open(path, "rb", buffering=0) as file:
         size = os.fstat(file.fileno()).st_size
@@ -36,7 +37,10 @@ def read_segment(path: str) -> Bytes:
 
 
 def read_from_offset(path: str, offset: int) -> bytes:
-    """Return the bytes of a file from ``offset`` on, without the preallocated space at its end. Raises OSError."""
+    """Return the bytes of a file from ``offset`` on, without the preallocated space at its end.
+
+    Raises OSError if the file cannot be read.
+    """
     with open(path, "rb", buffering=0) as file:
         end = end_of_data(file.fileno(), os.fstat(file.fileno()).st_size)
         return os.pread(file.fileno(), max(0, end - offset), offset)

@@ -23,7 +23,7 @@ class WalLocked(Exception):
 def open_locked(path: str, flags: int = os.O_RDWR) -> int:
     """Open a file with an exclusive flock, as etcd does for WAL segments, and return the descriptor.
 
-    Raises WalLocked.
+    Raises WalLocked if another process holds the lock.
     """
     fd = os.open(path, flags, 0o600)
     try:
@@ -83,35 +83,33 @@ class SegmentWriter:
         return self._open[-1][0]
 
     def continue_at(self, offset: int) -> None:
-        """Prepare the current segment for appending at ``offset``, and sync the segment and its directory.
+        """Prepare the current segment for appending at ``offset``, and make its existing records durable.
 
-        The rest of the segment is zeroed, so that sectors left by a torn write cannot mix with new records. The segment
-        also gets its preallocated size back.
-
-        The sync is needed because the previous process may have been killed before it synced its last records. Those
-        records are readable, but may exist only in the page cache. Later writes would not make those records durable,
-        because each write syncs only its own bytes.
+        Everything after ``offset`` is replaced with zeros, up to the preallocated segment size. The remains of an
+        interrupted write therefore cannot mix with new records.
         """
         fd = self._open[-1][1]
         self.files.truncate(fd, offset)
         self.files.allocate(fd, self.segment_size)
+        # The previous process may have been killed before it synced its last records. Those records are readable, but
+        # may exist only in the page cache. Later writes would not make those records durable, because each write syncs
+        # only its own bytes.
         self.files.sync(fd)
         self.files.sync_directory(self.directory)
 
     def write(self, data: bytes, offset: int) -> None:
         """Write ``data`` at ``offset``, and return when the data is synced to disk.
 
-        If the write fails, the segment is truncated to ``offset``. Without the truncation, the data could stay in the
-        page cache and never reach the disk. The next startup would then read the data as if it were durable, and would
-        append more records after it.
-
-        The truncation is synced too. The caller is told that nothing was stored, so any part of the data that did reach
-        the disk must not reappear after a crash.
+        Raises OSError if the write or the sync fails. In that case, the method first tries to remove any partly written
+        data, so that the data does not reappear after a restart.
         """
         fd = self._open[-1][1]
         try:
             self.files.write(fd, data, offset)
         except OSError:
+            # Without the truncation, the data could stay in the page cache and never reach the disk. The next startup
+            # would then treat the data as durable, and would append records after it. The truncation is synced too,
+            # because the caller is told that nothing was stored, and part of the data may be on disk.
             with contextlib.suppress(OSError):
                 self.files.truncate(fd, offset)
                 self.files.sync(fd)

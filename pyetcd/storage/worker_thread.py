@@ -4,10 +4,10 @@ Passing a job to the thread and its result back costs 38 Âµs of latency and 28 Â
 an idle uvloop. Jobs are passed through a queue, and results through call_soon_threadsafe. Linux eventfds were measured
 as an alternative and are no faster.
 
-While the event loop is busy, the worker thread gets the GIL only after Python's thread switch interval has passed
-(sys.setswitchinterval). The thread needs the GIL to start a disk write, so with the default interval, each write would
-start 5 ms late. The server therefore sets the shorter interval SWITCH_INTERVAL, which lets a write overlap with the
-next event loop iteration.
+A worker thread needs the GIL to start a disk write. A busy event loop releases the GIL only after Python's thread
+switch interval, which is 5 ms by default. Each write would therefore start 5 ms late. To avoid that delay, the server
+passes the shorter SWITCH_INTERVAL to sys.setswitchinterval. A write can then overlap with the next event loop
+iteration.
 """
 
 from __future__ import annotations

@@ -56,7 +56,11 @@ def check_digest(path: str) -> None:
 
 
 def read_status(path: str) -> SnapshotStatus:
-    """Verify the entire file, including every revision, and return its status. Raises BrokenFile or OSError."""
+    """Verify the entire file, including every revision, and return its status.
+
+    Raises BrokenFile if the file is not a valid bbolt database or has an invalid row in its ``key`` bucket. Raises
+    OSError if the file cannot be read.
+    """
     with BboltReader(path) as reader:
         reader.check()
         crc, keys, version = 0, _Keys(), ""

@@ -1,7 +1,8 @@
-"""Writes a bbolt file from ordered rows. The file size is computed first, and the pages are then produced in order.
+"""Generates a bbolt database file from sorted key-value pairs (rows), as a stream of pages.
 
-The first two pages contain the location of the root bucket and the page count, so the rows are traversed twice: once to
-count the pages and once to write them. Each traversal keeps only a few nodes in memory.
+A bbolt file begins with two meta pages, which contain the page count and the location of the root bucket. These values
+must be known before the first page is written. The rows are therefore traversed twice: once to count the pages and once
+to write them. Each traversal keeps only a few nodes in memory.
 
 Measured with rows of 300 B, the counting traversal takes 0.2 µs per row, and the writing traversal takes 0.6 µs per
 row. Reading a row from RocksDB adds 0.4 µs to each traversal.
