@@ -1,9 +1,13 @@
-"""Query a cluster's authentication status, if possible without adding an entry to its Raft log.
+"""Query a cluster's authentication status: whether authentication is enabled, and the auth revision.
 
-Every RPC of etcd's Auth service adds a log entry, even if the RPC only reads. The entry for the AuthStatus RPC also
-crashes members that run etcd 3.4.0 to 3.4.30, and a cluster can still have such members during a rolling upgrade. This
-module therefore reads the auth revision from the member's metrics. It uses AuthStatus only if the metrics are
-unavailable and no member is older than 3.5.
+etcd's AuthStatus RPC returns this status, but has two drawbacks:
+
+- Like every RPC of the Auth service, it adds an entry to the Raft log, even though it only reads.
+- That entry crashes members that run etcd 3.4.0 to 3.4.30. A cluster can still have such members during a rolling
+  upgrade. This module therefore never calls AuthStatus if a member is older than 3.5.
+
+``read_auth_status`` and ``AuthPoller`` read the auth revision from the member's metrics, and call AuthStatus only if
+the metrics are unavailable. ``auth_status`` prefers AuthStatus, because the metrics can be outdated.
 """
 
 from __future__ import annotations
@@ -82,15 +86,13 @@ def read_auth_status(source: ClusterClient) -> AuthStatus | None:
 
 
 def auth_status(source: ClusterClient) -> AuthStatus | None:
-    """Return the cluster's authentication status, at the cost of a possible entry in the cluster's Raft log.
+    """Return whether authentication is enabled in the cluster, together with the auth revision.
 
-    The function prefers the AuthStatus RPC, which adds that entry, and falls back to the cluster's metrics. The RPC is
-    up to date even behind a load balancer, whereas the metrics may come from a lagging member. Commands that must not
-    write to the cluster should call ``read_auth_status`` instead.
+    The auth revision is 0 if it is unknown. The result is None if the cluster does not support authentication.
 
-    Returns:
-        Whether authentication is enabled, and the auth revision, which is 0 if it is unknown. The result is None if the
-        cluster does not support authentication.
+    This function can add an entry to the cluster's Raft log, because it prefers the AuthStatus RPC to the cluster's
+    metrics. The RPC is always up to date, whereas a load balancer can return the metrics of a lagging member. Commands
+    that must avoid writing to the cluster should call ``read_auth_status`` instead.
     """
     if not source.is_kine and (status := _from_rpc(source) or _from_metrics(source, None)):
         return status

@@ -63,9 +63,10 @@ class RestoreGuard(Protocol):
 
 
 class ChangeStream:
-    """Watches the source cluster on a background thread, and adds every change to a buffer.
+    """Watches all keys of the source cluster on a background thread, and adds every change to a buffer.
 
-    The thread runs until ``stop`` is called, or until watching cannot continue (see ``ending``).
+    If the watch fails, the thread opens a new watch. The thread runs until ``stop`` is called, or until the thread
+    cannot continue without losing changes.
 
     Args:
         source: The client for the source cluster.
@@ -73,10 +74,10 @@ class ChangeStream:
         buffer: The buffer that receives the changes.
         clock: A function that returns the current time.
         errors: The tracker to which the thread reports its errors.
-        guard: Checks before each new watch that the source was not restored from a backup.
+        guard: An object that checks, before each new watch, that the source was not restored from a backup.
 
     Attributes:
-        ending: The reason why watching cannot continue, or None. WatchCompacted means that the source has compacted
+        ending: The exception that ended the thread, or None. WatchCompacted means that the source has compacted
             revisions that were not read yet. TimelineChanged means that the source was restored from a backup.
     """
 

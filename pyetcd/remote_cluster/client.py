@@ -48,18 +48,19 @@ ANONYMOUS: Metadata = [("client-api-version", CLIENT_VERSION)]
 
 
 class ClusterClient:
-    """A thread-safe client for one cluster.
+    """A thread-safe gRPC client for one etcd cluster, which retries a failed request at the other endpoints.
+
+    Call ``endpoint_selection.connect`` with a new client to detect the values of ``is_kine`` and ``has_quorum``.
 
     Args:
         endpoints: The endpoints in the same form as on the command line, with or without a scheme.
         access: The credentials and TLS settings.
 
     Attributes:
-        is_kine: Whether the server is kine, an etcd-compatible server that is backed by an SQL database. If true, Range
-            requests are adapted to kine.
-        has_quorum: Whether the cluster has a quorum. If false, Range requests read the member's local data.
-
-    The function ``connect`` in endpoint_selection.py sets both attributes.
+        is_kine: Whether the server is kine, an etcd-compatible server that is backed by an SQL database. If true, the
+            client adapts Range requests to kine.
+        has_quorum: Whether the cluster has a quorum. If false, the client sends serializable Range requests, which read
+            the member's local data.
     """
 
     def __init__(self, endpoints: Sequence[str], access: Access | None = None) -> None:
@@ -207,7 +208,10 @@ class ClusterClient:
             raise error
 
     def _checked_metadata(self, endpoint: str, path: str) -> Metadata:
-        """Check the endpoint's identity, and return the metadata for a request to it. Raises WrongCluster."""
+        """Check the endpoint's identity, and return the metadata for a request to it.
+
+        Raises WrongCluster if the endpoint belongs to a different cluster or its identity cannot be verified.
+        """
         try:
             self.identity.admit(endpoint, path)
         except WrongCluster:
@@ -357,7 +361,10 @@ class ClusterClient:
 
 
 def normalize_endpoint(endpoint: str) -> str:
-    """Return an endpoint in the form that ClusterClient uses: host:port or unix:/path. Raises SourceError."""
+    """Return an endpoint in the form that ClusterClient uses: host:port or unix:/path.
+
+    Raises SourceError if ``endpoint`` is not a valid address or URL.
+    """
     return read_endpoints([endpoint])[0].target
 
 

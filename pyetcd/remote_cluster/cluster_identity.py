@@ -1,18 +1,20 @@
 """Verify that an endpoint still belongs to the expected cluster, so that no request goes to a different cluster.
 
-The cluster ID is not enough for this purpose. The ID is derived from the startup flags, so unrelated clusters can have
-the same ID. A cluster's history is unique, however. This module therefore remembers a few changes from the history.
-Each change is a key and the revision that modified the key. A cluster that lacks these changes is a different cluster.
+The cluster ID is not enough for this purpose. etcd derives the ID from the startup flags, so unrelated clusters can
+have the same ID. This module therefore also keeps a fingerprint of the cluster's history. The fingerprint consists of a
+few facts such as "the key /a was modified at revision 12". A cluster that contradicts one of these facts is a different
+cluster.
 
-The caller may have a copy of the cluster's data with the same revision numbers. In that case, this module also compares
-the hash of the cluster's entire history with the hash of the copy.
+If the caller has a copy of the cluster's data with the same revision numbers, this module also compares the hash of the
+cluster's history with the hash of the copy.
 
 ClusterIdentity has three checks:
 
-- ``prove`` runs before the first request to an endpoint, and again whenever the connection may have been replaced.
-- ``check_still_same`` runs before every write, because gRPC can silently reconnect to a different cluster. This check
-  is cheap, because it usually looks up only one remembered change.
-- ``condition`` returns a comparison that is added to every transaction, so that the check and the write are atomic.
+- ``prove`` is the full check. It runs before the first request to an endpoint, and again whenever the connection may
+  have been replaced.
+- ``condition`` returns a comparison to add to each transaction, so that the check and the write are atomic.
+- ``check_still_same`` runs before other writes, because gRPC can silently reconnect to a different cluster. This check
+  is cheap, because it usually looks up only one key of the fingerprint.
 """
 
 from __future__ import annotations
@@ -48,7 +50,10 @@ class Journal(Protocol):
         """Return the value of ``name``, or the default."""
 
     def note(self, **values: Any) -> None:
-        """Save the keyword arguments in the state file. A value of None deletes that entry. Raises OSError."""
+        """Save the keyword arguments in the state file. A value of None deletes that entry.
+
+        Raises OSError if the state file cannot be written.
+        """
 
 
 class ClusterIdentity:
@@ -171,8 +176,11 @@ class ClusterIdentity:
     def settle(self) -> None:
         """Check that all responding endpoints belong to the known cluster.
 
-        If no cluster is known yet, the first cluster that responds becomes the known cluster. Raises WrongCluster.
-        Raises SourceLost or grpc.RpcError if no cluster is known and no endpoint responds.
+        If no cluster is known yet, the first cluster that responds becomes the known cluster.
+
+        Raises WrongCluster if an endpoint belongs to a different cluster. If no cluster was known before the call, an
+        endpoint whose identity cannot be verified also raises WrongCluster. Raises SourceLost or grpc.RpcError if no
+        cluster is known and no endpoint responds.
         """
         if self.cluster_id is not None:
             self.check_endpoints()
@@ -197,7 +205,8 @@ class ClusterIdentity:
     def check_endpoints(self, *, strict: bool = False) -> None:
         """Verify every endpoint that responds now. The other endpoints are verified when they are first used.
 
-        If ``strict`` is true, an endpoint whose identity cannot be verified is also rejected. Raises WrongCluster.
+        Raises WrongCluster if an endpoint belongs to a different cluster. If ``strict`` is true, also raises
+        WrongCluster if the identity of a responding endpoint cannot be verified.
         """
         # Without a quorum, a member that lags behind the chosen member would look like a different cluster.
         endpoints = self.source.endpoints if self.source.has_quorum else [self.source.endpoint]
@@ -278,10 +287,10 @@ class ClusterIdentity:
         return header
 
     def _has_known_change(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
-        """Return whether the history of ``cluster`` confirms the fingerprint in ``self.known``.
+        """Return whether ``cluster`` has the changes by which the expected cluster is recognized.
 
-        The fingerprint is a few keys, each with a revision at which the key was modified in the expected cluster. A key
-        whose revision has been compacted cannot be checked, and is skipped.
+        ``self.known`` lists a few keys, each with a revision at which the expected cluster modified the key. The method
+        looks up each of these changes in ``cluster``. A change whose revision is compacted cannot be looked up.
 
         Args:
             cluster: The client for the endpoint to check.
@@ -289,10 +298,10 @@ class ClusterIdentity:
             there: The endpoint's response header, for the error message.
 
         Returns:
-            True if at least one key was confirmed, or False if no key could be checked.
+            True if at least one change was found, or False if no change could be looked up.
 
         Raises:
-            WrongCluster: If a key was not modified at its recorded revision.
+            WrongCluster: If ``cluster`` did not modify a key at the listed revision.
         """
         recognized = False
         for key, revision in self._latest_first():

@@ -45,7 +45,10 @@ def access_from_args(given: argparse.Namespace, prefix: str = "", environ: Mappi
     """Return the credentials and TLS settings from the options of ``access_flags``.
 
     ``prefix`` is the prefix of the option names, such as ``to-`` in ``--to-user``. Environment variables apply only if
-    ``prefix`` is empty. Raises SourceError or OSError.
+    ``prefix`` is empty.
+
+    Raises SourceError if the password options conflict, if the password file is invalid, or if the prompt for a missing
+    password fails. Raises OSError if the password file cannot be read.
     """
     from pyetcd.remote_cluster.connection_settings import Access
     from pyetcd.remote_cluster.errors import SourceError

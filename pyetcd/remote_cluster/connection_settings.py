@@ -48,19 +48,28 @@ class Access:
         return self.password
 
     def parse_endpoints(self, given: Sequence[str]) -> list[Endpoint]:
-        """Parse endpoints, and apply the TLS settings to them. Raises SourceError."""
+        """Parse endpoints, and apply the TLS settings to them.
+
+        Raises SourceError if ``given`` is empty or contains an invalid endpoint.
+        """
         found = read_endpoints(given, bool(self.ca or self.certificate or self.server_name))
         return [each._replace(server_name=self.server_name or each.server_name) for each in found]
 
     def open_channels(self, endpoints: Iterable[Endpoint]) -> ReloadingChannels:
-        """Return the gRPC channels to ``endpoints``. Raises SourceError or OSError."""
+        """Return the gRPC channels to ``endpoints``.
+
+        Raises SourceError if a required certificate or key is unusable, and OSError if its file cannot be read.
+        """
         try:
             return ReloadingChannels(endpoints, self.ca, self.certificate, self.key)
         except BadCertificate as problem:
             raise SourceError(str(problem)) from None
 
     def context(self) -> ssl.SSLContext:
-        """Return a TLS context with the current contents of the TLS files. Raises SourceError or OSError."""
+        """Return a TLS context with the current contents of the TLS files.
+
+        Raises SourceError if a certificate or key is unusable, and OSError if its file cannot be read.
+        """
         try:
             return https_context(self.ca, self.certificate, self.key)
         except BadCertificate as problem:
@@ -87,7 +96,10 @@ class Access:
 
 
 def read_endpoints(given: Sequence[str], certificates: bool = False) -> list[Endpoint]:
-    """Parse endpoints with ``parse_endpoints``. Raises SourceError."""
+    """Parse endpoints with ``parse_endpoints``.
+
+    Raises SourceError if ``given`` is empty or contains an invalid endpoint.
+    """
     try:
         return parse_endpoints(given, certificates)
     except ValueError as problem:

@@ -29,7 +29,8 @@ class IdentityCheck(Protocol):
     def admit(self, endpoint: str, path: str) -> None:
         """Check that the RPC ``path`` may be sent to ``endpoint``.
 
-        Raises WrongCluster. Raises grpc.RpcError or SourceLost if the cluster cannot be queried.
+        Raises WrongCluster if the endpoint belongs to a different cluster or its identity cannot be verified. Raises
+        grpc.RpcError or SourceLost if the cluster cannot be queried.
         """
 
     def check_still_same(self, endpoint: str = "") -> None:

@@ -33,9 +33,13 @@ def download(source: ClusterClient, target: Path, progress: Progress) -> None:
 def stream_snapshot(source: ClusterClient, save: Callable[[Iterator[bytes]], None], progress: Progress) -> None:
     """Download a snapshot, and pass an iterator over its chunks to the function ``save``.
 
-    The iterator verifies the snapshot's trailing digest. If the download fails, the iterator raises an exception, and
-    ``save`` is called again for the next endpoint. Each endpoint is tried once. Raises SourceLost, NoSnapshot or
-    SourceError.
+    If an endpoint becomes unavailable, the iterator raises an exception, and ``save`` is called again with a download
+    from the next endpoint. Each endpoint is tried once.
+
+    Raises:
+        SourceLost: If every endpoint is unavailable.
+        NoSnapshot: If the server does not implement the Snapshot RPC.
+        SourceError: If the server rejects the request, or if the data does not match the snapshot's SHA-256 checksum.
     """
     problem = ""
     for _ in source.endpoints:

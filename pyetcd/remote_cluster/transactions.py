@@ -30,7 +30,10 @@ class Transactions:
         self._fragments: list[Any] = []
 
     def take(self, response: rpc.WatchResponse) -> Iterator[Transaction]:
-        """Process a watch response, and yield the new transactions that are now complete. Raises Diverged."""
+        """Process a watch response, and yield the new transactions that are now complete.
+
+        Raises Diverged if ``gapless`` is true and the watch has skipped a revision.
+        """
         events = [*self._fragments, *response.events]
         if response.fragment:  # a fragment may end in the middle of a revision
             self._fragments = events
