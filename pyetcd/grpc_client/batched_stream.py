@@ -46,8 +46,11 @@ PING_SECONDS = 5.0
 class BatchedStream:
     """A streaming RPC that runs on a dedicated connection and yields its response messages in batches.
 
-    Every failure, including a failure to connect, raises CallEnded. If ``context`` is given, the connection uses TLS.
-    ``pause`` is the number of seconds to wait for more messages after the first message of a batch arrives.
+    The constructor raises CallEnded if it cannot connect or send the request. The iteration raises CallEnded when the
+    server ends the RPC or the connection is lost.
+
+    If ``context`` is given, the connection uses TLS. ``pause`` is the number of seconds to wait for more messages after
+    the first message of a batch arrives.
     """
 
     def __init__(
@@ -93,9 +96,11 @@ class BatchedStream:
         raise self._parser.ending
 
     def _receive(self) -> bytes:
-        """Wait until data arrives, wait ``pause`` seconds for more data, and return the bytes received. Raises OSError.
+        """Wait until data arrives, wait ``pause`` seconds for more data, and return the bytes received.
 
         The pause is skipped if the previous read returned a large amount of data.
+
+        Raises OSError if the connection is closed or fails, or if the server does not respond to a ping.
         """
         if self._last_read_size < MAX_READ_BYTES:
             self._wait()
@@ -115,7 +120,10 @@ class BatchedStream:
         return b"".join(parts)
 
     def _wait(self) -> None:
-        """Wait until the socket is readable, and ping the server if it stays silent. Raises OSError."""
+        """Wait until the socket is readable, and ping the server if it stays silent.
+
+        Raises OSError if the ping cannot be sent, or if the server does not respond within PING_SECONDS.
+        """
         if not self._readable.poll(SILENT_SECONDS * 1000):
             self._send(ping_frame(bytes(8)))
             if not self._readable.poll(PING_SECONDS * 1000):

@@ -56,7 +56,11 @@ def _diagnose_address(endpoint: Endpoint) -> str:
 
 
 def _diagnose_http(endpoint: Endpoint, context: ssl.SSLContext | None) -> str:
-    """Identify the server by its responses to HTTP requests. Raises OSError or HTTPException."""
+    """Identify the server by its responses to HTTP requests.
+
+    Raises OSError if the connection fails or times out. Raises HTTPException if the response is not valid HTTP, or if
+    the server responds that it expects TLS.
+    """
     version = http_get(endpoint, "/version", context, SECONDS)
     if b"HTTP request to an HTTPS server" in version.body:
         raise HTTPException("the server expects TLS")
@@ -99,7 +103,10 @@ def _explain_verification(error: ssl.SSLCertVerificationError, prefix: str) -> s
             f"pass that name with --{prefix}tls-server-name"
         )
     if error.verify_code in WRONG_TIME:
-        return f"the server's TLS certificate is not valid now ({detail}). Renew it, or check this machine's clock"
+        return (
+            f"the server's TLS certificate has expired or is not valid yet ({detail}). Renew the certificate, or "
+            "check this machine's clock"
+        )
     return f"the server's TLS certificate is not trusted ({detail}). Pass its CA certificate with --{prefix}cacert"
 
 

@@ -18,7 +18,9 @@ class BadCertificate(ValueError):
 def channel_credentials(ca: File = None, certificate: File = None, key: File = None) -> grpc.ChannelCredentials:
     """Build gRPC credentials from PEM files. Pass "" or None to omit a file.
 
-    Without ``ca``, the default trusted CAs verify the server. Raises BadCertificate or OSError.
+    Without ``ca``, the default trusted CAs verify the server.
+
+    Raises BadCertificate if ``check_files`` rejects the files, and OSError if a file cannot be read.
     """
     roots, chain, private = check_files(ca, certificate, key)
     return grpc.ssl_channel_credentials(roots, private, chain)
@@ -27,11 +29,15 @@ def channel_credentials(ca: File = None, certificate: File = None, key: File = N
 def check_files(ca: File, certificate: File, key: File) -> tuple[bytes | None, bytes | None, bytes | None]:
     """Validate the TLS files, and return their contents in a form that a C library such as grpcio can parse.
 
-    Raises BadCertificate or OSError.
+    Raises:
+        BadCertificate: If only one of ``certificate`` and ``key`` is given, or if the two do not match. Also if a file
+            has invalid contents, or if the key is protected by a password.
+        OSError: If a file cannot be read.
     """
     if certificate and not key:
         raise BadCertificate(
-            f"{certificate}: a client certificate needs its key, but no private key file was specified"
+            f"{certificate}: a client certificate needs its key, but no private key file was specified. Specify the "
+            "key file too"
         )
     if key and not certificate:
         raise BadCertificate(

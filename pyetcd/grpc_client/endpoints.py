@@ -40,7 +40,10 @@ def parse_endpoints(endpoints: str | Iterable[str], certificates: bool = False) 
 
 
 def _split(text: str) -> tuple[str, str]:
-    """Return the scheme, which can be "", and the address or path that follows it. Raises ValueError."""
+    """Return the scheme, which can be "", and the address or path that follows it.
+
+    Raises ValueError if the scheme is unsupported, if the socket path is empty, or if the host or port is invalid.
+    """
     scheme, colon, rest = text.partition(":")
     scheme = scheme.lower()
     if colon and scheme in ("unix", "unixs"):
@@ -64,7 +67,11 @@ def _has_no_port(host: str) -> bool:
 
 
 def _with_port(address: str, text: str) -> str:
-    """Return ``address`` as HOST:PORT. The host defaults to localhost. Raises ValueError."""
+    """Return ``address`` as HOST:PORT. The host defaults to localhost.
+
+    Raises ValueError if the port is missing or invalid, or if an IPv6 address has no brackets. The error message quotes
+    ``text``, which is the endpoint as the user wrote it.
+    """
     host, colon, port = address.rpartition(":")
     if colon and not host:  # etcdctl also accepts :2379
         host, address = "localhost", f"localhost:{port}"

@@ -36,7 +36,10 @@ def https_context(ca: File = None, certificate: File = None, key: File = None) -
 
 
 def http_get(endpoint: Endpoint, path: str, context: ssl.SSLContext | None, seconds: float) -> GetResponse:
-    """Send a GET request on a new connection, with TLS if there is a ``context``. Raises OSError or HTTPException."""
+    """Send a GET request on a new connection, with TLS if there is a ``context``.
+
+    Raises OSError if the connection fails or times out, and HTTPException if the response is not valid HTTP.
+    """
     with closing(HTTPConnection("localhost")) as connection:
         connection.sock = open_socket(endpoint, context, seconds)
         connection.request("GET", path, headers={"Host": authority(endpoint)})

@@ -9,7 +9,10 @@ from .endpoints import Endpoint
 
 
 def open_socket(endpoint: Endpoint, context: ssl.SSLContext | None, seconds: float) -> socket.socket:
-    """Connect to ``endpoint``, with TLS if there is a ``context``. ``seconds`` is the timeout. Raises OSError."""
+    """Connect to ``endpoint``, with TLS if there is a ``context``. ``seconds`` is the timeout.
+
+    Raises OSError if the name lookup, the connection or the TLS handshake fails or times out.
+    """
     if endpoint.target.startswith("unix:"):
         host, plain = "localhost", _open_unix(endpoint.target.removeprefix("unix:"), seconds)
     else:
