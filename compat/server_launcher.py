@@ -44,7 +44,7 @@ def read_version(command: str) -> str:
     """
     try:
         result = subprocess.run([*words_of(command), "--version"], capture_output=True, text=True, timeout=60)
-    except (OSError, subprocess.TimeoutExpired) as error:
+    except (OSError, ValueError, subprocess.TimeoutExpired) as error:
         raise NotRun(f"cannot run {command}: {error}") from None
     first = result.stdout.partition("\n")[0]
     if not first.startswith("etcd Version: "):

@@ -66,7 +66,8 @@ def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
     """
     if arguments.server:
         return ManagedTarget(arguments.server, arguments.server), []
-    targets = remote_targets(arguments.endpoint.split(","), arguments)
+    urls = [url.strip() for url in arguments.endpoint.split(",") if url.strip()]
+    targets = remote_targets(urls, arguments)
     clusters = {target.check(arguments.allow_dirty).numbers.cluster_id for target in targets}
     if len(clusters) > 1:
         raise CannotTest(

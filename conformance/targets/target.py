@@ -16,6 +16,7 @@ from pyetcd.command_line.passwords import UserCredentials, read_credentials
 from pyetcd.grpc_client.endpoints import parse_endpoints
 from pyetcd.launch.etcd_process import LOCALHOST
 from pyetcd.launch.program import NotReady
+from pyetcd.launch.shell_words import words_of
 
 from ..case_format.case import Case, Step
 from ..case_format.id_mapping import NumberMapping
@@ -108,6 +109,12 @@ class ManagedTarget:
     name: str = ""
     members: int = 1
     managed: bool = True
+
+    def __post_init__(self) -> None:
+        try:
+            words_of(self.command)
+        except ValueError as error:
+            raise CannotTest(f"invalid server command `{self.command}`: {error}") from None
 
     def session(self, case: Case) -> Session:
         members = max(self.members, case.members)

@@ -13,6 +13,7 @@ from pyetcd.compat.client_process import run_program
 from pyetcd.compat.report import Report, write_html, write_json
 from pyetcd.compat.result_types import NotRun, Row, Target, Transcript, Verdict, compare_transcripts
 from pyetcd.compat.runner import Commands, run_client
+from pyetcd.compat.server_launcher import read_version
 
 
 @dataclass
@@ -131,3 +132,8 @@ def test_unknown_key_in_client_toml_is_rejected(tmp_path: Path) -> None:
     (tmp_path / "client.toml").write_text('title = "x"\nfeatures = []\nspeed = 3\n')
     with pytest.raises(ValueError, match="speed"):
         DirectoryClient(tmp_path)
+
+
+def test_server_command_with_an_unclosed_quote_is_reported_as_not_run():
+    with pytest.raises(NotRun, match="No closing quotation"):
+        read_version('etcd --name "a')

@@ -140,6 +140,19 @@ def test_run_rejects_invalid_endpoint_url(url: str, capsys: pytest.CaptureFixtur
     assert "cannot use the endpoint URL" in error_line(capsys)
 
 
+@pytest.mark.parametrize(
+    "words", [["run", "--server"], ["stress", "--server"], ["duel", "--reference=etcd", "--endpoint"]]
+)
+def test_server_command_with_an_unclosed_quote_is_rejected(words, capsys):
+    assert main([*words, 'etcd --name "a']) == 2
+    assert "invalid server command" in error_line(capsys)
+
+
+def test_stress_test_ignores_a_trailing_comma_in_the_endpoints(official, capsys):
+    assert main(["stress", "--endpoint", f"https://{official.endpoint},"]) == 2
+    assert "The server does not use TLS" in error_line(capsys)
+
+
 def test_error_message_suggests_http_when_an_https_url_points_to_a_server_without_tls(
     official: EtcdProcess, capsys: pytest.CaptureFixture[str]
 ) -> None:
