@@ -37,15 +37,18 @@ def request_body(revision: int) -> bytes:
     return json.dumps({"revision": revision}).encode()
 
 
-def peer_hash(log_fields: dict[str, Any]) -> PeerHash:
-    """Return the hash in a JSON response.
+def peer_hash(response: Any) -> PeerHash:
+    """Return the hash in a decoded JSON response. etcd omits the fields whose value is 0.
 
-    ``log_fields`` is the decoded response body. Raises KeyError if the body has no ``header`` field, and AttributeError
-    if the body or its header is not a JSON object.
+    Raises ValueError if the response is not an object with a header, or if a field is not an integer.
     """
-    return PeerHash(
-        log_fields.get("hash", 0), log_fields.get("compact_revision", 0), log_fields["header"].get("revision", 0)
-    )
+    header = response.get("header") if isinstance(response, dict) else None
+    if not isinstance(header, dict):
+        raise ValueError("the hash response has no header")
+    found = PeerHash(response.get("hash", 0), response.get("compact_revision", 0), header.get("revision", 0))
+    if not all(isinstance(field, int) for field in found):
+        raise ValueError("the hash response has a field that is not an integer")
+    return found
 
 
 def suspects(own: HashResult, now: HashResult, revision: int, peers: PeerHashes, log: Logger) -> Iterable[int]:
