@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from http import HTTPStatus
+from http.client import HTTPException
 from typing import Any
 from urllib.parse import urlencode
 
@@ -19,7 +20,7 @@ TIMEOUT_SECONDS = 90.0
 def count_objects(server: KubeAPIServer) -> int:
     """List the objects in the core, apps and apiextensions API groups, and return the number of objects.
 
-    Raises BackupError if the API server responds with an error, and OSError if the connection fails or times out.
+    Raises BackupError if the API server responds with an error, or if a request gets no complete response.
     """
     return sum(
         _count(server, f"{group}/{each['name']}")
@@ -39,7 +40,10 @@ def _count(server: KubeAPIServer, path: str) -> int:
 
 
 def _get(server: KubeAPIServer, path: str) -> Any:
-    status, body = server.get(path, TIMEOUT_SECONDS)
+    try:
+        status, body = server.get(path, TIMEOUT_SECONDS)
+    except (OSError, HTTPException) as error:
+        raise BackupError(f"the request to the Kubernetes API server for {path} failed: {error!r}") from None
     if status != HTTPStatus.OK:
         raise BackupError(
             f"the Kubernetes API server failed to list {path}: {body[:1000].decode(errors='replace').strip()}"

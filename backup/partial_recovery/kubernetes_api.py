@@ -122,7 +122,7 @@ class KubernetesAPI:
     def _request(self, method: str, path: str, body: Object | None = None) -> Object:
         for attempt in range(1, ATTEMPTS + 1):
             status, data = self._exchange(method, path, body)
-            if status != HTTPStatus.TOO_MANY_REQUESTS:
+            if status != HTTPStatus.TOO_MANY_REQUESTS or attempt == ATTEMPTS:
                 break
             time.sleep(attempt)
         if status == HTTPStatus.UNAUTHORIZED:
