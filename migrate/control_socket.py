@@ -129,7 +129,10 @@ def handle_line(handlers: dict[str, CommandHandler], line: bytes) -> dict[str, A
         request = json.loads(line)
         verb = handlers.get(request.get("verb", ""))
         if verb is None:
-            raise MigrateError(f"the running migration does not support the command {request.get('verb')!r}")
+            raise MigrateError(
+                f"the running migration does not support the command {request.get('verb')!r}; its commands are "
+                f"{', '.join(handlers)}"
+            )
         return {"ok": True, **verb(request)}
     except Exception as error:  # a failed request must not stop the process
         return {"ok": False, "error": describe_error(error)}

@@ -130,11 +130,14 @@ class SourceUsage:
                 "Clients hold leases on the source "
                 f"cluster{' (including clients that connect through the mirror)' * forwards}: {leases}"
             )
-        move = "Move" if forwards else "Restart the mirror with --forward-writes, and move"
         if auth_enabled:  # A mirror cannot forward writes while authentication is enabled.
             advice = "Point these clients at the new member immediately after the cutover"
+        elif forwards:
+            advice = "Move these clients to the mirror before you cut over"
         else:
-            advice = f"{move} these clients to the mirror before you cut over"
+            advice = (
+                "Restart the mirror with --forward-writes, and move these clients to the mirror before you cut over"
+            )
         return [*warnings, fence_effect(fence, auth_enabled), advice]
 
     def _activity(self) -> str:

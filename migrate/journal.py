@@ -7,9 +7,9 @@ The directory DATA_DIR/migrate/ contains:
 - ``base.db``: the snapshot that is being copied.
 - ``next/``: the data directory that is being built from the snapshot.
 - ``log.jsonl``: the log, if the migration was started on a terminal.
-- ``verify.json``: the last verification.
-- ``replaced.jsonl``: keys that other clients wrote to the old cluster after the cutover, saved before they were
-  overwritten.
+- ``verify.json``: the result or the progress of the last ``pyetcd migrate verify``.
+- ``replaced.jsonl``: a backup of keys that clients wrote directly to the old cluster after the cutover. The migration
+  saves each such key before it overwrites the key with the new member's data.
 """
 
 from __future__ import annotations
@@ -70,19 +70,17 @@ class Journal:
     def decide(self, state: State, **values: Any) -> None:
         """Commit a cutover or rollback by saving the migration's new ``state`` in the state file.
 
-        The commit takes effect as soon as the state file is replaced, because a restarted process would read the new
-        file. The method raises OSError only if the commit has not taken effect.
+        This method is like ``enter``, except that an OSError always means that nothing was committed. The caller can
+        then safely undo the cutover or rollback.
 
-        After the commit, the method performs two more steps:
-
-        1. Sync the directory that contains the state file.
-        2. If the member now accepts writes, delete the file that marks the data directory as a mirror.
-
-        A disk error in these steps is ignored. The next call to ``note`` repeats both steps.
+        Raises OSError if the state file could not be replaced, and MigrateError for an invalid state transition.
         """
         try:
             self.enter(state, **values)
         except OSError:
+            # The commit takes effect once the state file is replaced, because a restarted process would read the new
+            # file. ``note`` can still fail afterward, when it syncs the directory or deletes the file that marks the
+            # data directory as a mirror. Such an error is ignored, because the next call to ``note`` repeats both.
             if self.state is not state:
                 raise
 

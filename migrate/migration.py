@@ -1,11 +1,13 @@
-"""Coordinate one migration from the initial copy to completion, and execute its commands.
+"""Coordinate one migration from the initial copy to completion, and execute commands such as ``verify``.
 
-- ``prepare`` runs before the member starts and produces a complete data directory.
-- ``begin`` runs once the new member serves reads, and starts replicating from the source.
+A migration copies the source cluster's data to a new pyetcd member, and then replicates the source's changes to that
+member. Two problems make a new copy necessary:
 
-The data is copied again if the source compacts revisions that the member has not received, or if the histories of the
-source and the member diverge. The member keeps serving during the new copy. The member is then stopped, and the process
-restarts to load the new copy.
+- The source compacts revisions that the member has not received.
+- The histories of the source and the member diverge.
+
+The member keeps serving while the new copy is made. The process then stops the member and restarts itself to load the
+new copy.
 """
 
 from __future__ import annotations
@@ -68,8 +70,11 @@ class Migration:
     """Coordinates the migration of one cluster to pyetcd, from the initial copy to completion.
 
     One process runs both this object and the new pyetcd member, which mirrors the source cluster. The process calls
-    ``prepare`` to build the member's data directory, and then starts the member. The process calls ``begin`` once the
-    member serves clients, and ``end`` at shutdown.
+    these methods in order:
+
+    1. ``prepare`` builds the member's data directory, before the member starts.
+    2. ``begin`` starts replication, once the member serves clients.
+    3. ``end`` runs at shutdown.
 
     Attributes:
         replication: Controls the direction of replication. None until the member serves clients.
@@ -77,9 +82,8 @@ class Migration:
         restart_needed: Whether the member was stopped in order to load a new copy of the source's data. The process
             then restarts itself, unless ``shutdown_requested`` is true.
         shutdown_requested: Whether a signal or ``pyetcd migrate stop`` has asked the process to exit.
-        abort_copy: A callback that terminates the process, which the command-line code supplies. ``stop`` normally ends
-            the process by stopping the member. If the member is not serving yet, for example during the initial copy,
-            ``stop`` calls this callback instead.
+        abort_copy: A callback that terminates the process. The ``stop`` method calls it if the member is not serving
+            yet, for example during the initial copy. The command-line code sets this attribute.
     """
 
     def __init__(self, options: Options, journal: Journal, builder: Builder, log: Log) -> None:
@@ -126,7 +130,15 @@ class Migration:
     # -- lifecycle ---------------------------------------------------------------------------------------------------
 
     def prepare(self) -> None:
-        """Build the data directory that the member starts with. Raises MigrateError."""
+        """Build the data directory that the member starts with.
+
+        Raises MigrateError in these cases:
+
+        - Another process is already the primary, and runs on a copy of this data directory.
+        - The migration is already complete, or the directory has the data of a regular member.
+        - An endpoint belongs to a cluster other than the source.
+        - The initial copy fails.
+        """
         self.fence.presence.begin()
         self._remove_leftover_fence()
         self.preparation.run()
@@ -251,7 +263,8 @@ class Migration:
     def wait_until_serving(self) -> None:
         """Wait until the member serves clients, which can be some time after the migration's state has changed.
 
-        Raises MigrateError.
+        Raises MigrateError if the member does not serve clients within BEGIN_SECONDS. The method waits only in the
+        states ``following``, ``cutting over`` and ``reversing``.
         """
         serves_soon = self.journal.state in (State.FOLLOWING, State.CUTTING_OVER, State.REVERSING)
         if serves_soon and not self._has_begun.wait(BEGIN_SECONDS):
@@ -259,7 +272,14 @@ class Migration:
             raise MigrateError(f"this member is not ready yet: {why}")
 
     def verify(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Compare the mirror with the source, and return the result. Raises MigrateError."""
+        """Compare the mirror with the source, and return the result.
+
+        Raises MigrateError in these cases:
+
+        - The member is not serving yet, or the migration is not in the state ``following``.
+        - Another verification is already running.
+        - The verification is stopped, or a request to the source fails.
+        """
         self.wait_until_serving()
         if self.verification is None or self.journal.state is not State.FOLLOWING:
             raise MigrateError(

@@ -1,8 +1,7 @@
 """The interfaces through which a migration controls the pyetcd member that mirrors the source cluster.
 
-The server's implementation (pyetcd/server/mirror/migration_interface.py) does not import this module. mypy still checks
-the implementation against these protocols, because the command-line code passes the implementation to functions that
-expect them.
+pyetcd/server/mirror/migration_interface.py implements these protocols without importing this module. mypy detects a
+mismatch in the command-line code, which passes the server's objects to the migration.
 
 ``pyetcd migrate export`` replicates between two remote clusters and has no member of its own. The export code
 implements only ``Replica`` and ``ReplicationSource``.
@@ -42,7 +41,11 @@ class Replica(Protocol):
         """Compact at this revision, as the source did."""
 
     def hash_kv(self, revision: int) -> tuple[int, int]:
-        """Return the hash of the keys at a revision, and the compact revision.  Raises Compacted."""
+        """Return the hash of the keys at a revision, and the compact revision.
+
+        If ``revision`` has been compacted, a pyetcd member raises Compacted, and the target of an export raises
+        grpc.RpcError.
+        """
 
 
 class ReplicationSource(Protocol):
@@ -53,7 +56,11 @@ class ReplicationSource(Protocol):
         """The latest revision of the data that is being replicated."""
 
     def range(self, request: rpc.RangeRequest) -> bytes:
-        """Return a RangeResponse without its header.  Raises Compacted."""
+        """Return a serialized RangeResponse without its header.
+
+        If the requested revision has been compacted, a pyetcd member raises Compacted, and the source of an export
+        raises grpc.RpcError.
+        """
 
     def leases(self) -> dict[int, int]:
         """Return the granted TTL of each lease, by ID."""
@@ -84,7 +91,7 @@ class FencedMember(Replica, ReplicationSource, Protocol):
 
         Each item has the form (revision, [(deleted, KeyValue)]).
 
-        Raises Compacted.
+        Raises Compacted if revision ``after + 1`` is older than the compact revision.
         """
 
     def fence(self, state: str) -> None:

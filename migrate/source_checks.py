@@ -71,7 +71,10 @@ class _NoStateFile:
 
 
 def check_one_cluster(source: ClusterClient) -> Iterator[Finding]:
-    """Check that all endpoints belong to one cluster, as ``pyetcd migrate start`` does. Raises WrongCluster."""
+    """Check that all endpoints belong to one cluster, as ``pyetcd migrate start`` does.
+
+    Raises WrongCluster if a responding endpoint belongs to another cluster, or if its cluster cannot be identified.
+    """
     advice = "All URLs in --from must belong to the same cluster"
     try:
         ClusterIdentity(source, _NoStateFile(), "cluster", lambda _: None, lambda: advice, source.endpoint).settle()

@@ -44,6 +44,6 @@ PRIMARY_STATES = frozenset((State.REVERSING, State.DONE))
 
 
 def check_transition(old: State, new: State) -> None:
-    """Check that ``new`` may follow ``old``.  Raises MigrateError."""
+    """Raise MigrateError if TRANSITIONS does not allow the state ``new`` to follow the state ``old``."""
     if new not in TRANSITIONS[old]:
         raise MigrateError(f"invalid migration state transition from '{old.value}' to '{new.value}'")

@@ -41,7 +41,13 @@ class Preparation:
         self.progress = Progress(options.max_rate)
 
     def run(self) -> None:
-        """Build the data directory, or finish an interrupted build. Raises MigrateError."""
+        """Build the data directory, or finish an interrupted build.
+
+        Raises:
+            WrongCluster: If an endpoint belongs to a cluster other than the source.
+            MigrateError: If the migration is already complete, the directory has the data of a regular member, or the
+                initial copy fails.
+        """
         if self.journal.state is State.DONE:
             self.journal.note()  # finish an interrupted update of the state file
             raise MigrateError(
@@ -122,12 +128,12 @@ class Preparation:
     def _verify_source(self) -> None:
         """Check that the endpoints belong to the source cluster that the state file records, before they are used.
 
-        A failed check normally raises WrongCluster. In two cases, the migration instead restarts and uses the cluster
-        at the endpoints as its new source:
+        Raises WrongCluster if an endpoint belongs to a different cluster and ``--overwrite`` is not set.
 
-        - ``--overwrite`` is set.
-        - The initial copy is unfinished, and the check could neither confirm nor rule out that the cluster is the
-          recorded source.
+        The migration restarts, with the cluster at the endpoints as its new source, in these cases:
+
+        - ``--overwrite`` is set, and the cluster is a different cluster or cannot be identified.
+        - The initial copy is unfinished, and the cluster cannot be identified.
         """
         first_copy = not self._has_member()
         try:
@@ -136,8 +142,8 @@ class Preparation:
             if not (self.options.overwrite or (first_copy and isinstance(problem, UnverifiedCluster))):
                 raise
             self.troubles.log.warn(
-                "mirror: the source endpoints now belong to a different cluster; restarting the migration with that "
-                "cluster as the source",
+                "mirror: the cluster at the source endpoints is not the original source or cannot be identified; "
+                "restarting the migration with that cluster as the source",
                 problem=str(problem),
             )
             self._switch_source()

@@ -135,7 +135,15 @@ class CutoverCoordinator:
     # -- operations ---------------------------------------------------------------------------------------------------
 
     def cutover(self, options: CutoverOptions) -> dict[str, Any]:
-        """Cut over and return the report. Raises MigrateError."""
+        """Cut over and return the report.
+
+        Raises MigrateError in these cases:
+
+        - ``options`` names an unknown fence, or lacks an option that the fence requires.
+        - A precondition is not met (see ``plan_cutover``).
+        - The previous cutover or rollback has not finished, or the process is shutting down.
+        - A step of the cutover fails. The cutover is then undone.
+        """
         fence, conditions = self._make_fence(options), partial(self._before_cutover, options)
         self._wait_for_conditions(conditions)
         if self.replication is not None and is_unavailable(self.replication.health.there):
@@ -150,7 +158,8 @@ class CutoverCoordinator:
     def forced_cutover(self) -> dict[str, Any]:
         """Make the mirror the primary after the source cluster has been lost, and return the report.
 
-        Raises MigrateError.
+        Raises MigrateError if the source is still available, the mirror has no complete copy, or this member is already
+        the primary. The function ``force`` lists the errors that can occur after these checks.
         """
         require_all(self._before_forced_cutover())
         assert self.replication is not None  # otherwise a precondition would have failed
@@ -172,7 +181,14 @@ class CutoverCoordinator:
         return make_fence(self._fence.source, self._journal, *wanted, forwarder, self._lock.ending)
 
     def rollback(self, max_lag: int = MAX_LAG, max_pause: float = 10.0) -> dict[str, Any]:
-        """Roll back and return the report. Raises MigrateError."""
+        """Make the old cluster the primary again, and return the report.
+
+        Raises MigrateError in these cases:
+
+        - A precondition is not met (see ``plan_rollback``).
+        - The previous cutover or rollback has not finished, or the process is shutting down.
+        - A step of the rollback fails. This member then remains the primary.
+        """
         conditions = partial(self._before_rollback, max_lag)
         self._wait_for_conditions(conditions)
         with self._lock.switching():
@@ -181,7 +197,16 @@ class CutoverCoordinator:
             return Rollback(self.replication, self.replication.reverse, max_lag, max_pause).run()
 
     def complete(self, unfence: bool) -> dict[str, Any]:
-        """Finalize the migration. This member keeps serving. Raises MigrateError."""
+        """Finalize the migration, which stops replication to the old cluster. This member keeps serving.
+
+        If ``unfence`` is true, the method also unblocks writes to the old cluster. After a cutover that completed the
+        migration by itself, such as a forced cutover, the method only returns the report.
+
+        Raises MigrateError in these cases:
+
+        - No cutover has finished, or an earlier call has already completed the migration.
+        - The previous cutover or rollback has not finished, or the process is shutting down.
+        """
         with self._lock.switching():
             if self._journal.state is State.DONE and "old_cluster" in self._journal.get("cutover", {}):
                 return self._completion_report()  # a promotion has already completed the migration

@@ -1,15 +1,16 @@
-"""Prevent two processes from both accepting writes after a cutover.
+"""Prevent a copy of a data directory from starting as a second primary.
 
-The process that accepts writes after the cutover is called the primary. If a user copies the primary's data directory,
-the state files in both directories say that their member is the primary. Without a check, starting a process on each
-directory would result in two primaries.
+The primary is the process that accepts writes after the cutover. If a user copies the primary's data directory, the
+state files in both directories say that their member is the primary. Without a check, a process on either directory
+would accept writes.
 
-The primary therefore keeps renewing a lease in the old cluster. At startup, a process observes that lease, and refuses
-to become the primary if another process is renewing the lease. The signal is a lease because a lease does not change
-the old cluster's revision.
+To show that it is running, the primary keeps renewing a lease in the old cluster. A starting process observes that
+lease for a few seconds, and refuses to start if another process is renewing the lease. A lease is used instead of a
+key, because writing a key would change the old cluster's revision.
 
-A process skips this check if the previous process ran on the same directory and the machine has not rebooted since. The
-previous process's lease may still exist, but the directory lock proves that the previous process has exited.
+An ordinary restart skips the check. A restart is ordinary if the directory is the same and the machine has not
+rebooted. In that case, holding the lock on the data directory proves that the previous process has exited, even if its
+lease still exists.
 """
 
 from __future__ import annotations
@@ -58,7 +59,11 @@ class PrimaryLease:
         return primary_lease_id(self.journal.get("claim"))
 
     def begin(self) -> None:
-        """Check at startup that no other process accepts writes. Raises MigrateError."""
+        """Check at startup that this process would not become a second primary.
+
+        Raises MigrateError if the state file says that this member is the primary, but another process is renewing the
+        lease. The check passes if the old cluster is unreachable.
+        """
         home = self._home()
         takes_writes = self.journal.state is State.REVERSING
         if takes_writes and self.lease and self.journal.get("home") != home and self._is_renewed():
@@ -104,7 +109,11 @@ class PrimaryLease:
                 cluster.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.lease), rpc.LeaseRevokeResponse.FromString)
 
     def _short_timeout_client(self) -> ClusterClient:
-        """Verify the old cluster's identity, and return a client for it with a short timeout. Raises WrongCluster."""
+        """Verify the old cluster's identity, and return a client for the old cluster with a short timeout.
+
+        Raises WrongCluster if the current endpoint belongs to a different cluster, or if its cluster cannot be
+        identified.
+        """
         self.source.identity.check_still_same()
         return self.source.only(self.source.endpoint, TIMEOUT_SECONDS)
 

@@ -1,10 +1,14 @@
-"""The cutover, which moves client writes from the source cluster to the mirror.
+"""The cutover, which moves client writes from the source cluster to the mirror (the new pyetcd member).
 
-The cutover blocks writes to the source, lets the mirror catch up, compares the two, and lets the mirror accept writes.
+The cutover has these steps:
 
-The cutover is committed when the state ``reversing`` is written to the state file. Until the commit, an error, a
-timeout or a restart after a crash undoes the cutover. The mirror accepts its first write only after the commit.
-Replication then runs in the reverse direction, from the new member to the source.
+1. Block writes to the source.
+2. Wait for the mirror to catch up, and compare the mirror with the source.
+3. Commit the cutover by writing the state ``reversing`` to the state file.
+4. Let the mirror accept writes, and replicate those writes back to the source.
+
+If an error or a timeout occurs before step 3, the cutover is undone. If the process crashes before step 3, the cutover
+is undone when the process restarts.
 """
 
 from __future__ import annotations
@@ -196,7 +200,8 @@ class Cutover:
             renew(self.source, soon, timeout=1.0)
         except grpc.RpcError as error:  # a lease has just expired, and some fences block its revocation
             self.log.warn(
-                "mirror: failed to renew some leases at the source; the cutover continues", problem=details(error)
+                "mirror: failed to renew some leases at the source; the cutover continues, and no action is needed",
+                problem=details(error),
             )
         return remaining
 
@@ -230,7 +235,9 @@ class Cutover:
                 report = {**report, "hash_after": after}
             except (MigrateError, EtcdError, grpc.RpcError, TimeoutError) as error:
                 self.log.warn(
-                    "mirror: the cutover succeeded, but the hashes could not be compared afterward", problem=str(error)
+                    "mirror: the cutover succeeded, but the hashes could not be compared afterward. This comparison "
+                    "is only an additional check, so you do not need to repeat the cutover",
+                    problem=str(error),
                 )
         self.replication.keep(cutover={**report, "at": time.time()})
         return report

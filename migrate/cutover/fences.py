@@ -48,13 +48,18 @@ class Fence(Protocol):
     lasts: bool
 
     def prepare(self) -> None:
-        """Prepare to block writes, without affecting clients yet.
+        """Prepare to block writes, without affecting clients yet. Preparing early keeps the write pause short.
 
-        Preparing early keeps the write pause short. Raises MigrateError.
+        Raises MigrateError if the source does not respond, or if this kind of fence cannot be used on the source. For
+        example, AuthFence cannot be used if the source does not report its authentication status.
         """
 
     def raise_(self) -> None:
-        """Block writes to the source. The block is in effect when this method returns. Raises MigrateError."""
+        """Block writes to the source. The block is in effect when this method returns.
+
+        Raises MigrateError if the block cannot be confirmed. For example, the source does not respond, the user's fence
+        command fails, or a role changes while AuthFence revokes write permissions.
+        """
 
     def lower(self) -> None:
         """Unblock writes to the source.

@@ -132,7 +132,14 @@ def current_loss(replication: Replication) -> dict[str, Any]:
 
 
 def force(replication: Replication) -> dict[str, Any]:
-    """Make a running mirror the primary after its source has been lost, and return the report. Raises MigrateError."""
+    """Make a running mirror the primary after its source has been lost, and return the report.
+
+    Raises MigrateError in these cases:
+
+    - This member is already the primary.
+    - The previous cutover or rollback has not finished, or the process is shutting down.
+    - Replication from the source does not stop in time.
+    """
     replication.source.patience = LOST_SOURCE_SECONDS
     try:
         with replication.lock.switching():

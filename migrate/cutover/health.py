@@ -16,7 +16,10 @@ from .migration_lock import Claim, lock_held_message
 # Each problem in this module is printed after a subject, such as "the source" or "this member".
 ALARMS = {
     "NOSPACE": "is full (NOSPACE alarm): delete keys, compact, defragment, and then run 'etcdctl alarm disarm'",
-    "CORRUPT": "is corrupt (CORRUPT alarm): its members have different data",
+    "CORRUPT": (
+        "is corrupt (CORRUPT alarm): its members have different data. Replace the corrupt member, and then run "
+        "'etcdctl alarm disarm'"
+    ),
 }
 
 
@@ -27,12 +30,13 @@ TRANSIENT_PREFIXES = ("has no leader", "does not respond", "did not report")
 class Health:
     """Tracks whether the source cluster and the mirror can accept writes, and when the two were last in sync.
 
-    The last poll determines two lists of problems that prevent writes: ``there`` for the source cluster, and ``here``
-    for the mirror.
+    Each call to ``poll`` updates the attributes.
 
     Attributes:
+        there: The reasons why the source cannot accept writes, such as "has no leader". Empty if the source is healthy.
+        here: The reasons why the mirror cannot accept writes. Empty if the mirror is healthy.
         claimed: An error message if another migration holds the migration lock in the source, or "".
-        synced_at: The latest Unix time up to which the mirror has all writes of the source, or 0 if unknown.
+        synced_at: A Unix time, or 0 if unknown. The mirror has every write that the source accepted before this time.
         source_revision: The revision that the source last reported, or 0 if unknown.
     """
 
@@ -64,18 +68,18 @@ class Health:
             self.there = [f"does not respond: {error}"]
 
     def _track_sync(self, now: float, revision: int) -> None:
-        """Advance ``synced_at``, the latest time up to which the mirror is known to have all writes of the source.
+        """Update ``synced_at``, given that the source was at ``revision`` at the Unix time ``now``.
 
-        The arguments are the result of one poll: the source was at ``revision`` at the Unix time ``now``. If the mirror
-        already has that revision, ``synced_at`` becomes ``now``.
-
-        While the mirror lags, one poll is saved as a target. When the mirror reaches the target's revision,
-        ``synced_at`` becomes the target's time, and the current poll becomes the next target.
+        The mirror has every write that the source accepted before the time ``synced_at``. That time also advances while
+        the mirror lags. For example, a poll at 12:00 finds the source at revision 100 and the mirror at 90. A poll at
+        12:01 finds the source at 120 and the mirror at 105, so ``synced_at`` becomes 12:00.
         """
         self.source_revision, unreached = revision, self._unreached
         if self.member.revision >= revision:
             self.synced_at, self._unreached = now, None
         elif unreached is None:
+            # The mirror lags. Keep this one sample until the mirror reaches its revision. If every poll replaced the
+            # sample, a mirror that always lags slightly might never reach the sampled revision.
             self._unreached = now, revision
         elif self.member.revision >= unreached[1]:
             self.synced_at, self._unreached = unreached[0], (now, revision)

@@ -1,11 +1,14 @@
-"""The migration lock, which is a key in the source cluster that lets only one migration cut over.
+"""The migration lock, which prevents two migrations of the same source cluster from both cutting over.
 
-In the code and in the state file, this lock is called ``claim``. The lock is an ordinary key that is written before
-writes are blocked, so the mirror replicates it like any other key. The hashes and revisions of the two clusters
-therefore stay equal. The key's name contains the cluster ID. If the data is later copied to a cluster with a different
-ID, the copied key therefore does not lock that cluster.
+The lock is an ordinary key in the source cluster. The code and the state file call the lock ``claim``.
 
-A rollback or an undone cutover releases the lock. If the migration is completed instead, the lock stays in the old
+A cutover writes the key before it blocks writes to the source. The mirror replicates the key like any other key, so the
+two clusters keep the same hashes and revisions.
+
+The key's name contains the source's cluster ID. A copy of the key therefore does not lock a cluster that has a
+different ID.
+
+The lock is released if the cutover is undone or rolled back. After a completed migration, the key stays in the source
 cluster.
 """
 

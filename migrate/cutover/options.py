@@ -23,7 +23,10 @@ class CutoverOptions:
 
     @classmethod
     def from_json(cls, given: Mapping[str, Any]) -> Self:
-        """Parse the options, and use the defaults for any that are missing. Raises MigrateError."""
+        """Parse the options, and use the defaults for any that are missing.
+
+        Raises MigrateError if an option is unknown or its value has the wrong type.
+        """
         kinds = {field.name: type(field.default) for field in fields(cls)}
         for name, value in given.items():
             if name not in kinds:

@@ -45,7 +45,8 @@ class Rollback:
         if self.reverse.lag > self.max_lag:
             why = self.reverse.last_error or "wait for it to catch up"
             raise MigrateError(
-                f"cannot roll back, because the old cluster is {self.reverse.lag} revisions behind: {why}"
+                f"cannot roll back, because the old cluster is {self.reverse.lag} revisions behind "
+                f"(limit: {self.max_lag}): {why}"
             )
         early = self._hash_early()
         self._began = time.monotonic()

@@ -1,9 +1,11 @@
 """Watch all keys of the source cluster, and apply its transactions to the mirror in order.
 
-If the mirror has revision N, the watch starts at N instead of N+1, and the events that the mirror already has are
-skipped. The reason is that the source may have compacted at exactly N+1. Such a compaction can remove events of
-revision N+1, such as deletions, but etcd still accepts a watch that starts at N+1. That watch would miss the removed
-events without an error. A watch that starts at N fails with a compaction error instead.
+If the mirror is at revision 100, the watch starts at revision 100 instead of 101, and the events that the mirror
+already has are skipped. This overlap prevents a silent loss of events if the source has compacted at exactly revision
+101:
+
+- A watch from revision 101 would succeed, although the compaction may have removed that revision's deletions.
+- A watch from revision 100 fails with a compaction error, so the mirror detects the gap.
 """
 
 from __future__ import annotations

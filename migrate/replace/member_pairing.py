@@ -18,7 +18,10 @@ def member_address(member: MemberView) -> MemberAddress:
 
 
 def parse_address(text: str) -> MemberAddress:
-    """Parse ``NAME=CLIENT_URL,PEER_URL``. Raises MigrateError."""
+    """Parse ``NAME=CLIENT_URL,PEER_URL``.
+
+    Raises MigrateError unless ``text`` has a name and exactly two valid URLs that differ from each other.
+    """
     name, _, rest = text.partition("=")
     urls = tuple(each.strip().rstrip("/") for each in rest.split(","))
     if not name or len(urls) != 2 or not all(_is_url(each) for each in urls) or urls[0] == urls[1]:
@@ -30,7 +33,10 @@ def parse_address(text: str) -> MemberAddress:
 
 
 def parse_addresses(texts: Sequence[str]) -> list[MemberAddress]:
-    """Parse the new members, whose names and URLs must be unique. Raises MigrateError."""
+    """Parse the values of the --new options, which describe the new members.
+
+    Raises MigrateError if a value is malformed, or if a name or URL appears twice.
+    """
     addresses = [parse_address(each) for each in texts]
     values = [value for each in addresses for value in (each.name, *each.client_urls, *each.peer_urls)]
     if duplicate := next((value for value in values if values.count(value) > 1), ""):
@@ -55,7 +61,10 @@ def pair_members(view: ClusterView, addresses: Sequence[MemberAddress]) -> list[
     """Pair each old member with one of the new members in ``addresses``, preferably on the same host.
 
     A member in ``addresses`` that has already joined the cluster is not treated as an old member. A replacement can
-    therefore resume even if its state file was lost. Raises MigrateError.
+    therefore resume even if its state file was lost.
+
+    Raises MigrateError if a member with another name already uses the peer URL of a new member. Also raises
+    MigrateError if ``addresses`` has too few or too many new members to replace the old members one for one.
     """
     for place in addresses:
         if (member := view.at(place.peer_urls)) and member.name not in ("", place.name):
@@ -130,7 +139,10 @@ def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[Me
 
     A rollback can begin at any stage. Each old member rejoins the cluster, or stays if it was never removed. Each new
     member that was already added is removed. Pairs with nothing to undo remain in the result, so that the rollback can
-    itself be reversed. Raises MigrateError.
+    itself be reversed.
+
+    Raises MigrateError if a pair does not name its old member. That name is unknown if the state file was lost after
+    the old member had been removed.
     """
     return [_reverse_pair(view, each) for each in exchanges]
 

@@ -53,7 +53,10 @@ class Membership:
     def poll(self) -> ClusterView:
         """Return the member list from a linearizable read, with the status of each member.
 
-        Raises SourceLost or WrongCluster.
+        Raises:
+            SourceLost: If no endpoint returns the member list in time.
+            WrongCluster: If the response has a cluster ID other than ``cluster_id``.
+            MigrateError: If the cluster requires authentication and no user was specified.
         """
         response = self._list()
         self._check_cluster_id(response.header.cluster_id)
@@ -104,10 +107,9 @@ class Membership:
     def serves(self, view: ClusterView, url: str) -> bool:
         """Return whether the server that responds at ``url`` is a current member of the cluster.
 
-        The preflight check normally reports a blocker if a joining member's client URL is already in use. The check
-        uses this method to make an exception for a URL that a current member listens on. This happens in a rollback,
-        because a pyetcd member can listen on the client URL of the etcd member that it replaced. The pyetcd member
-        releases the URL when the etcd member rejoins.
+        The preflight check uses this method to decide whether a busy client URL is a problem. For example, the pyetcd
+        member p1 has replaced the etcd member e1 and now listens on e1's client URL. In a rollback, e1 needs that URL
+        again. The busy URL is not a problem, because p1 stops listening on the URL when e1 rejoins.
         """
         client = ClusterClient([url], self.access)
         try:

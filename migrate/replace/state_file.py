@@ -49,7 +49,7 @@ class ReplaceRecord:
     is_over: bool = False
 
     def write(self) -> None:
-        """Write the file durably. Raises OSError."""
+        """Write the state file durably. Raises OSError if the file cannot be written or synced to disk."""
         write_atomically(self.path, json.dumps(self.as_dict(), indent=1))
 
     def as_dict(self) -> dict[str, Any]:
@@ -106,7 +106,7 @@ def _serves(member: MemberView) -> bool:
 def read_replacement(data_dir: Path) -> ReplaceRecord:
     """Read the state file of the rolling member replacement in ``data_dir``.
 
-    Return an empty record if the file does not exist. Raises MigrateError.
+    Return an empty record if the file does not exist. Raises MigrateError if the file is unreadable or malformed.
     """
     path = data_dir / NAME
     try:
@@ -132,7 +132,12 @@ def resolve_pairs(record: ReplaceRecord, towards: str, view: ClusterView, new: S
     ``new`` has the values of the --new options. If ``new`` is empty or names the same members as the state file, the
     function returns the saved pairs, reversed if the direction has changed. Otherwise, the function creates new pairs.
 
-    Raises MigrateError.
+    Raises MigrateError in these cases:
+
+    - ``new`` is malformed, or ``new`` is empty and the state file has no pairs.
+    - An unfinished replacement in the same direction has different new members.
+    - The members cannot be paired (see ``pair_members``), or the saved pairs cannot be reversed (see
+      ``reverse_pairs``).
     """
     addresses, same_direction = parse_addresses(new), record.towards == towards
     known = [each.joins if same_direction else each.old for each in record.exchanges]

@@ -1,9 +1,11 @@
 """Replicate a source cluster continuously to a target cluster, through the target's client API.
 
-If the target was restored from a snapshot of the source, the two clusters start in lockstep: their hashes match, and
-every transaction gets the same revision in both. For any other target, the export first compares all keys and writes
-the differences. The target's keys, values and leases then match the source, but the target has its own revision
-numbers.
+The export has two modes:
+
+- Lockstep: every transaction gets the same revision number in both clusters, so their hashes match. This mode requires
+  a target that starts as an exact copy, such as a cluster that was restored from a snapshot of the source.
+- Without lockstep: the target gets the same keys, values and leases as the source, but has its own revision numbers.
+  The export begins by comparing all keys and writing the differences to the target.
 """
 
 from __future__ import annotations
@@ -179,10 +181,14 @@ class Export:
     # -- cluster identity --------------------------------------------------------------------------------------------
 
     def _verify_clusters(self) -> None:
-        """Verify that the source and the target are the clusters that the state file records. Raises WrongCluster.
+        """Verify that the source and the target are the clusters that the state file records.
 
         This check runs before anything is written. A new export has no recorded target, so only the source is checked.
         ``_find_position`` later checks that the target may be overwritten, and records the target.
+
+        Raises WrongCluster if an endpoint belongs to a cluster other than the recorded cluster. With ``--overwrite``, a
+        resumed export starts over instead. Also raises WrongCluster if the source's endpoints belong to more than one
+        cluster.
         """
         source = ClusterIdentity(self.source, self.journal, "source", lambda cluster: None, lambda: REMEDY)
         if not (self.position or self.journal.get("target")):
@@ -215,27 +221,19 @@ class Export:
     # -- starting position -------------------------------------------------------------------------------------------
 
     def _find_position(self) -> None:
-        """Determine where replication resumes, and store the result in ``position``.
+        """Set ``position`` to the last source revision that the target has, so that replication can resume after it.
 
-        ``position`` is the source revision up to which the target has all changes. The clusters are in lockstep while
-        both have the same revision numbers. The first of these cases that applies determines the position:
-
-        1. The clusters are in lockstep, and the target is still at ``position``. The position is kept.
-        2. The export is new or in lockstep, and the hashes show that the target is an exact copy of the source at the
-           target's current revision. That revision becomes the position.
-        3. The clusters are not in lockstep, and a position is already known. The position is kept.
-        4. Otherwise, all keys are compared, and the target is updated to match the source. The compared revision
-           becomes the position.
-
-        An export of a prefix always starts with case 4, because only that comparison finds the leases that the exported
-        keys use.
+        If that revision cannot be determined, the method compares all keys and updates the target to match the source.
+        ``position`` is then the source revision at which the keys were compared.
 
         Raises MigrateError if a new export would have to replace keys in the target and ``--overwrite`` is not set.
         """
         target_revision = self.target.revision()
+        # In lockstep, both clusters have the same revision numbers, so the target's revision confirms the position.
         if self.lockstep and target_revision == self.position:
             return
         fresh = isinstance(self.target.identity, AnyCluster)
+        # If the hashes show that the target is an exact copy of the source, the target's revision is the position.
         if (self.lockstep or fresh) and not self.prefix and self._is_copy_at(target_revision):
             if fresh:
                 self._target_identity().settle()
@@ -252,6 +250,8 @@ class Export:
             raise MigrateError(f"{problem}; pass --overwrite to replace those keys")
         if fresh:
             self._target_identity().settle()
+        # An export that had already left lockstep keeps its saved position. An export of a prefix compares all keys at
+        # every start, because only that comparison finds the leases that the exported keys use.
         if self.lockstep or not self.position or not self._knows_leases:
             self._reconcile()
 

@@ -33,12 +33,12 @@ class ReverseLeases:
     ``ensure_granted``.
 
     Args:
-        source: The client for the destination. It is called ``source`` because the old cluster was the migration's
-            source.
+        source: The client for the destination, despite the name. The old cluster was the migration's source.
         original: The member or cluster from which the leases are copied.
-        has: A function that takes a revision of ``original``, and returns whether the destination has caught up to it.
+        has: ``has(revision)`` returns whether the destination has all changes of ``original`` up to ``revision``.
+            Leases are revoked in the destination only when the destination has caught up.
         troubles: The tracker that records errors.
-        spared: The ID of a lease that belongs only to the destination and must be left alone.
+        spared: The ID of a lease that exists only in the destination and must not be revoked.
         only_used: If true, only the leases that were passed to ``ensure_granted`` are renewed and revoked. Set this
             option if other applications also use the destination.
     """

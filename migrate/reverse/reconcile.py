@@ -21,16 +21,24 @@ def reconcile(
     spared: Callable[[Any, bool], bool],
     key_range: tuple[bytes, bytes] = (b"\0", b"\0"),
 ) -> int:
-    """Make the keys of ``cluster`` in ``key_range`` equal to the keys of ``original``.
+    """Compare the keys of ``cluster`` with the keys of ``original``, and write the differences to ``cluster``.
 
-    ``cluster`` is the destination, which is the old cluster after a cutover or the target of an export. ``original``
-    has the correct data. The function reads ``original`` at its current revision, and returns that revision. If a
-    written key needs a lease that ``cluster`` lacks, the ``leases`` object creates the lease first.
+    Args:
+        cluster: The cluster to update, which is the old cluster after a cutover or the target of an export.
+        original: The member or cluster that has the correct data.
+        leases: Grants a lease in ``cluster`` before a key that needs the lease is written.
+        spared: Called as ``spared(kv, only_in_cluster)`` before a key in ``cluster`` is overwritten or deleted. If the
+            callback returns true, the key is left unchanged.
+        key_range: The start and the end of the keys to compare. The default is all keys.
 
-    Before a differing key is replaced or deleted, the callback ``spared`` decides whether to keep the key instead. The
-    callback receives the KeyValue, and a flag that is true if the key exists only in ``cluster``.
+    Returns:
+        The revision at which ``original`` was read.
 
-    Raises grpc.RpcError or SourceLost. Raises Compacted if ``original`` compacts the revision during the comparison.
+    Raises:
+        SourceLost: If a cluster does not respond.
+        grpc.RpcError: If a cluster rejects a request. The source of an export does so if it compacts the revision that
+            is being read.
+        Compacted: If ``original`` is a pyetcd member and compacts the revision that is being read.
     """
     revision = original.revision
     start: bytes | None = key_range[0]

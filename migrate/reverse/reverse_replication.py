@@ -1,12 +1,17 @@
 """Reverse replication keeps the old cluster in sync after the cutover, so that a rollback is possible.
 
-Each transaction of the new member is written to the old cluster as one client transaction. The two clusters are in
-``lockstep`` while they have the same revision numbers and key versions. Lockstep lets a rollback proceed without a new
-copy of the data. Lockstep ends if another client writes to the old cluster, if replication splits a transaction that is
-too large for the old cluster, or if replication merges transactions to catch up.
+Each transaction of the new member is normally written to the old cluster as one client transaction. The two clusters
+then keep the same revision numbers and key versions. This state is called lockstep. A rollback in lockstep needs no new
+copy of the data.
 
-Without lockstep, a change may be written twice if a response is lost. The old cluster still gets the correct values,
-deletions and leases, because writing the same change again does not alter them.
+Any of these events ends lockstep:
+
+- Another client writes to the old cluster.
+- A transaction is too large for the old cluster, and replication has to split the transaction.
+- Replication falls behind, and merges several transactions to catch up.
+
+After lockstep has ended, a change may be written twice if a response is lost. The repeated write is harmless, because
+it produces the same values, deletions and leases.
 """
 
 from __future__ import annotations
@@ -117,12 +122,11 @@ class ReverseReplicator:
         return IN_DOUBT_SECONDS if may_arrive else RETRY_INTERVAL_SECONDS
 
     def _find_position(self) -> None:
-        """Find the last revision of this member that has been completely replicated to the old cluster.
+        """Set ``position`` to the last revision of this member that the old cluster has.
 
-        While the two clusters have the same revision numbers (lockstep), the method compares their hashes at the old
-        cluster's current revision. If the hashes match, that revision is stored in ``position``. If they differ, the
-        method compares and repairs all keys of the old cluster. Without lockstep, the saved position is used, and some
-        changes may be written again.
+        If the old cluster has unexpected data, the method first compares all keys and updates the old cluster to match
+        this member. Unexpected data can be detected only in lockstep, which means that both clusters have the same
+        revision numbers. Without lockstep, the method keeps the saved position, so some changes may be written again.
         """
         if self.unmended:
             self._reconcile(
@@ -135,6 +139,7 @@ class ReverseReplicator:
         if old_revision == self.position:
             return
         self.follow_compaction()
+        # Equal hashes prove that the old cluster's additional revisions were replicated from this member.
         if (
             self.position < old_revision <= self.member.revision
             and compare_hashes(self.source, self.member, old_revision)["equal"]
@@ -150,9 +155,8 @@ class ReverseReplicator:
         Return True if the histories match, False if they differ, or None if they cannot be compared. Writes that other
         clients made to ``cluster`` after the last replicated revision do not affect the result.
 
-        The histories can be compared only while both sides use the same revision numbers (``lockstep`` is true). After
-        the numbers diverge, the old cluster can be identified only by the keys and mod revisions that
-        remote_cluster/cluster_identity.py has recorded.
+        The result is always None once the revision numbers of the two clusters have diverged (``lockstep`` is false).
+        The caller, ClusterIdentity, then recognizes the old cluster only by a few saved keys and their mod revisions.
         """
         if not self.lockstep:
             return None
@@ -228,7 +232,8 @@ class ReverseReplicator:
             self.foreign_writes += max(foreign, 0)
             self.log.warn(
                 "mirror: the revision numbers of the old cluster and this member have diverged, so after a rollback, "
-                "this member must copy the old cluster's data again",
+                "this member must copy the old cluster's data again. Replication continues, and a rollback is still "
+                "possible",
                 foreign_writes=self.foreign_writes,
             )
             self._save_position()
@@ -241,7 +246,8 @@ class ReverseReplicator:
     def _reconcile(self, reason: str) -> None:
         self.log.warn(
             "mirror: the old cluster may be out of sync; comparing all keys, and updating the old cluster's keys to "
-            "match this member",
+            "match this member. The repair is automatic. If a client still writes to the old cluster, point that "
+            "client at this member",
             reason=reason,
         )
         self._leave_lockstep(0)

@@ -26,11 +26,13 @@ Changes = Sequence[tuple[bool, bytes]]
 def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
     """Apply ``operations`` to ``cluster`` in one or more transactions, and return the cluster's resulting revision.
 
-    Raises UnexpectedWrite if the cluster has changed unexpectedly. The failing transaction wrote nothing in that case.
+    Each transaction includes a comparison on a known key, so that nothing is written to the wrong cluster.
 
-    Raises Unanswered if the outcome is unknown. The caller must then wait IN_DOUBT_SECONDS before it retries, so that
-    etcd has abandoned the request. Without that wait, etcd could apply the unanswered request after the retry and
-    overwrite a later write.
+    Raises:
+        UnexpectedWrite: If that comparison fails, for example because another client has modified the key. The failed
+            transaction wrote nothing.
+        Unanswered: If a transaction got no response, so its outcome is unknown. Wait IN_DOUBT_SECONDS before a retry.
+            Until then, etcd could still apply the unanswered transaction and overwrite a later write.
     """
     revision = 0
     for part in split_operations(operations):

@@ -1,22 +1,21 @@
 """Replicate transactions quickly to a destination cluster, while keeping their revision numbers.
 
-The destination is the old cluster after a cutover, or the target of an export. To keep its revision number, each
-transaction must be applied separately and in order. Waiting for each response would be slow, because the destination
-would sync its disk once per transaction. The module therefore pipelines the transactions: several are in flight at a
-time and share a disk sync.
+The destination is the old cluster after a cutover, or the target of an export. A transaction keeps its revision number
+only if all transactions are applied separately and in order. Waiting for each response would cost one disk sync per
+transaction. This module therefore sends several transactions at once, so that they share a disk sync. Such a group of
+transactions is called a window.
 
-etcd can apply pipelined transactions out of order. To prevent this, each transaction has a guard, which is a comparison
-on a key that the preceding transaction changed. A transaction whose guard fails does nothing. The transactions before
-the first failure have been applied in order, and the remaining transactions are sent again.
+etcd can apply the transactions of a window out of order. Each transaction therefore has a guard, which is a comparison
+that passes only after the preceding transaction has been applied. For example, if transaction 7 puts the key "a",
+transaction 8 has the guard ``mod_revision("a") == 7``. If transaction 8 arrives first, its guard fails and nothing is
+written. Transaction 8 and the rest of the window are then sent again.
 
-The transactions that are in flight together are called the window. The window grows or shrinks depending on how many
-transactions succeeded. Over a connection to the destination's leader, most transactions are applied in order. Over a
-connection to a follower, only two or three transactions at a time stay in order.
+The window shrinks after a guard fails, and grows otherwise. If the client is connected to the destination's leader,
+most transactions stay in order. If the client is connected to a follower, only two or three transactions at a time stay
+in order.
 
-Guards also prevent writes to the wrong cluster. gRPC can reconnect silently between two transactions, and a different
-cluster may be listening at the address by then. A guard that follows a put fails in such a cluster. A guard that
-follows only deletions checks that a deleted key is absent, which is also true in most wrong clusters. That guard is
-therefore combined with a second guard, which checks for a change that only the destination has.
+Guards also prevent writes to the wrong cluster, which can happen if gRPC silently reconnects and another cluster now
+listens at the address. The guard in the example fails in any other cluster. ``PendingChanges`` builds the guards.
 """
 
 from __future__ import annotations
@@ -67,10 +66,14 @@ class LockstepWriter:
         """Write the transactions in ``changes`` to the destination cluster, in order.
 
         For each written transaction, yield (original revision, revision in the destination). The two revisions are
-        equal as long as no other client writes to the destination and no transaction has to be split.
+        equal as long as no other client writes to the destination and no transaction has to be split. If an error is
+        raised, all transactions that are known to be written have already been yielded.
 
-        Raises Unanswered if the outcome of a write is unknown, and grpc.RpcError or SourceLost for other failures. The
-        transactions that were written before the error have already been yielded.
+        Raises:
+            Unanswered: If a write got no response, so its outcome is unknown.
+            UnexpectedWrite: If the key by which the destination is recognized has changed unexpectedly.
+            SourceLost: If the destination is unreachable.
+            grpc.RpcError: If the destination rejects a request.
         """
         waiting = deque(make_step(revision, each) for revision, each in changes)
         while waiting:
@@ -107,10 +110,10 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
     Guards are the comparisons that make a transaction fail if it arrives out of order or at the wrong cluster.
 
     Args:
-        waiting: The transactions that have not been written yet, in order. The result is taken from the start.
+        waiting: The transactions that have not been written yet, in order. The result has the first few of them.
         most: The maximum number of transactions to return.
-        left: The guards for the first transaction. No earlier transaction is in flight, so these guards check only the
-            identity of the destination cluster.
+        left: The guards for the first transaction. That transaction cannot arrive too early, so its guards only check
+            that the destination is the right cluster.
     """
     window: list[tuple[Step, Guards]] = []
     trail = PendingChanges(left)
@@ -163,6 +166,8 @@ class PendingChanges:
             return newest
         if gone is None or (self._has_identity_guard and not newest):
             return None
+        # The deleted key is also absent in most wrong clusters. The second guard, ``newest``, therefore checks for a
+        # change that only the destination has.
         return [_last_changed(gone, 0), *newest]
 
 

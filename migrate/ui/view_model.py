@@ -55,7 +55,11 @@ def build_view(migration: Migration, actions: Actions) -> dict[str, Any]:
 
 
 def plan(migration: Migration, fence: str) -> dict[str, Any]:
-    """Return the output of ``cutover --dry-run``. Raises MigrateError."""
+    """Return the output of ``cutover --dry-run``.
+
+    Raises MigrateError if ``fence`` is not a valid ``--fence`` value, or if the fence requires an option that is not
+    set. For example, the fence "none" requires ``--forward-writes``.
+    """
     return {**migration.switches.plan_cutover(CutoverOptions(fence=fence)), **migration.switches.find_clients(fence)}
 
 
