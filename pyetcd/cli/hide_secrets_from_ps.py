@@ -34,7 +34,11 @@ def original_arguments() -> list[str]:
 
 
 def reexecute(argv: Sequence[str]) -> NoReturn:
-    """Re-execute this program with the given arguments, and hide their secrets from ``ps``. Raises OSError."""
+    """Re-execute this program with the given arguments, and hide their secrets from ``ps``.
+
+    If the arguments contain a secret, they are passed through a pipe. Raises OSError if the arguments do not fit in the
+    pipe's buffer, or if the Python interpreter cannot be executed.
+    """
     redacted, python = without_secrets(argv), sys.orig_argv[: len(sys.orig_argv) - len(sys.argv) + 1]
     if redacted != list(argv):
         os.environ[PIPE] = str(_write_to_pipe(argv))

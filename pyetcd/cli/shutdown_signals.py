@@ -16,13 +16,13 @@ SHUTDOWN_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 def on_shutdown(on_signal: Callable[[], object]) -> None:
-    """Call ``on_signal`` and then shut down the running member gracefully, whenever a shutdown signal arrives.
+    """Install a signal handler that calls ``on_signal`` and then shuts down the running member gracefully.
 
-    The shutdown signals are SIGTERM, SIGINT and SIGHUP, which is sent when the terminal closes. A signal that the
+    The handler receives SIGTERM, SIGINT and SIGHUP. A process gets SIGHUP when its terminal closes. A signal that the
     process ignores, as under nohup, stays ignored.
 
-    The new handler shuts down the member by calling the SIGTERM handler that was installed before. Therefore, call this
-    function after server/process/signals.py has installed the member's handler. Call this function on the main thread.
+    Call this function on the main thread, after server/process/signals.py has installed the member's own SIGTERM
+    handler. The new handler calls the member's handler to perform the shutdown.
     """
     graceful_handler = signal.getsignal(signal.SIGTERM)
 

@@ -50,7 +50,7 @@ def main(arguments: Sequence[str]) -> int:
 def _plain_switches(arguments: Sequence[str]) -> list[str]:
     """Convert Boolean flags for argparse: ``--flag=true`` becomes ``--flag``, and ``--flag=false`` is dropped.
 
-    Raises ValueSyntaxError.
+    Raises ValueSyntaxError if the value of such a flag is not a Boolean, as in ``--flag=maybe``.
     """
     argv = []
     for argument in arguments:

@@ -58,7 +58,8 @@ class Choices:
 def choose(given: argparse.Namespace, server_flags: Sequence[str]) -> Choices:
     """Choose the new member's data directory and ports if the user did not specify them.
 
-    The function does not create the directory. Raises MigrateError.
+    The function does not create the directory. Raises MigrateError if a server flag or a source endpoint cannot be
+    parsed, or if no free ports are found.
     """
     settings, endpoints = effective_settings(server_flags), split_endpoints(given.source)
     data_dir = given.data_dir or settings.text("data-dir")

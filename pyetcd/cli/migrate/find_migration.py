@@ -84,8 +84,8 @@ def send_with_retry(data_dir: Path, verb: str, timeout: float | None = None, **a
 def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool = False) -> dict[str, Any]:
     """Send a request to the migration process, and retry while that process is starting. Return the response.
 
-    A migration process can also be starting in the middle of a migration. For example, the process restarts itself
-    after it has copied the source again.
+    Retries can also be needed in the middle of a migration, because the process restarts itself to load a new copy of
+    the source.
 
     Args:
         data_dir: The data directory of the migration.
@@ -95,7 +95,9 @@ def retry_while_starting(data_dir: Path, request: PendingRequest, *, once: bool 
 
     Raises:
         NotRunning: If the migration process is neither running nor starting, or does not start within
-            ``START_SECONDS``. Also raised if ``once`` prevents a retry.
+            ``START_SECONDS``.
+        RequestInterrupted: If ``once`` is true and the process exited before it responded. This is a subclass of
+            NotRunning.
     """
     deadline = time.monotonic() + START_SECONDS
     while True:

@@ -27,9 +27,16 @@ CONNECT_SECONDS = 3.0
 def promote_stopped_mirror(
     data_dir: Path, announce: Callable[[dict[str, Any]], object], *, dry_run: bool
 ) -> dict[str, Any]:
-    """Return the report of the forced cutover, or its plan for a dry run. Raises MigrateError.
+    """Make a stopped mirror the primary, and return the report. For a dry run, only return the plan.
 
     The callback ``announce`` receives the plan before the mirror becomes the primary.
+
+    Raises MigrateError in these cases:
+
+    - ``data_dir`` has no migration, or another process is using the directory.
+    - The member cannot be started, or stops before the cutover has finished.
+    - The mirror has no complete copy, the member is already the primary, or a server still listens at a source
+      endpoint. A dry run returns these problems in the plan instead.
     """
     if not Journal(data_dir).path.exists():
         raise MigrateError(f"no migration found in {data_dir}")

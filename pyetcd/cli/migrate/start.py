@@ -150,7 +150,11 @@ class Start:
     # -- Before the member starts -----------------------------------------------------------------------------------
 
     def _prepare(self, closing: ExitStack) -> None:
-        """Open the control socket and the web UI, and copy the source cluster's data. Raises MigrateError."""
+        """Open the control socket and the web UI, and copy the source cluster's data.
+
+        Raises MigrateError if ``--once`` is used after a cutover has begun, or if the web UI cannot listen on its
+        address. ``Migration.prepare`` lists the errors of the copy.
+        """
         migration = self._migration
         if self._options.once:
             check_can_copy_once(self._journal)

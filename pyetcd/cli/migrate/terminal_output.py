@@ -54,7 +54,10 @@ class LogFile:
         self._descriptor: int | None = None
 
     def open(self, path: Path) -> None:
-        """Start writing to the file, which stays open until the process exits. Raises OSError."""
+        """Start writing to the file, which stays open until the process exits.
+
+        Raises OSError if the file cannot be opened, or if the buffered log lines cannot be written.
+        """
         self._descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
         os.write(self._descriptor, self._buffered)
 
