@@ -91,7 +91,10 @@ class Places:
         return list(self._endpoints)
 
     def connect(self, target: str, library: Any = grpc) -> Any:
-        """Return a new channel from ``library``, which is ``grpc`` or ``grpc.aio``. Raises OSError or ValueError."""
+        """Return a new channel from ``library``, which is ``grpc`` or ``grpc.aio``.
+
+        Raises OSError if a TLS file cannot be read, and ValueError if a certificate or key is invalid.
+        """
         tls = self._tls
         options = dict(OPTIONS + tls.options() if tls else OPTIONS)
         return open_channel(self._endpoints[target], tls.credentials() if tls else None, options, library)

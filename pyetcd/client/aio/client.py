@@ -205,8 +205,8 @@ class AsyncClient(Store):
     def lock(self, name: Text, *, ttl: int = 10, wait: float | None = None) -> AsyncLock:
         """Create a distributed lock, without acquiring it.
 
-        The lock is compatible with ``etcdctl lock`` and the Go client. A lock name has only one holder at a time, even
-        across different kinds of client.
+        The lock is compatible with ``etcdctl lock`` and the Go client. For example, ``lock("job")`` cannot be acquired
+        while ``etcdctl lock job`` holds the lock.
 
         Args:
             name: Name of the lock.
@@ -266,7 +266,7 @@ class AsyncClient(Store):
             ttl: Seconds after which the instance is removed if this process stops responding.
 
         Returns:
-            The registration. Leaving its ``async with`` block, or awaiting its ``close`` method, deregisters it.
+            The registration. To deregister the instance, leave the ``async with`` block or await ``close``.
 
         Raises:
             TypeError: If ``metadata`` is not JSON-serializable.
@@ -302,7 +302,7 @@ class AsyncClient(Store):
                 during the initial read, the exception reaches the caller. If ``load`` raises an exception for a later
                 update, the client logs the exception and the mapping keeps the previous value.
             on_change: Called as ``on_change(key, value)`` after each change. The value is None if the key was deleted.
-                It can be an ``async def`` function.
+                The callback can be an ``async def`` function.
 
         Returns:
             The mapping. Await it or enter it with ``async with`` before you read it.

@@ -443,7 +443,11 @@ class AsyncObservation(AsyncResource):
         return self
 
     async def __anext__(self) -> Item | None:
-        """Wait for the next leader change. Return the leader, or None if there is no leader. Raises EtcdError."""
+        """Wait for the next leader change. Return the leader, or None if there is no leader.
+
+        Raises EtcdError if the server rejects a request, for example because the user may not read the election's keys.
+        A lost watch connection raises no error, because the watch resumes automatically.
+        """
         await self
         found = await self._observing.next()
         if found is None:

@@ -12,9 +12,10 @@ INT64 = range(-(2**63), 2**63)
 
 
 def validate_int(value: SupportsIndex, name: str, least: int = INT64.start) -> int:
-    """Return ``value`` as an int, after checking that it fits in 64 bits and is not less than ``least``.
+    """Return ``value`` as an int. ``name`` is the name of the argument in the error message.
 
-    Raises TypeError or ValueError. ``name`` is the name of the argument in the error message.
+    Raises TypeError if ``value`` is a bool or is not an integer. Raises ValueError if ``value`` is less than ``least``
+    or does not fit in a signed 64-bit integer.
     """
     try:
         number = operator.index(value)
@@ -34,14 +35,18 @@ def validate_int(value: SupportsIndex, name: str, least: int = INT64.start) -> i
 
 
 def validate_revision(revision: SupportsIndex | None) -> int:
-    """Return the revision to read at. Both 0 and None select the current revision. Raises TypeError or ValueError."""
+    """Return the revision to read at. Both 0 and None select the current revision.
+
+    Raises TypeError if ``revision`` is neither an integer nor None, and ValueError if it does not fit in 64 bits.
+    """
     return 0 if revision is None else validate_int(revision, "revision")
 
 
 def seconds(value: object, name: str) -> float:
     """Return ``value`` as a number of seconds, or infinity if ``value`` is None.
 
-    Raises TypeError or ValueError. ``name`` is the name of the argument in the error message.
+    Raises TypeError if ``value`` is a bool or is not a real number, and ValueError if ``value`` is NaN. ``name`` is the
+    name of the argument in the error message.
     """
     if value is None:
         return inf
@@ -57,8 +62,8 @@ def seconds(value: object, name: str) -> float:
 def text(value: str | bytes, name: str) -> str:
     """Return ``value`` as a string, decoding bytes as UTF-8.
 
-    Raises TypeError or ValueError. ``name`` is the name of the argument in the error message. The message omits the
-    value, because the value can be a secret.
+    Raises TypeError if ``value`` is neither str nor bytes, and ValueError if ``value`` is not valid UTF-8. ``name`` is
+    the name of the argument in the error message. The message omits the value, because the value can be a secret.
     """
     if not isinstance(value, str | bytes):
         raise TypeError(f"{name} must be str or bytes, got {type(value).__name__}")

@@ -23,7 +23,10 @@ class Login:
 
 
 def build_credentials(user: str | None, password: str | None) -> Login | None:
-    """Return the credentials, or None if there is no user. Raises TypeError or ValueError."""
+    """Return the credentials, or None if there is no user.
+
+    Raises TypeError if the user name or password is neither str nor bytes, and ValueError if it is not valid UTF-8.
+    """
     return Login(text(user, "user"), text(password or "", "password")) if user else None
 
 
@@ -43,10 +46,12 @@ class Tokens:
         return self._login is not None
 
     async def token(self, endpoint: str, seconds: float, rejected_token: str | None) -> str:
-        """Return the auth token, authenticating at ``endpoint`` if there is no usable token. Raises CallFailed.
+        """Return the auth token, authenticating at ``endpoint`` if there is no usable token.
 
-        ``rejected_token`` is the token that the server has just rejected, if any. The method waits up to ``seconds``
-        for the authentication.
+        ``rejected_token`` is the token that the server has just rejected, if any.
+
+        Raises CallFailed if the server rejects the authentication request. Raises NotSent, a subclass of CallFailed, if
+        the server is unreachable or does not respond within ``seconds``.
         """
         login, token = self._login, self._token
         if login is None:

@@ -26,7 +26,10 @@ class LeaderWatch:
         self._closed = False
 
     async def open(self) -> None:
-        """Read the current leader and start watching, so that no later change is missed. Raises EtcdError."""
+        """Read the current leader, and set up a watch from the revision of that read, so that no change is missed.
+
+        Raises EtcdError if the server rejects the read, or if no member responds within the client's timeout.
+        """
         self._last_reported = await self._read()
 
     def close(self) -> None:
@@ -36,13 +39,16 @@ class LeaderWatch:
             self._watching.close()
 
     async def next(self) -> tuple[Item | None] | None:
-        """Return the current leader on the first call. On later calls, wait for the leader to change. Raises EtcdError.
+        """Return the current leader on the first call. On later calls, wait for the leader to change.
 
         The result is one of these values:
 
         - ``(leader,)`` if the election has a leader.
         - ``(None,)`` if the election has no leader.
         - None if ``close`` was called.
+
+        Raises EtcdError if the server rejects or cancels the watch. After a compaction, the method instead reads the
+        election's keys again, and raises EtcdError only if that read fails.
         """
         if self._is_first and not self._closed:
             self._is_first = False

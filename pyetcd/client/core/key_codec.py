@@ -64,7 +64,7 @@ class KeyCodec:
         self.prefix = to_bytes(prefix)
 
     def full(self, key: Text) -> bytes:
-        """Return the key with the client's prefix. Raises EmptyKey."""
+        """Return the key with the client's prefix. Raises EmptyKey if ``key`` is empty or None."""
         argument = one_key(key)
         if not argument:
             raise errors.EmptyKey("etcdserver: key is not provided")

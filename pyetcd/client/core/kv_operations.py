@@ -127,13 +127,12 @@ class Store:
         Args:
             put: The request. This method sets the request's ``lease`` field if ``ttl`` is set.
             ttl: Seconds after which the key expires, or None to grant no lease.
-            write: A callback that sends ``put``, either alone or in a transaction. The callback must return a true
-                value if the key was stored, and a false value otherwise. The callback's argument is the number of
-                seconds that remain of the client's timeout after the lease was granted. The argument is None if ``ttl``
-                is None.
+            write: ``write(timeout)`` sends ``put``, either alone or in a transaction, and returns a true value only if
+                the key was stored. ``timeout`` is the number of seconds left after the lease was granted, or None for
+                the client's full timeout.
 
         Returns:
-            The result of the callback.
+            The result of ``write``.
 
         Raises:
             ValueError: If ``ttl`` is set and ``put`` already has a lease, or if ``ttl`` is less than 1.

@@ -50,10 +50,12 @@ class Grant:
         self._task: Task | None = None
 
     async def open(self, ttl: int, *, patient: bool = False) -> None:
-        """Ask the server to grant the lease. The server may grant a longer TTL than requested. Raises EtcdError.
+        """Ask the server to grant the lease. The server may grant a longer TTL than requested.
 
         If ``patient`` is true, a failed request is retried only after the client has found a member that responds.
         Background tasks use this option, so that they do not each keep retrying during an outage.
+
+        Raises EtcdError if the server rejects the request, or if no member responds within the client's timeout.
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseGrantRequest(TTL=validate_int(ttl, "ttl"))

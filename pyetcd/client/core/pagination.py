@@ -47,10 +47,13 @@ class Selection(NamedTuple):
         return self.order.startswith("-")
 
     def request(self, names: KeyCodec, prefix: Text) -> rpc.RangeRequest:
-        """Return the Range request for the keys under ``prefix``. Raises TypeError or ValueError.
+        """Return the Range request for the keys under ``prefix``.
 
         ``names`` is the client's key codec. For a client that was created with ``prefix="app/"``, a request for
         ``"jobs/"`` covers the keys under ``"app/jobs/"``.
+
+        Raises ValueError if ``order`` is unknown or ``limit`` is out of range. Raises TypeError if ``limit`` is not an
+        integer, or if ``prefix`` is neither a string nor a bytes-like object.
         """
         if self.order not in get_args(Order):
             raise ValueError(
@@ -119,11 +122,11 @@ class Pages:
     def _prepare_next_page(self, pairs: Sequence[kv.KeyValue]) -> Sequence[kv.KeyValue]:
         """Set up the request for the next page, and return the items to deliver from the current page.
 
-        If the items are sorted by key, the next page starts after the last key, and all items are delivered.
+        If the items are sorted by key, all items are delivered, and the next page starts after the last key.
 
-        If the items are sorted by revision, the current page can end partway through the items that share one revision.
-        The next page therefore starts at that revision, and the items with that revision are not delivered yet. If no
-        item is left to deliver, the next page is made twice as large as the current page.
+        If the items are sorted by revision, a page can end among items that share a revision. For example, a page with
+        the revisions [5, 6, 7, 7] may lack a third item with revision 7. Only the items with revisions 5 and 6 are
+        delivered, and the next page starts at revision 7.
         """
         last, field, is_descending = pairs[-1], self._selection.field, self._selection.is_descending
         if field == "key":
@@ -135,6 +138,6 @@ class Pages:
         revision = getattr(last, field)
         setattr(self._request, f"{'max' if is_descending else 'min'}_{field}", revision)
         complete = [pair for pair in pairs if getattr(pair, field) != revision]
-        if not complete:
+        if not complete:  # one revision fills the page, so only a larger page can make progress
             self._size = 2 * len(pairs)
         return complete

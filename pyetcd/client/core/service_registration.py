@@ -64,7 +64,10 @@ class RegisteredKey:
         self._closed = False
 
     async def open(self) -> None:
-        """Put the key.  Raises EtcdError."""
+        """Put the key, and start the background task that keeps the key registered.
+
+        Raises EtcdError if the lease grant or the put fails, and ClientClosed if ``close`` was called before the put.
+        """
         await self._put(patient=False)
         self._task = self._session.transport.start(self._keep_registered())
 
@@ -81,7 +84,10 @@ class RegisteredKey:
         """Grant a new lease, and put the key with that lease. If the put fails, revoke the lease.
 
         If ``patient`` is true and no member responds, the lease request waits for a member to recover instead of being
-        retried repeatedly. Raises EtcdError.
+        retried repeatedly.
+
+        Raises EtcdError if the server rejects either request, or if no member responds within the client's timeout.
+        Raises ClientClosed if ``close`` was called before the put.
         """
         self._grant = grant = Grant(self._session)
         try:

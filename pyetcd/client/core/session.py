@@ -78,11 +78,16 @@ class Session:
         within: float | None = None,
         patient: bool = False,
     ) -> A:
-        """Send a unary request and return the response. Raises EtcdError.
+        """Send a unary request and return the response.
 
         If ``repeatable`` is true, the request is safe to retry even if its RPC normally is not. ``within`` overrides
         the client's timeout, in seconds. If ``patient`` is true, the request is not retried repeatedly during an
         outage. Instead, it waits until the client's background check finds a usable member.
+
+        Raises:
+            OutcomeUnknown: If a write was sent and no response arrived.
+            Unavailable: If no member served the request before the timeout.
+            EtcdError: If the server rejects the request.
         """
         body = request.SerializeToString()
 
@@ -96,11 +101,14 @@ class Session:
     async def open(
         self, method: Method[A], request: Message, accept: Callable[[A], None], *, until: float | None = None
     ) -> Stream:
-        """Open a streaming RPC and return the stream. Raises EtcdError.
+        """Open a streaming RPC and return the stream.
 
         If ``until`` is set, the stream ends at that deadline. The callback ``accept`` checks the first response of the
         stream. If the callback raises CallFailed, this method handles the error like a failed attempt, and may open the
         stream again.
+
+        Raises EtcdError if the server rejects the request. Raises Unavailable if no member sends a first response
+        within the client's timeout, or before ``until``.
         """
         body = request.SerializeToString()
         default_deadline = self.transport.now() + self.timeout
@@ -120,8 +128,9 @@ class Session:
         )
 
     async def _first(self, stream: Stream, target: Target) -> bytes:
-        """Return the first response of a stream, waiting at most ``target.timeout`` seconds. Raises CallFailed.
+        """Return the first response of a stream.
 
+        Raises CallFailed if the stream fails or ends, or if no response arrives within ``target.timeout`` seconds.
         Without this timeout, a stream to an unresponsive member would wait forever.
         """
         late = False

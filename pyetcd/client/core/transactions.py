@@ -60,7 +60,12 @@ class Field:
         self._key, self._target, self._field = one_key(key), target, field
 
     def _compared(self, result: rpc.Compare.CompareResult, with_: Text | int) -> Condition:
-        """Return the transaction condition that compares this field with a value. Raises TypeError or ValueError."""
+        """Return the transaction condition that compares this field with ``with_``.
+
+        Raises TypeError if ``with_`` has the wrong type. A key's value is compared with str or bytes, and every other
+        field is compared with an integer. Raises ValueError if the integer does not fit in 64 bits, or if the string
+        cannot be encoded as UTF-8.
+        """
         is_number = self._field != "value"
         operand = validate_int(with_, self._field) if is_number else to_bytes(with_)  # type: ignore[arg-type]
 
@@ -366,7 +371,10 @@ class TxnBuilder:
         return self
 
     def request(self, names: KeyCodec) -> rpc.TxnRequest:
-        """Build the protobuf request that ``commit`` sends. Raises EmptyKey."""
+        """Build the protobuf request that ``commit`` sends.
+
+        Raises EmptyKey if a condition or a single-key operation has an empty key.
+        """
 
         def made(operations: Iterable[Operation]) -> list[rpc.RequestOp]:
             return [operation(names) for operation in operations]

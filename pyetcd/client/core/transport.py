@@ -48,7 +48,7 @@ class Stream(Protocol):
         """Return the next response. Raises CallFailed on an error and at the end of the stream."""
 
     def cancel(self) -> None:
-        """Cancel the stream. A waiting ``read`` raises CallFailed."""
+        """Cancel the stream. If a call to ``read`` is waiting for a response, that call raises CallFailed."""
 
 
 class Task(Protocol):
@@ -62,7 +62,10 @@ class Transport(Protocol):
     """The interface that sends serialized requests to an endpoint, runs background tasks and provides the time."""
 
     async def call(self, target: Target, path: str, request: bytes) -> bytes:
-        """Return the response to a unary request. Raises CallFailed."""
+        """Return the response to a unary request.
+
+        Raises CallFailed if the server returns an error, is unreachable, or does not respond within ``target.timeout``.
+        """
 
     async def open(self, target: Target, path: str, request: bytes) -> Stream: ...
 

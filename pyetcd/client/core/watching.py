@@ -44,7 +44,13 @@ class ResumingWatch:
         self._in_background = False  # whether a background task reads, because a caller has set a timeout
 
     async def open(self) -> None:
-        """Create the watch on the server, so that no later change is missed. Raises EtcdError."""
+        """Create the watch on the server, so that no later change is missed.
+
+        Raises:
+            Compacted: If the server's first response says that the start revision has been compacted.
+            Unavailable: If no member responds in time.
+            EtcdError: If the server rejects the watch for another reason, such as a missing permission.
+        """
         self._token_may_be_expired = self._session.has_credentials
         self._stream = await self._session.open(WATCH, self._request(), self._accept, until=self._until)
         if self._closed:
@@ -71,7 +77,11 @@ class ResumingWatch:
                 return None
 
     async def _wait_for_changes(self, until: float) -> bool:
-        """Wait for changes. Return False if the watch has ended. Raises TimeoutError or EtcdError."""
+        """Wait for changes. Return False if the watch has ended.
+
+        Raises TimeoutError if no change arrives before the deadline ``until``. Raises EtcdError if the server rejects
+        or cancels the watch, for example after a compaction.
+        """
         if not self._in_background:
             return await self._fetch()
         transport = self._session.transport
@@ -101,7 +111,10 @@ class ResumingWatch:
         return self._closed or (self._until is not None and self._session.transport.now() >= self._until)
 
     async def _read(self) -> list[Change]:
-        """Return the changes of one response, or an empty list if the connection was lost. Raises EtcdError."""
+        """Return the changes of one response, or an empty list if the connection was lost.
+
+        Raises EtcdError if the server cancels the watch, or if the watch must be reopened and ``open`` fails.
+        """
         if self._stream is None:
             await self.open()
         assert self._stream is not None
@@ -121,7 +134,11 @@ class ResumingWatch:
         return rpc.WatchRequest(create_request=create)
 
     def _accept(self, response: rpc.WatchResponse) -> None:
-        """Check the first response of the watch stream. Raises CallFailed or Compacted."""
+        """Check the first response of the watch stream.
+
+        Raises Compacted if the start revision has been compacted, and CallFailed if the server rejects the watch for
+        another reason.
+        """
         if response.canceled:
             raise compacted(response) if response.compact_revision else self._refusal(response.cancel_reason)
         self._next = self._next or response.header.revision + 1

@@ -333,8 +333,8 @@ class Client:
     def lock(self, name: Text, *, ttl: int = 10, wait: float | None = None) -> Lock:
         """Create a distributed lock, without acquiring it.
 
-        The lock is compatible with ``etcdctl lock`` and the Go client. A lock name has only one holder at a time,
-        whichever client that holder uses.
+        The lock is compatible with ``etcdctl lock`` and the Go client. For example, ``lock("job")`` cannot be acquired
+        while ``etcdctl lock job`` holds the lock.
 
         Args:
             name: Name of the lock.
@@ -394,7 +394,8 @@ class Client:
     def register(self, service: Text, address: str, *, metadata: object = None, ttl: int = 10) -> Registration:
         """Register a service instance for service discovery.
 
-        The registration is renewed in the background. If it expires during an outage, the client registers it again.
+        The registration is renewed in the background. If the registration expires during an outage, the client
+        registers the instance again.
 
         Args:
             service: Name of the service.

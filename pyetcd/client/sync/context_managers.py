@@ -362,7 +362,11 @@ class Observation(Resource):
         return self
 
     def __next__(self) -> Item | None:
-        """Wait for the next leader change. Return the leader, or None if there is no leader. Raises EtcdError."""
+        """Wait for the next leader change. Return the leader, or None if there is no leader.
+
+        Raises EtcdError if the server rejects a request, for example because the user may not read the election's keys.
+        A lost watch connection raises no error, because the watch resumes automatically.
+        """
         found = run(self._observing.next())
         if found is None:
             raise StopIteration
