@@ -43,13 +43,14 @@ PROCESSES = pytest.StashKey[dict[str, "EtcdProcess"]]()
 class PluginOptions:
     """Registers this plugin's command-line options without conflicting with the options of the project under test.
 
-    Every option is available as ``--pyetcd-NAME``. The short name ``--etcd-NAME`` is also available, unless the project
-    defines an option with that name. pytest rejects two options with the same name, so the short names are registered
-    only temporarily:
+    Every option has two names, such as ``--pyetcd-endpoint`` and ``--etcd-endpoint``. The project's own conftest.py may
+    also define ``--etcd-endpoint``, and pytest rejects two options with the same name. The ``--etcd-`` names are
+    therefore registered only temporarily:
 
-    1. After pytest has loaded the project's initial conftest.py files, this class adds the short names that are free.
-    2. After pytest has parsed the command line, this class removes the short names. The parsed values stay in effect,
-       and a conftest.py file that is loaded later can define the same names.
+    1. After pytest has loaded the initial conftest.py files, this class adds each ``--etcd-`` name that the project has
+       not defined.
+    2. After pytest has parsed the command line, this class removes those names again, so that a conftest.py file that
+       is loaded later can define them. The parsed values stay in effect.
 
     Both steps use pytest internals, because pytest has no public API to list or remove options.
     """

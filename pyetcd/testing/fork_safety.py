@@ -70,12 +70,11 @@ def _in_child() -> None:
 def _release_descriptors(configs: list[Config]) -> None:
     """In a forked child, release the sockets and files of the parent's servers.
 
-    The function redirects each file descriptor to /dev/null instead of closing the descriptor, because the child still
-    has copies of the parent's socket and file objects. The number of a closed descriptor could be reused, and such an
-    object could then close an unrelated file.
+    Each file descriptor is redirected to /dev/null instead of being closed. The child still has copies of the parent's
+    socket and file objects, and the redirection makes those objects harmless:
 
-    The redirection also prevents those objects from unregistering sockets from the event loop's poller, which the
-    parent and the child share.
+    - They cannot close an unrelated file, as they could if a descriptor were closed and its number reused.
+    - They cannot unregister the parent's sockets from the event loop's poller, which the parent and the child share.
     """
     devnull = os.open(os.devnull, os.O_RDWR)
     for descriptor in list(_server_descriptors(configs)):

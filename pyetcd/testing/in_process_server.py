@@ -40,7 +40,7 @@ class Etcd(AnyEtcd):
             etcd.client().put("a", "1")
 
     Args:
-        data_dir: Data directory. If None, the data is kept in memory and survives ``stop`` while this object exists.
+        data_dir: Data directory. If None, this object keeps the data in memory, even across ``stop`` and ``start``.
         port: Client port. If 0, a free port is chosen, which stays reserved while the server is stopped.
         release: etcd version to emulate: "3.5", "3.6" or "3.7".
         tls: If true, the server uses TLS, and ``tls_files`` has the files for clients. Add ``--client-cert-auth`` to
@@ -258,7 +258,7 @@ class Etcd(AnyEtcd):
     @property
     def _running(self) -> EmbeddedMember:
         if self._member is None:
-            raise RuntimeError("the server is not running")
+            raise RuntimeError("the server is not running; start it first")
         return self._member
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:

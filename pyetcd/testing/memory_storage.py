@@ -62,7 +62,8 @@ class MemoryDisk:
     def load(self, config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
         """Create the member on the first call. Later calls restore it from the in-memory WAL and database.
 
-        Raises ConfigError.
+        Raises ConfigError if ``--initial-cluster`` is invalid or does not match the member's name and peer URLs. Also
+        raises ConfigError if the cluster has several members and the Raft extension is missing or outdated.
         """
         storage = self._storage(loop.soon)
         if self._identity is None:

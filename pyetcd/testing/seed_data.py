@@ -48,13 +48,19 @@ def _bytes(text: str | bytes) -> bytes:
 
 
 def _json(value: object) -> str:
-    """Format ``value`` like json.dumps, but keep each number as it is spelled in the seed file. Raises ValueError."""
+    """Format ``value`` like json.dumps, but keep each number as it is spelled in the seed file.
+
+    Raises ValueError if ``value`` contains binary data, which JSON cannot represent.
+    """
     if isinstance(value, dict):
         return "{" + ", ".join(f"{json.dumps(name)}: {_json(each)}" for name, each in value.items()) + "}"
     if isinstance(value, list):
         return "[" + ", ".join(map(_json, value)) + "]"
     if isinstance(value, bytes):
-        raise ValueError("invalid seed file: binary data (!!binary) cannot be nested in a list or a mapping")
+        raise ValueError(
+            "invalid seed file: binary data (!!binary) cannot be nested in a list or a mapping. Store the binary data "
+            "as the entire value of a separate key"
+        )
     if isinstance(value, PlainScalar):
         return WORDS.get(value) or (str(value) if NUMBER.fullmatch(value) else json.dumps(value))
     return json.dumps(value)

@@ -18,7 +18,7 @@ OWN_NAMES = ("localhost", "127.0.0.1", "host.docker.internal", "host.containers.
 def config_from_flags(flags: Sequence[str]) -> Config:
     """Build the configuration from ``flags``. If a flag is repeated, the last value applies.
 
-    Raises ConfigError or UsageError.
+    Raises UsageError if a flag is unknown or malformed, and ConfigError if etcd would reject the configuration.
     """
     settings = parse_command_line((*QUICK, *flags))
     check_settings(settings, Logger(LogOutput([])))  # discard the warnings, which are meant for production
