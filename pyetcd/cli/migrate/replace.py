@@ -75,8 +75,8 @@ def _settings(given: argparse.Namespace, rest: list[str], record: ReplaceRecord,
 def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberPair]) -> Program:
     """Return the server program that the new members run.
 
-    Raises MigrateError if this command must start a member directly on this machine, and the program is not installed
-    here.
+    Raises MigrateError if ``--program`` has an unclosed quote. Also raises MigrateError if this command must start a
+    member directly on this machine, and the program is not installed here.
     """
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.launch import is_local_host
@@ -84,7 +84,11 @@ def _program(settings: dict[str, Any], towards: str, exchanges: Sequence[MemberP
     from pyetcd.migrate.replace.start_command_line import Program
     from pyetcd.migrate.replace.state_file import TO_PYETCD
 
-    is_ours, argv = towards == TO_PYETCD, words_of(settings["program"])
+    is_ours = towards == TO_PYETCD
+    try:
+        argv = words_of(settings["program"])
+    except ValueError as error:
+        raise MigrateError(f"invalid --program command `{settings['program']}`: {error}") from None
     starts_here = not settings["run"] and any(
         is_local_host(peer_host(each.joins)) for each in exchanges if not each.stays
     )
