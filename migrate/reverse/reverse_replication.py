@@ -16,13 +16,10 @@ it produces the same values, deletions and leases.
 
 from __future__ import annotations
 
-import json
 import time
-from base64 import b64encode
 from collections.abc import Sequence
 from typing import Any
 
-from pyetcd.durable_files import append_line
 from pyetcd.errors import Compacted
 from pyetcd.remote_cluster.client import ClusterClient
 from pyetcd.remote_cluster.compaction import compact
@@ -37,6 +34,7 @@ from ..journal import Journal
 from ..mirror_interface import FencedMember
 from .leases import ReverseLeases, primary_lease_id
 from .reconcile import reconcile
+from .replaced_keys import ReplacedKeys
 from .target_writer import IN_DOUBT_SECONDS, Changes, write_merged
 from .transaction_pipeline import LockstepWriter
 
@@ -46,7 +44,6 @@ TREND_SECONDS = 10.0
 CATCH_UP_PERIODS = 6  # "soon" as a multiple of TREND_SECONDS
 IDLE_SECONDS = 0.02
 SAVE_INTERVAL_SECONDS = 1.0
-REPLACED = "replaced.jsonl"
 FOREIGN = "the old cluster has an unexpected revision, for example because another client wrote to it"
 
 
@@ -69,6 +66,8 @@ class ReverseReplicator:
         spared = primary_lease_id(journal.get("claim"))
         self.leases = ReverseLeases(source, member, lambda revision: self.position >= revision, troubles, spared)
         self._writer = LockstepWriter(source, self.leases)
+        self._replaced = ReplacedKeys(source, journal.folder, troubles)
+        source.identity.on_foreign_overwrite(self._replaced.save_after_overwrite)
         self._work = Supervised(REVERSE_REPLICATION, self._step, troubles, on_failure=self._handle_failure)
         self._has_begun = False
         self._saved_at = 0.0
@@ -259,14 +258,8 @@ class ReverseReplicator:
         self._save_position()
 
     def _save_foreign_key(self, kv: Any, _: bool) -> bool:
-        """Save a copy of a key that another client wrote to the old cluster, before replication overwrites the key.
-
-        The old cluster acknowledged that client's write, so the value must not be lost.
-        """
-        if self.source.identity.is_foreign(kv):
-            fields = {"revision": kv.mod_revision, "lease": kv.lease}
-            fields |= {"key": b64encode(kv.key).decode(), "value": b64encode(kv.value).decode()}
-            append_line(self.journal.folder / REPLACED, json.dumps(fields))
+        """Save ``kv`` if another client wrote it, and return False so that ``reconcile`` replaces the key."""
+        self._replaced.save_before_overwrite(kv)
         return False
 
     def _save_position(self) -> None:

@@ -86,6 +86,7 @@ class ClusterIdentity:
         self._verify_lock = RLock()
         self._verified: set[str] = set()
         self._last_check = "", 0.0  # the last endpoint that was checked, and the time of the check
+        self._on_foreign_overwrite: Callable[[bytes, int], None] = lambda _key, _revision: None
         self._read(journal.get(name, {}))
         source.identity = self
 
@@ -146,13 +147,18 @@ class ClusterIdentity:
         self.doubt()
 
     def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
-        self.foreign.wrote(self.source.only(self.source.endpoint), operations, revision)
+        overwritten = self.foreign.wrote(self.source.only(self.source.endpoint), operations, revision)
         with self._lock:
             for operation in operations:
                 put = operation.request_put
                 self.known.add(put.key or operation.request_delete_range.key, revision if put.key else 0, put.lease)
             self.revision = revision
         self._last_check = self.source.endpoint, time.monotonic()
+        for key in sorted(overwritten):
+            self._on_foreign_overwrite(key, revision)
+
+    def on_foreign_overwrite(self, callback: Callable[[bytes, int], None]) -> None:
+        self._on_foreign_overwrite = callback
 
     def is_foreign(self, kv: Any) -> bool:
         return kv in self.foreign

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
 from pyetcd.pb import rpc_pb2 as rpc
@@ -51,6 +51,12 @@ class IdentityCheck(Protocol):
     def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
         """Record a transaction that this process has committed."""
 
+    def on_foreign_overwrite(self, callback: Callable[[bytes, int], None]) -> None:
+        """Set the function that ``wrote`` calls for each key of another client that the transaction has changed.
+
+        The callback receives the key and the revision of the transaction.
+        """
+
     def is_foreign(self, kv: Any) -> bool:
         """Return whether the KeyValue ``kv`` was written to the cluster by a client other than this process."""
 
@@ -91,6 +97,8 @@ class AnyCluster:
     def refused(self) -> None: ...
 
     def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None: ...
+
+    def on_foreign_overwrite(self, callback: Callable[[bytes, int], None]) -> None: ...
 
     def is_foreign(self, kv: Any) -> bool:
         return True

@@ -37,13 +37,17 @@ class ForeignWrites:
     def __contains__(self, kv: Any) -> bool:
         return kv.mod_revision > self.written or kv.key in self.keys or len(self.keys) > MAX_KEYS
 
-    def wrote(self, cluster: ClusterClient, operations: Iterable[rpc.RequestOp], revision: int) -> None:
-        """Record that a replicated transaction was committed at ``revision``."""
+    def wrote(self, cluster: ClusterClient, operations: Iterable[rpc.RequestOp], revision: int) -> set[bytes]:
+        """Record that a replicated transaction was committed at ``revision``.
+
+        Return the keys that other clients had written and that the transaction overwrote or deleted.
+        """
         if revision > self.written + 1:
             self.keys |= written_between(cluster, self.written + 1, revision)
-        for operation in operations:
-            self.keys.discard(operation.request_put.key or operation.request_delete_range.key)
+        overwritten = self.keys & {each.request_put.key or each.request_delete_range.key for each in operations}
+        self.keys -= overwritten
         self.written = max(self.written, revision)
+        return overwritten
 
 
 def written_between(cluster: ClusterClient, first: int, end: int) -> set[bytes]:

@@ -1,0 +1,69 @@
+"""Writes that clients make directly to the old cluster after a cutover are saved when replication overwrites them."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64decode
+from unittest.mock import Mock
+
+import pytest
+from pyetcd.migrate.reverse.replaced_keys import ReplacedKeys
+
+from pyetcd.pb import rpc_pb2 as rpc
+from tests.migrate.migration_process import Mirror, run_subcommand
+from tests.migrate.workload import Client, until
+
+
+@pytest.fixture
+def old(source, mirror):
+    """Cut over with a fence that leaves the old cluster writable, and return a client of the old cluster."""
+    client = Client(source.endpoint)
+    client.put(b"key", b"original")
+    revision = client.put(b"newer key", b"original")
+    assert until(lambda: mirror.has(revision))
+    assert run_subcommand("verify", mirror.data_dir)["passed"]
+    run_subcommand("cutover", mirror.data_dir, "--fence", "nospace")
+    replicate(mirror, b"first", b"1")
+    return client
+
+
+def replicate(mirror: Mirror, key: bytes, value: bytes | None) -> None:
+    """Put or delete a key on the new member, and wait until the old cluster has the change."""
+    puts, deletes = ({}, [key]) if value is None else ({key: value}, [])
+    Client(mirror.endpoint).txn(puts, deletes)
+    assert until(lambda: mirror.status()["reverse"]["lag_revisions"] == 0)
+
+
+def saved(mirror: Mirror) -> list[tuple[bytes, bytes]]:
+    path = mirror.data_dir / "migrate" / "replaced.jsonl"
+    lines = map(json.loads, path.read_text().splitlines() if path.exists() else [])
+    return [(b64decode(line["key"]), b64decode(line["value"])) for line in lines]
+
+
+@pytest.mark.all
+@pytest.mark.parametrize("value", [b"replicated", None], ids=["put", "delete"])
+def test_direct_write_is_saved_if_the_next_replicated_change_is_to_the_same_key(old, mirror, value):
+    old.put(b"key", b"direct")
+    replicate(mirror, b"key", value)
+    assert saved(mirror) == [(b"key", b"direct")]
+
+
+@pytest.mark.all
+def test_each_direct_write_is_saved_once_before_and_after_the_revision_numbers_diverge(old, mirror):
+    old.put(b"key", b"first direct")
+    replicate(mirror, b"other", b"1")
+    assert until(lambda: {kv.key: kv.value for kv in old.get_all().kvs}[b"key"] == b"original")
+    assert not mirror.status()["reverse"]["lockstep"]
+    old.put(b"key", b"second direct")
+    replicate(mirror, b"other", b"2")
+    replicate(mirror, b"key", b"replicated")
+    replicate(mirror, b"key", b"replicated again")
+    assert saved(mirror) == [(b"key", b"first direct"), (b"key", b"second direct")]
+
+
+def test_warning_gives_the_revision_of_an_overwritten_value_that_cannot_be_saved(tmp_path):
+    old_cluster, troubles = Mock(), Mock()
+    old_cluster.range.return_value = rpc.RangeResponse(kvs=[{"key": b"key", "value": b"direct", "mod_revision": 5}])
+    ReplacedKeys(old_cluster, tmp_path / "missing directory", troubles).save_after_overwrite(b"key", 7)
+    fields = troubles.log.warn.call_args.kwargs
+    assert (fields["key"], fields["revision"]) == ("key", 6)
