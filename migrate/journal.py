@@ -9,7 +9,7 @@ The directory DATA_DIR/migrate/ contains:
 - ``log.jsonl``: the log, if the migration was started on a terminal.
 - ``verify.json``: the result or the progress of the last ``pyetcd migrate verify``.
 - ``replaced.jsonl``: a backup of keys that clients wrote directly to the old cluster after the cutover. The migration
-  saves each such key before it overwrites the key with the new member's data.
+  saves each such key when it overwrites the key with the new member's data.
 """
 
 from __future__ import annotations
