@@ -73,7 +73,7 @@ def source_condition(source: ClusterClient, journal: Journal) -> Condition:
             f"the source is still available at {source.endpoints[problems.index('')]}, so the source and the new "
             "member would both accept writes; cut over without --force, or stop the members of the source first",
         )
-    return Condition(True, f"the source is unavailable, as a forced cutover requires: {'; '.join(problems)}")
+    return Condition(True, f"a forced cutover is allowed, because the source is unavailable: {'; '.join(problems)}")
 
 
 def _endpoint_problem(source: ClusterClient, journal: Journal, endpoint: str) -> str:

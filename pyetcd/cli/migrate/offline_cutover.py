@@ -95,7 +95,7 @@ def _source_condition(endpoints: list[str]) -> Condition:
         )
     return Condition(
         True,
-        "the source is unavailable, as a forced cutover requires: no server accepts connections at "
+        "a forced cutover is allowed, because the source is unavailable: no server accepts connections at "
         f"{', '.join(endpoints)}",
     )
 

@@ -185,8 +185,8 @@ def _member_flags(parser: argparse.ArgumentParser) -> None:
         default="",
         metavar="COMMAND",
         help="Server program that each new member runs, with optional arguments (default: 'pyetcd', or 'etcd' for a "
-        "rollback). pyetcd appends the member's flags to build the full command line. In --run, {command} stands for "
-        "that command line.",
+        "rollback). pyetcd appends the member's flags to build the full command line. If you use --run, that command "
+        "line replaces the placeholder {command} in the value of --run.",
     )
     add(
         "--run",

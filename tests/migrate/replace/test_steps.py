@@ -41,7 +41,7 @@ def test_rollback_from_any_step_restores_original_members(turns: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(200))
-def test_final_membership_matches_the_last_command_after_repeatedly_undoing_and_resuming(
+def test_alternating_between_replacement_and_rollback_ends_with_the_members_last_requested(
     seed: int,
 ) -> None:
     """A member that was dropped from the plan during a reversal would never be replaced."""
