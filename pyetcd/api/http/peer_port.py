@@ -1,7 +1,8 @@
 """The HTTP handlers of the peer port (docs/protocol/peers.md#the-peer-port).
 
-A single node accepts no Raft messages. It rejects a member of another cluster with ``cluster ID mismatch``, and every
-other sender with ``incompatible version``, which is etcd's response to a request without version headers.
+A member that runs as a single node has no peers, so it rejects all Raft messages. If the sender belongs to another
+cluster, the error is ``cluster ID mismatch``. Otherwise, the error is ``incompatible version``, which etcd sends for a
+request without version headers.
 """
 
 from __future__ import annotations
@@ -103,9 +104,10 @@ def peer_site(
 
 
 class WithBody:
-    """An HTTP handler that needs the request body.
+    """Wraps an HTTP handler, and tells the server to read the request body for that handler.
 
-    If ``rejects_large`` is false, a request whose body is too large still reaches the handler, with None as its body.
+    By default, a request whose body exceeds ``body_limit`` fails with status 400. With ``rejects_large=False``, the
+    handler receives such a request, and ``request.body`` is None.
     """
 
     body_limit = _LARGEST_BODY

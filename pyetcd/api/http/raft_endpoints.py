@@ -64,9 +64,9 @@ class RaftSnapshots:
         self._transport = transport
 
     def __call__(self, request: Request, done: Done) -> None:
-        """Reject an invalid request to ``/raft/snapshot``.
+        """Reject a request that is not a POST or has a malformed version header.
 
-        A valid snapshot request never reaches this method, because its body is received as a streamed upload.
+        Every request goes to the method ``upload`` first. Only the requests that ``upload`` declines arrive here.
         """
         self._transport.refused_snapshots += 1
         done(HANG_UP if request.method == "POST" else method_not_allowed("POST"))

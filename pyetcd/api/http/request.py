@@ -252,14 +252,13 @@ class GatewayRequest(http.Request):
         return self.method != b"HEAD" or bool(answer.body)
 
     def _connection(self, answer: Response, known: bool) -> str:
-        """Decide whether the connection stays open after the response ``answer``.
+        """Return the Connection header for the response ``answer``, or "" to omit the header.
+
+        This method also decides whether the connection stays open after the response.
 
         Args:
-            known: Whether the client can tell where the response ends while the connection is still open. If false, an
-                HTTP/1.0 connection is closed to mark the end.
-
-        Returns:
-            The value of the Connection header, or an empty string if the header is omitted.
+            known: Whether the client can find the end of the response without waiting for the connection to close. If
+                false, an HTTP/1.0 connection is closed.
         """
         if answer.close:
             self.channel.persistent = False

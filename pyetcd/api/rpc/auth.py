@@ -80,11 +80,9 @@ class AuthService:
             self.guard.propose(call, field, body, r, partial(done, call))
 
     def _answer_root(self, call: Call, result: Result) -> None:
-        """Send the result of an AuthStatus request if the caller has the ``root`` role, and otherwise fail the request.
-
-        The role is checked only after the request's log entry has been applied. The other Auth RPCs that require the
-        ``root`` role also check the role after their entry is applied.
-        """
+        """Send the result of an AuthStatus request, or fail the request if the caller lacks the ``root`` role."""
+        # Like every Auth RPC that requires the root role, AuthStatus checks the role only after its log entry is
+        # applied.
         if self.guard.admits_root(call):
             self._answer(call, result)
 

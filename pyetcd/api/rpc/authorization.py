@@ -133,12 +133,11 @@ class Guard:
         return caller
 
     def check_still(self, caller: Caller) -> None:
-        """Raise AuthOldRevision if users or roles have changed since the caller was authorized.
+        """Raise AuthOldRevision if users or roles have changed since ``caller`` was authenticated.
 
-        The auth revision counts the changes to users and roles. The check fails if the caller's auth revision is either
-        lower or higher than the current auth revision. A caller whose auth revision is 0 (no token or certificate)
-        always passes.
+        A caller without a token or certificate always passes.
         """
+        # Every change to users or roles increments the auth revision. A caller without credentials has revision 0.
         if caller.revision != 0 and caller.revision != self.auth.revision:
             raise AuthOldRevision
 

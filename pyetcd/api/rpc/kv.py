@@ -128,12 +128,12 @@ class KVService:
         self.quick_reads.sample(self.member.now() - start_time)
 
     def _awaited_key(self, call: Call, body: bytes, start_time: float, error: EtcdError | None) -> None:
-        """Finish a linearizable read of a single key, after this member has waited to catch up with the leader.
+        """Respond to a linearizable read of a single key, now that this member has caught up with the leader.
 
-        The fast path for single keys normally sends the response. The general Range handler sends the response in three
-        cases: the wait failed with ``error``, the wait was slow, or authentication is enabled.
+        If the member could not catch up, ``error`` is the reason, and the request fails.
         """
         seconds = self.member.now() - start_time
+        # The fast path cannot report errors, log slow reads or check permissions, so the general handler takes over.
         if error is not None or seconds > self._unusual or self.auth.enabled:
             self._run_range(call, rpc.RangeRequest.FromString(body), start_time, error)
         elif call.open:

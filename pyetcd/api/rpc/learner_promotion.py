@@ -60,9 +60,10 @@ def count_rejection(member: Member, error: EtcdError) -> None:
 
 
 def promote(member: Member, id: int, done: Done, call: WaitingCall, *, strict: bool, authorization: str = "") -> None:
-    """Promote a learner for ``call``. ``done`` receives a MembershipResult or an EtcdError.
+    """Promote the learner ``id`` to a voter. The callback ``done`` receives a MembershipResult or an EtcdError.
 
-    ``authorization`` is the caller's token, which is forwarded to the leader.
+    ``call`` is the request that asked for the promotion. If this member is not the leader, it forwards the request to
+    the leader, together with the client's auth token ``authorization``.
     """
     if member.leader != member.id:
         headers = {"Authorization": authorization} if authorization else {}
@@ -96,10 +97,13 @@ def _end(member: Member, done: Done, result: Result) -> None:
 
 
 def _check(member: Member, id: int, strict: bool) -> None:
-    """Raise an EtcdError if the member ``id`` is a learner that is not ready to be promoted.
+    """Raise an EtcdError if the member ``id`` cannot be promoted now.
 
-    A learner is ready once it has caught up with the leader's log. If the member is already a voter, the promotion is
-    rejected later, when the membership change is applied.
+    The member must exist, and must have nearly all of the leader's log. If ``strict`` is true, the promotion must also
+    leave enough started voters for a quorum.
+
+    This function does not check that the member is a learner. The promotion of a voter fails later, when the membership
+    change is applied.
     """
     if id not in member.membership.members:
         raise MemberNotFound

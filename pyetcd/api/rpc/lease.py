@@ -116,11 +116,11 @@ class LeaseService:
             self.guard.check_lease_keys_readable(call, [r.ID])
 
     def _read_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest, error: EtcdError | None) -> None:
-        """Respond to a LeaseTimeToLive request with the TTL that this member tracks for the lease.
+        """Respond to a LeaseTimeToLive request from this member's own lease table.
 
-        This method runs either directly or as the callback of ``Leadership.when_current``, which waits until the leader
-        has applied all committed log entries. Only an up-to-date single node skips the wait. If the wait failed,
-        ``error`` is the reason.
+        The caller must first wait, if necessary, until this member has applied all committed log entries. If that wait
+        failed, ``error`` is the reason, and the request fails. If this member is no longer the leader, the request is
+        forwarded to the leader.
         """
         member = self.member
         try:
@@ -274,9 +274,10 @@ class KeepAliveSession:
         self._service.leader.renew(id, for_call(self.call, self._renewed))
 
     def _renewed_here(self, ttl: int | EtcdError) -> None:
-        """Handle the result of a delayed renewal on this member.
+        """Handle the result of a renewal that this member could not complete immediately.
 
-        If the member is no longer the leader, forward the renewal to the leader.
+        ``ttl`` is the lease's TTL or an error. If this member lost leadership while the renewal was waiting, forward
+        the renewal to the new leader.
         """
         if self._waiting and isinstance(ttl, NotPrimaryLessor):
             self._forward(self._waiting[0][0])

@@ -31,21 +31,19 @@ def renew_immediately(member: Member, id: int) -> int:
 class Renewal:
     """Serves one lease renewal (keep-alive request) on the leader.
 
-    Most renewals complete immediately. In four cases, an immediate response could be wrong, so the renewal waits:
+    ``start`` normally completes the renewal immediately. In four cases, an immediate response could be wrong, so
+    ``start`` returns LATER and the renewal waits:
 
-    - The lease is unknown, but an unapplied log entry may grant the lease. The renewal waits until all committed
-      entries are applied.
-    - No quorum has recently confirmed that this member is the leader. The renewal waits for a confirmation.
-    - The lease has a checkpoint (a saved remaining TTL). The renewal waits until the checkpoint has been reset.
-    - The lease has expired. The renewal waits until the lease is revoked or this member loses leadership.
-
-    In these cases, ``start`` returns the constant LATER.
+    - If the lease is unknown, the renewal waits for all committed log entries, which may include the lease's grant.
+    - If no quorum has recently confirmed that this member is the leader, the renewal waits for a confirmation.
+    - If the lease has a checkpoint (a saved remaining TTL), the renewal waits until the checkpoint has been cleared.
+    - If the lease has expired, the renewal waits until the lease is revoked or this member loses leadership.
 
     Args:
-        done: Receives the result after ``start`` has returned LATER. The error NotPrimaryLessor means that this member
-            is not the leader, so another member has to renew the lease.
-        permit: Raises an EtcdError if the client may not renew the lease. The function is called after every wait,
-            because permissions may have changed.
+        done: A callback that receives the TTL or an error if ``start`` has returned LATER. After the error
+            NotPrimaryLessor, the caller must send the renewal to the new leader.
+        permit: A function that raises an EtcdError if the client may not renew the lease. It is called after every
+            wait, because permissions may have changed.
     """
 
     def __init__(
@@ -108,9 +106,10 @@ class Renewal:
         return self._is_confirmed or now < self._member.leadership.confirmed_until
 
     def _clear_checkpoint(self) -> None:
-        """Reset the lease's checkpoint (its stored remaining TTL) to the full TTL on every member.
+        """Propose a log entry that clears the lease's checkpoint on every member.
 
-        Otherwise, the next leader would use the old checkpoint and shorten the renewed lease.
+        A checkpoint is a saved remaining TTL. If the checkpoint stayed, the next leader would give the renewed lease
+        only that remaining time instead of the full TTL.
         """
         request = rpc.LeaseCheckpointRequest(checkpoints=[rpc.LeaseCheckpoint(ID=self._id, remaining_TTL=0)])
         cleared = partial(self._checkpoint_cleared, self._member.lessor.checkpoint_serial)

@@ -85,9 +85,10 @@ class MaintenanceService:
         ]
 
     def _admits_root(self, call: Call) -> bool:
-        """Return whether the client may use a root-only RPC. If not, fail the call.
+        """Return True if the caller has the ``root`` role or authentication is off.
 
-        Unlike ``Guard.admits_root``, this method uses the error messages of the emulated etcd release.
+        Otherwise, fail ``call`` with the error that the emulated etcd release sends for Maintenance RPCs, and return
+        False.
         """
         if not self.release.bare_maintenance_errors:
             return self.guard.admits_root(call)

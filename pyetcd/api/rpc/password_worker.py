@@ -31,8 +31,9 @@ T = TypeVar("T")
 class PasswordWorker:
     """Hashes and compares passwords on a worker thread.
 
-    ``cost`` is --bcrypt-cost, and ``random`` generates the salts. If a request ends while its job is queued, the job is
-    skipped and its ``done`` is never called.
+    ``cost`` is the value of --bcrypt-cost, and the function ``random`` generates the salts.
+
+    If a request ends while its password is still queued, the password is skipped, and the caller gets no callback.
     """
 
     def __init__(self, worker: Worker, cost: int, random: RandomBytes) -> None:

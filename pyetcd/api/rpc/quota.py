@@ -16,11 +16,10 @@ if TYPE_CHECKING:
 
 
 def fits_quota(guard: Guard, call: Call, field: str, r: Any) -> bool:
-    """Return whether the request fits in the storage quota.
+    """Return True if the request ``r`` fits in the storage quota.
 
-    If it does not, activate the NOSPACE alarm and fail the request.
-
-    Call this only when the database is close to the quota.
+    Otherwise, activate the NOSPACE alarm, fail ``call`` and return False. To save time, callers skip this check unless
+    the database is almost full (``Quota.near``).
     """
     member = guard.member
     if member.machine.quota.fits(cost(field, r)):

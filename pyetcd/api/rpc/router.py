@@ -43,15 +43,16 @@ class ServiceRouter:
         return start
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the copy of ``method`` for the client's API version, so that metrics can count calls by version.
+        """Return the Method object that counts the calls to ``method`` for the client's API version.
 
-        The version comes from the ``client-api-version`` header in ``metadata``. Each version has a cached copy of
-        ``method`` with separate counters, so counting by version adds no cost per request.
+        The version comes from the ``client-api-version`` header in ``metadata``. Each version has its own copy of
+        ``method``, with its own counters.
 
-        Clients can send any version string, so at most ``MAX_API_VERSIONS`` versions get a copy. A call with a version
-        beyond that limit, or without the header, gets the original ``method``. The metrics report such calls under the
-        version "unknown".
+        If the header is missing, return ``method`` itself, whose calls the metrics list under the version "unknown".
+        The same applies to any new version once MAX_API_VERSIONS versions have been seen.
         """
+        # The limit is needed because clients can send any string. The copies are cached, so counting by version adds no
+        # cost per request.
         version = metadata.get(b"client-api-version")
         if version is None or (version not in self._versions and len(self._versions) >= MAX_API_VERSIONS):
             return method

@@ -28,7 +28,8 @@ class Responder(Protocol):
     def fail(self, code: int, text: str, *, by_service: bool) -> None:
         """End the response with the gRPC status ``code`` and the message ``text``.
 
-        ``by_service`` is False if the gateway itself ends the call because the call's deadline has passed.
+        ``by_service`` is True if the error comes from the gRPC service. It is False if the gateway ends the call
+        because the deadline has passed. Only an error from the service can have an HTTP trailer.
         """
 
 

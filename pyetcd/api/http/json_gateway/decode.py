@@ -82,10 +82,10 @@ def _open_object(tokens: TokenReader) -> None:
 
 
 def _element(tokens: TokenReader, message: _Message) -> Field | None:
-    """Advance to the next element of the JSON array that is being decoded into ``message``.
+    """Read the ``{`` that starts the next element of a JSON array, or the ``]`` that ends the array.
 
-    The element's opening brace is consumed. Return the repeated protobuf field that the array fills, or None at the end
-    of the array.
+    The array is the value of a repeated field of ``message``. Return that field if an element starts, and None if the
+    array has ended.
     """
     field = message.list
     if tokens.peek() == b"]":
@@ -132,12 +132,12 @@ def _field(tokens: TokenReader, name: Token, message: _Message) -> Field | None:
 
 
 def _check_extension(tokens: TokenReader, name: Token, schema: MessageSchema) -> None:
-    """Raise JSONValueError if the JSON field ``name`` refers to a protobuf extension that is compiled into etcd.
+    """Raise JSONValueError if the JSON field ``name`` is one of the protobuf extensions that etcd knows.
 
-    JSON writes the name of an extension in square brackets. etcd rejects the names in ``EXTENSIONS``, because those
-    extensions belong to other message types than ``schema``. etcd ignores any other name in brackets as an unknown
-    field.
+    An extension is written in square brackets, such as ``[versionpb.etcd_version_msg]``.
     """
+    # The extensions that etcd knows all extend other message types, so etcd rejects them in a request. etcd ignores any
+    # other name in brackets as an unknown field.
     extension = name.text[1:-1]
     if extension in EXTENSIONS and name.text[-1] == "]":
         raise tokens.fault(name.position, f"message {schema.full_name} cannot be extended by {extension}")

@@ -127,10 +127,11 @@ class JSONGateway:
 
 
 def _method(request: Request) -> tuple[str, bool]:
-    """Return the request's HTTP method, and whether the request body was consumed as a form.
+    """Return ``(method, is_overridden)`` for an HTTP request.
 
-    A POST request with a form body can specify another method in the X-HTTP-Method-Override header. In that case, the
-    body is parsed as a form, and the method from the header is returned.
+    A POST request with a form body can name another HTTP method in its X-HTTP-Method-Override header. For such a
+    request, ``method`` comes from the header and ``is_overridden`` is True. The caller must then not read the body as
+    JSON.
     """
     override = request.headers.get("x-http-method-override", "")
     if not override or request.method != "POST" or request.headers.get("content-type") != _FORM:

@@ -30,11 +30,12 @@ def send_error(
 ) -> None:
     """Send the gRPC status ``code`` and the message ``text`` as a complete HTTP error response.
 
+    The response ends with an HTTP trailer if both of these arguments are true:
+
     Args:
-        trailers: Whether the client's TE header says that the client accepts trailers. If true, the response is
-            streamed, so that a trailer can follow the body.
-        by_service: Whether the error comes from a gRPC service instead of the gateway. The response has a trailer only
-            if both ``trailers`` and ``by_service`` are true.
+        trailers: Whether the client accepts trailers, according to its TE header. Such a client always receives a
+            streamed response.
+        by_service: Whether the error comes from a gRPC service instead of the gateway.
     """
     status = HTTP_CODES.get(code, 500)
     headers = dict(JSON)

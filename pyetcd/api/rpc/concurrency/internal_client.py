@@ -45,9 +45,12 @@ def waiter_key(prefix: bytes, lease: int) -> bytes:
 
 
 def queue_range(prefix: bytes, order: rpc.RangeRequest.SortOrder, newest: int = 0) -> rpc.RangeRequest:
-    """Return the Range request for the oldest or the newest key in the queue of a lock or an election.
+    """Return a Range request for one key in the queue of a lock or an election.
 
-    ``prefix`` ends with a slash. ``newest`` is the highest create revision to consider, or 0 for no limit.
+    Args:
+        prefix: The common prefix of the queue's keys. It must end with a slash.
+        order: ASCEND to get the key that was created first, or DESCEND to get the key that was created last.
+        newest: If nonzero, keys that were created after this revision are ignored.
     """
     return rpc.RangeRequest(
         key=prefix,
@@ -78,8 +81,9 @@ class InternalClient:
     The methods pass their result to the callback ``then``, and pass an error to the callback ``failed``. If ``failed``
     is omitted, an error fails the Lock or Election request that is being served.
 
-    The dict ``waiting`` maps each waiting request (a Lock, a Campaign or an Observe stream) to a function that ends the
-    wait. The server calls those functions when it shuts down.
+    Attributes:
+        waiting: The Lock, Campaign and Observe requests that are currently blocked. Each request maps to a function
+            that stops its wait. ``end_all`` calls these functions at shutdown.
     """
 
     def __init__(self, member: Member, max_txn_ops: int, guard: Guard | None = None) -> None:
