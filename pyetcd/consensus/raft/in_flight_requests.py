@@ -43,11 +43,10 @@ class Requests:
         return self._latest in self._requests
 
     def attach(self, rows: list[tuple[int, int, int, bytes]]) -> list[Entry]:
-        """Convert log rows, which are ``(term, index, type, data)`` tuples, to Entry objects.
+        """Convert ``(term, index, type, data)`` tuples from the Raft log to Entry objects.
 
-        When this member proposes an entry, ``add`` saves the request object that is waiting for the entry's result.
-        This method moves each saved object into the ``request`` attribute of the Entry that has the same data. For all
-        other entries, ``request`` is None.
+        If this member proposed an entry, ``Entry.request`` is set to the request that is waiting for the entry, and
+        this object stops tracking that request. For all other entries, ``Entry.request`` is None.
         """
         requests, entries = self._requests, []
         for term, index, kind, data in rows:
@@ -72,12 +71,12 @@ class Requests:
         self.possibly_lost, self._term = set(self._requests), term
 
     def lost(self, term: int) -> list[object]:
-        """Remove and return the requests that are known to be lost, now that an entry of ``term`` is committed.
+        """Remove and return the requests that were lost when the previous leader exited.
 
-        These are the requests that were still pending when the leader of an earlier term exited
-        (``mark_possibly_lost``). They can never be committed, because no entry of an earlier term can follow a
-        committed entry of a later term.
+        Call this method after an entry has been committed, and pass the entry's term. The result is empty until that
+        term is later than the term of the exited leader.
         """
+        # Once an entry of a later term is committed, no further entry of the exited leader's term can be committed.
         if term <= self._term:
             return []
         possibly_lost, self.possibly_lost = self.possibly_lost, set()
@@ -162,10 +161,8 @@ class SharedReads:
 
     @property
     def last_read_index_id(self) -> int:
-        """A number that identifies the latest ReadIndex request in log messages.
-
-        The number is the sum of the two 64-bit halves of the request's context (its unique byte string), modulo 2**64.
-        """
+        """A 64-bit number that identifies the latest ReadIndex request in log messages."""
+        # The request's real ID (its context) has 128 bits, so the two halves are added.
         context = self._last_context
         return (int.from_bytes(context[:8]) + int.from_bytes(context[8:])) % (1 << 64)
 
@@ -186,10 +183,7 @@ class SharedReads:
             del self._batches[context]
 
     def tick(self) -> list[bytes]:
-        """Advance the clock by one Raft tick, and return the ReadIndex requests that are due for a retry.
-
-        Each request is returned as a new context (unique ID).
-        """
+        """Advance the clock by one Raft tick, and return a new ID (context) for each ReadIndex request to retry."""
         self._now += 1
         retries: list[bytes] = []
         for batch in dict.fromkeys(self._batches.values()):

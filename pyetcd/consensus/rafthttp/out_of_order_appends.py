@@ -78,9 +78,10 @@ class EarlyAppends:
             self._step(message)
 
     def _check_gap(self) -> None:
-        """Check whether the missing appends that precede the held appends are still arriving.
+        """Stop buffering out-of-order appends if the earlier appends have stopped arriving.
 
-        If some have arrived since the last check, keep waiting. Otherwise, pass all held appends to Raft.
+        If an earlier append has arrived since the last check, schedule another check. Otherwise, pass all buffered
+        appends to Raft.
         """
         lowest = min(self._waiting, default=None)
         if lowest is not None and self._lowest is not None and lowest < self._lowest:

@@ -55,11 +55,12 @@ class Peer:
             self._open_streams()
 
     def become_member(self, urls: Sequence[str]) -> None:
-        """Open the Raft message streams to this peer, because the peer has now been added to the membership.
+        """Open the Raft message streams to this peer, which has just been added to the local member list.
 
-        Before this call, the peer is known only from the requests that it has sent. Messages that are already queued
-        for the peer are not discarded, because losing a message causes a delay of several seconds.
+        Until now, this member knew the peer only from the peer's own requests. ``urls`` replaces the URLs that those
+        requests named.
         """
+        # Messages that are already queued for the peer are kept, because losing one causes a delay of several seconds.
         self.remote = False
         self.urls.replace(urls)
         self._open_streams()

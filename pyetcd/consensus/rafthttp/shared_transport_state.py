@@ -43,9 +43,10 @@ class Raft(Protocol):
     def snapshot_begins(self, message: bytes) -> SnapshotSink:
         """Begin receiving a snapshot, and return the writer that stores the snapshot's database.
 
-        ``message`` is the Raft message (MsgSnap) that accompanies the database. Once the database is on disk,
-        ``message`` is passed to ``received``. If this method raises OSError, the sender receives the text of the
-        exception.
+        ``message`` is the Raft message (MsgSnap) that precedes the database. Once the database is on disk, the
+        transport calls the method ``received`` with that message.
+
+        To reject the snapshot, raise OSError. The transport sends the text of the exception to the sender.
         """
 
     def process_ended(self, id: int) -> object:

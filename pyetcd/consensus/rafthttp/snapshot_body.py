@@ -29,9 +29,9 @@ class SnapshotBody:
 
     @property
     def missing(self) -> str:
-        """The error text that etcd would report if no more bytes of the request body arrived.
+        """etcd's error text for a request body that ends before its leading Raft message is complete.
 
-        The text is empty once the Raft message at the start of the body is complete.
+        The text is "EOF" or "unexpected EOF", or empty if the whole message has arrived.
         """
         if self._write is not None:
             return ""

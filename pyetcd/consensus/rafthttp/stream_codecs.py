@@ -78,10 +78,9 @@ def decode_appends(deliver: Deliver, local: int, remote: int) -> Decoder:
 
 
 def _head(ends: bytes, term: int) -> bytes:
-    """Encode the leading fields of an append message (MsgApp), up to and including the tag of the index field.
+    """Rebuild the first fields of an append message (MsgApp) that arrived in the short form, which omits them.
 
-    On a ``msgapp`` stream, the sender may omit these fields if the message's entries directly follow the entries of the
-    previous message. The receiver restores the fields with this function.
+    The result ends with the tag of the ``index`` field, so the caller appends the index next.
 
     Args:
         ends: The encoded fields for the message type, the recipient ID and the sender ID.
