@@ -308,8 +308,8 @@ class Applier:
     def _begin_slices(self, entries: list[Entry], entry: Entry, work: SlicedWork, answers: list[Answer]) -> None:
         """Start applying the large entry ``entry`` in short steps. ``entries`` is the batch that contains the entry.
 
-        The earlier entries of the batch are committed and answered first. The later entries wait until ``entry`` is
-        complete.
+        This method first writes the results of the batch's earlier entries to the backend, and responds to their
+        clients. The batch's later entries wait until ``entry`` is complete.
         """
         self._continue_later(entries, entry, self._apply_in_slices(entry, work))
         if entry is not entries[0]:

@@ -23,9 +23,9 @@ class Schedule(Protocol):
 
 
 class AutoCompaction:
-    """Runs an automatic compaction schedule for the lifetime of the member.
+    """Runs automatic compactions at the times that ``schedule`` chooses.
 
-    Every member reports its current revision to the schedule at each tick, but only the leader proposes compactions.
+    The schedule runs on every member, but only the leader proposes compactions.
     """
 
     def __init__(self, member: Member, schedule: Schedule) -> None:

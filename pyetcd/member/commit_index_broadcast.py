@@ -39,10 +39,11 @@ class CommitBroadcaster:
     """Decides after each commit whether to send the commit index to the followers now or with the next append."""
 
     def __init__(self, loop: EventLoop, notify_now: Callable[[], object], notify: Callable[[], object]) -> None:
-        """Create the broadcaster. The callbacks ``notify_now`` and ``notify`` send the commit index to the followers.
+        """Create the broadcaster.
 
-        ``notify_now`` sends the commit index immediately. ``notify`` sends the commit index after this member has
-        responded to the clients whose writes were committed.
+        Args:
+            notify_now: A function that sends the commit index to the followers immediately.
+            notify: A function that does the same, but only after this member has responded to its waiting clients.
         """
         self._loop = loop
         self._notify_now = notify_now
@@ -54,21 +55,15 @@ class CommitBroadcaster:
     def proposed(self) -> None:
         """Record that this member has submitted more proposals.
 
-        If the proposals closely follow the last commit, more proposals will probably follow the next commit too. The
-        broadcaster then briefly delays its notification of the next commit, so that an append message can carry the
-        commit index instead.
+        A proposal that comes right after a commit suggests that a client is writing in a loop. ``committed`` then
+        expects another write soon, and lets that write's append message carry the commit index.
         """
         self._is_followed = self._loop.now() < self._committed_at + WAIT
 
     def committed(self, entries: list[Entry]) -> None:
-        """Notify the followers that ``entries`` are committed, or leave the notification to the next append message.
+        """Tell the followers that ``entries`` are committed, either now or within WAIT seconds.
 
-        The leader waits up to WAIT seconds for the next append message only if all of these conditions hold:
-
-        - Another write is likely to follow (see ``proposed``).
-        - The commit has at most ``_FEW`` entries, which suggests a client that writes sequentially.
-        - Every request in ``entries`` is a put, a delete or a transaction.
-        - No follower has forwarded any of the entries. Such a follower needs the commit index to respond to its client.
+        The module docstring explains how the time is chosen.
         """
         self._committed_at = self._loop.now()
         is_forwarded = False
@@ -79,6 +74,9 @@ class CommitBroadcaster:
             elif isinstance(request, Proposal) and request.field not in _KEYS:
                 self._notify_now()
                 return
+        # Waiting for the next append pays off only for a client that writes sequentially, which produces small commits
+        # in quick succession. A follower that forwarded an entry cannot wait, because it needs the commit index to
+        # respond to its client.
         if is_forwarded or not self._is_followed or len(entries) > _FEW:
             self._notify()
         elif not self._waits:

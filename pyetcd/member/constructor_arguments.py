@@ -86,11 +86,9 @@ class Loop(EventLoop, Protocol):
 
     @property
     def failed(self) -> Callable[[Exception, WaitingCall | None], object]:
-        """The error handler for exceptions that are raised while serving a request.
+        """A function ``failed(exception, call)`` that logs the exception and fails the request ``call``.
 
-        ``failed(exception, call)`` logs the exception and responds to the request ``call`` with an error.
-
-        Code that serves several requests at once must catch each request's exception and call this handler, so that the
-        other requests are still served. A callback that is scheduled for a single request can let its exceptions
-        propagate, because the event loop handles them (see event_loop_interface.for_call).
+        Use this function in a callback that serves several requests. Catch each request's exception and pass it to this
+        function, so that the other requests are still served. A callback for a single request does not need the
+        function, because the event loop fails that request if the callback raises an exception.
         """

@@ -86,12 +86,12 @@ class Leadership:
 
     Attributes:
         term: The term in which this member is the leader, or 0 while it is not the leader.
-        is_primary: True once this member has applied an entry of that term. The member is then the primary lessor,
-            which is the member that renews and expires leases.
-        confirmed_until: The loop time until which renewals may be acknowledged without asking a quorum.
-        awaits_applier: True while a lease request, or the promotion to primary lessor, is waiting for entries to be
-            applied. During that time, the member must call ``Leadership.applied`` after each event loop iteration.
-        on_promoted: Called once per term, when this member becomes the primary lessor.
+        is_primary: True if this member is the primary lessor, which is the member that renews and expires leases. A
+            leader becomes the primary lessor when it has applied an entry of its own term.
+        confirmed_until: The event loop time until which this member may renew leases without asking a quorum.
+        awaits_applier: True while this object is waiting for log entries to be applied. The member must then call the
+            method ``applied`` after each event loop iteration.
+        on_promoted: A callback that runs once per term, when this member becomes the primary lessor.
     """
 
     def __init__(
@@ -158,12 +158,11 @@ class Leadership:
         self.awaits_applier = bool(self._waiters) if self.is_primary else self.term != 0
 
     def leader_refuses_connections(self) -> None:
-        """Record that the leader refuses connections, so that the early election that follows cannot shorten a lease.
+        """Record when the election timeout would expire, because an election is about to start before that time.
 
-        An early election (fast failover) does not wait for the election timeout. However, the old leader may still be
-        renewing leases, because the refusals may come from a firewall instead of an exited process. This method saves
-        the time at which a regular election would have started. For example, if this member wins 0.8 seconds before
-        that time, ``_lease_extension`` adds another 0.8 seconds to every lease.
+        The election starts early because the leader refuses connections, which usually means that its process has
+        exited. If a firewall is the cause, however, the old leader is still renewing leases. A winner of the early
+        election therefore extends every lease by the time that the election saved (``_lease_extension``).
         """
         self._regular_election_at = self._loop.now() + self._limits.election_timeout
 

@@ -1,8 +1,8 @@
 """Revokes expired leases and saves the remaining TTL of long leases, both through Raft (docs/protocol/lease.md).
 
-A client that renewed in time must not lose its lease because this process was busy or paused. A lease therefore expires
-only after the server has read every renewal that arrived before the lease's deadline. ``Lessor.read_until`` is the time
-up to which all incoming renewals have been read. The revoker advances that time ten times a second.
+A client that renewed in time must not lose its lease because this process was busy or paused. The renewal may still be
+unread in a socket when the lease's deadline passes. Leases therefore expire by a slightly delayed clock,
+``Lessor.read_until``. This module advances that clock ten times a second, but only after the sockets have been read.
 """
 
 from __future__ import annotations
@@ -66,15 +66,10 @@ class LeaseRevoker:
         self._cancel = self.loop.later(CLOCK_INTERVAL, self._update_clock)
 
     def _update_clock(self) -> None:
-        """Schedule an update of ``Lessor.read_until`` to the current time.
-
-        ``read_until`` is the time up to which all incoming renewals have been read. A lease can expire only once that
-        time has reached the lease's deadline.
-
-        A renewal that has already arrived may still be waiting in a socket. The update therefore runs at the end of the
-        next event loop iteration, when the event loop is certain to have read the sockets again.
-        """
+        """Advance the clock by which leases expire (``Lessor.read_until``), once the sockets have been read again."""
         self._schedule_clock_update()
+        # A renewal that has already arrived may still be waiting in a socket. By the end of the next event loop
+        # iteration, the event loop is certain to have read it. Only then may the clock advance to the present time.
         self.loop.soon(partial(self.loop.soon, partial(self._all_read, self.loop.now())))
 
     def _all_read(self, timestamp: float) -> None:

@@ -86,11 +86,10 @@ class Reads:
             """The read fails when a leader is elected, or else at its deadline."""
 
     def answered(self, states: Iterable[ReadState]) -> None:
-        """Record the read indexes that the leader has returned for pending reads and for QuorumChecks.
+        """Handle the results of ReadIndex requests. The read indexes in ``states`` are in nondecreasing order.
 
-        A QuorumCheck is a ReadIndex request by which a leader confirms its own leadership.
-
-        The read indexes arrive in nondecreasing order.
+        Each result belongs either to a client's read or to a QuorumCheck, which a leader makes to confirm that it is
+        still the leader.
         """
         for read, index in states:
             if not isinstance(read, Read):

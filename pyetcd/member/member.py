@@ -284,15 +284,13 @@ class Member:
     def _step_engine(self, step: Callable[..., object], *arguments: Any) -> bool:
         """Call the Raft engine method ``step``, and check for a new leader. Return False if the engine failed.
 
-        The engine reports a failure by raising RuntimeError. This method passes the error to the ``crash`` callback,
-        which makes the process exit, because the member cannot serve requests without the engine.
-
-        A failed engine raises the error again on every later call. A failure outside this method is therefore detected
-        no later than the next Raft tick.
+        An engine failure makes the process exit, because the member cannot serve requests without the engine.
         """
         try:
             step(*arguments)
         except RuntimeError as error:
+            # A failed engine raises this error on every call. Other callers of the engine need no such handler, because
+            # the next Raft tick comes through this method.
             self._events.crash(error)
             return False
         if self.consensus.engine.leader != self.consensus.leader:
@@ -309,9 +307,13 @@ class Member:
             self._events.crash(error)
 
     def switch_engine(self, successor: Callable[[Engine], Engine], done: Callable[[], object]) -> None:
-        """Replace the Raft engine with the engine that ``successor`` builds, once all proposals so far are applied.
+        """Replace the Raft engine as soon as all earlier proposals have been applied.
 
-        Later proposals wait for the new engine. ``done`` is called when the new engine is in use.
+        Later proposals wait for the new engine.
+
+        Args:
+            successor: A function that takes the old engine and returns the new engine.
+            done: A callback that runs when the new engine is in use.
         """
         self.consensus.successor = Successor(successor, done)
         self.wake()

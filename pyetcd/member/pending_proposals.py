@@ -17,9 +17,11 @@ Answer = tuple[Proposal, Result]
 class Pending:
     """The proposals of this member that are still waiting for a result, ordered by deadline.
 
-    A proposal is tracked from its creation, even while a slow disk or an election keeps it out of the Raft log. Until a
-    proposal is submitted to Raft, its payload waits in the attribute ``requests``, or in the attribute ``changes`` if
-    the proposal is a membership change.
+    A proposal can time out even before it reaches the Raft log, for example during an election or on a slow disk.
+
+    Attributes:
+        requests: The ordinary proposals that have not been submitted to Raft yet, each with its payload.
+        changes: The membership changes that have not been submitted to Raft yet, each with its payload.
     """
 
     def __init__(

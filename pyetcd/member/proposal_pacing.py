@@ -22,12 +22,15 @@ MAX_WAIT: Final = 0.01
 class ProposalPacer:
     """Delays proposals briefly in a multi-node cluster, so that Raft replicates them in larger batches.
 
-    The member calls ``admits`` to ask whether it may pass its proposals to Raft. If the proposals have to wait, the
-    pacer later calls ``wake`` to make the member ask again.
+    Proposals wait until the previous batch is replicated, but no longer than MAX_WAIT seconds. The member must call the
+    method ``admits`` before it submits proposals.
 
-    Proposals wait until the previous batch is replicated, but no longer than MAX_WAIT seconds. With a high network
-    delay, waiting would only add latency. Proposals therefore wait only while the attribute ``is_near`` is True.
-    ``is_near`` becomes True when a batch is replicated within MAX_WAIT seconds, and is reset when the leader changes.
+    Args:
+        wake: A callback that runs when the wait has reached its limit. The member must then call ``admits`` again.
+
+    Attributes:
+        is_near: True once a batch has been replicated within MAX_WAIT seconds under the current leader. Until then,
+            proposals never wait, because waiting on a slow network would only add latency.
     """
 
     def __init__(self, loop: EventLoop, wake: Callable[[], object]) -> None:
@@ -57,9 +60,9 @@ class ProposalPacer:
         self.is_near = self.is_near or self._loop.now() < self._submitted_at + MAX_WAIT
 
     def leader_changed(self) -> None:
-        """Forget the measured network delay, because the new leader may be farther away.
+        """Stop delaying proposals, because the new leader may be farther away than the old leader.
 
-        Pacing is then disabled. It resumes once a batch is replicated within MAX_WAIT seconds.
+        The delays resume once a batch is replicated within MAX_WAIT seconds.
         """
         self.is_near = False
         self._submitted_at = -MAX_WAIT

@@ -28,10 +28,9 @@ class ResponseHeaders:
         self._revision = -1
 
     def _head(self, size: int) -> bytes:
-        """Return the bytes of the encoded header that come before the revision number.
+        """Return the start of an encoded response header, up to the value of its ``revision`` field.
 
-        Those bytes include the total length of the header, which depends on ``size``, the number of bytes in the
-        encoded revision.
+        ``size`` is the length of that value in bytes. It is needed because the header begins with its total length.
         """
         before = self._prefix + (b"\x18" if size else b"")
         return b"\x0a" + bytes((len(before) + size + len(self._suffix),)) + before

@@ -8,11 +8,10 @@ from pyetcd.member.peer_interface import NoPeers
 
 
 class SingleNodePeers(NoPeers):
-    """The peer interface (PeerAccess) of a single-node cluster.
+    """The PeerAccess implementation for a member that is alone in its cluster.
 
-    Before a second member is added, this class calls the function ``grow`` to switch the member to multi-node
-    operation. If several MemberAdd requests arrive together, ``grow`` is called only once. ``grow`` receives a
-    completion callback, and must call that callback even if the switch fails.
+    Before a second member is added, this class calls ``grow(done)`` to switch the member to multi-node operation. That
+    function must call ``done()`` afterward, even if the switch fails. Concurrent MemberAdd requests share one switch.
     """
 
     def __init__(self, grow: Callable[[Callable[[], object]], object]) -> None:

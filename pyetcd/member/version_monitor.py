@@ -28,15 +28,15 @@ ReleasesKnown = Callable[[Sequence[ClusterVersion] | None], object]
 
 
 class VersionMonitor:
-    """Keeps the cluster version up to date by polling the members' versions every PERIOD seconds.
+    """Keeps the cluster version up to date.
 
-    The leader proposes a cluster version, which all members adopt.
+    The leader polls the versions of all members every PERIOD seconds, and proposes a new cluster version if necessary.
 
     Args:
         release: The version of this server.
-        ask_peers: Queries the versions of the other members.
-        downgrade_check: Seconds between the leader's checks for the end of a downgrade.
-        downgraded: Called with the target version when a downgrade is complete.
+        ask_peers: A function that queries the versions of the other members.
+        downgrade_check: How often the leader checks whether a downgrade is complete, in seconds.
+        downgraded: A callback that receives the target version when a downgrade is complete.
     """
 
     def __init__(
