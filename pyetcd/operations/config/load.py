@@ -69,15 +69,13 @@ def load_config(
 
 
 def _from_file(path: str, instead: Logger | None) -> tuple[Settings, Logger]:
-    """Read and validate the configuration file at ``path``, and return its settings and the logger.
+    """Read and validate the configuration file at ``path``, and return ``(settings, logger)``.
 
-    The optional argument ``instead`` is a logger that replaces the logger that the file configures.
-
-    Warnings about questionable settings can be logged even if the file turns out to be invalid. The "loaded server
-    configuration" message and the deprecation warnings are logged only if the file is valid.
+    If ``instead`` is None, the logger is built from the file's log settings. Otherwise, the logger is ``instead``.
     """
     settings = read_config_file(path)
     log = instead or build_logger(settings)
+    # The check can log warnings even if it then fails. The messages after the check appear only for a valid file.
     check_settings(settings, log)
     log.info(
         "loaded server configuration, other configuration command line flags and environment variables "

@@ -2,8 +2,8 @@
 
 Only the headers of gRPC requests are printed, and the values of auth tokens are hidden.
 
-If several requests on a connection have identical headers, those headers are printed only once. The request router does
-the printing, and repeated headers bypass the router.
+If a client repeats the same headers on a connection, they are printed only once, because the connection caches how to
+handle them and does not call this module again.
 """
 
 from __future__ import annotations

@@ -25,8 +25,9 @@ class BackgroundFile:
     Call ``start`` before adding lines, and call ``close`` at the end. The file is rotated before it exceeds
     ``max_bytes``, unless that limit is 0.
 
-    To suspend logging, set the attribute ``refusal`` to a text that gives the reason. Lines are dropped until the
-    attribute is empty again.
+    Attributes:
+        refusal: The reason why logging is suspended, or "" to log normally. The caller sets this attribute. While
+            logging is suspended, lines are dropped.
     """
 
     def __init__(self, path: str, max_bytes: int, max_backups: int) -> None:

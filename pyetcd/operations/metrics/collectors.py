@@ -134,8 +134,8 @@ class StoreCollector(Collector):
 class OperationCollector(Collector):
     """Reports the number of store operations of each kind: puts, deletes, ranges and transactions.
 
-    The function ``quick`` returns the number of single-key reads that took the fast path. That number is added to the
-    range count, because ``operations.ranges`` does not include those reads.
+    Single-key reads on the fast path are not counted in ``operations``. The function ``quick`` returns their number,
+    and this collector reports them as ranges.
     """
 
     def __init__(self, operations: Operations, quick: Callable[[], int] = lambda: 0) -> None:

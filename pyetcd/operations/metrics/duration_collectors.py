@@ -41,9 +41,10 @@ class DurationCollector(Collector):
         yield number("etcd_mvcc_db_open_read_transactions", d.open_snapshots)
 
     def _reads(self) -> Iterator[Metric]:
-        """Yield the two metric families for read durations.
+        """Yield the histograms ``etcd_server_range_duration_seconds`` and ``etcd_server_request_duration_seconds``.
 
-        Single-key reads on the fast path are added to the lowest bucket of both families.
+        Single-key reads on the fast path are not timed individually, so both histograms count them in the lowest
+        bucket.
         """
         d = self._durations
         ranges = {success: timings for (_, success), timings in d.ranges.timings.items()}

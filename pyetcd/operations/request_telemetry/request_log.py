@@ -63,9 +63,14 @@ def _stats(seen: ObservedCall, seconds: float, size: int, body: bytes | None) ->
 
 
 def _contents(seen: ObservedCall, size: int, body: bytes | None) -> tuple[int, int, int, int, str]:
-    """Return the operation count, the request size, the number of keys found, the response size and the request text.
+    """Return the values for the ``request stats`` log message of one call.
 
-    As in etcd, the numbers are -1 for requests outside the KV service.
+    The result is ``(request count, request size, response count, response size, request text)``.
+
+    - The request count is 1 for a Put, the number of executed operations for a Txn, and otherwise 0.
+    - The response count is the number of keys that a Range found or a DeleteRange deleted, and otherwise 0.
+
+    As in etcd, all four numbers are -1 unless the call is a Range, Put, DeleteRange or Txn.
     """
     kind = seen.method.path.removeprefix(_PREFIX)
     if kind not in (b"Range", b"Put", b"DeleteRange", b"Txn"):
