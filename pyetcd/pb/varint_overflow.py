@@ -57,11 +57,10 @@ def _search(body: bytes, kind: Any, max_fields: int) -> bool | None:
 
 
 def _walk(body: memoryview, descriptor: Any, max_fields: int, inner: list[tuple[memoryview, Any]]) -> int:
-    """Check the varints in one protobuf message for overflow, and return the number of fields that were examined.
+    """Check the varints in one protobuf message for overflow, and return the number of fields that were checked.
 
-    The check stops once it has examined more than ``max_fields`` fields. Nested messages are not checked here, but are
-    appended to the list ``inner`` for the caller to check. Fields inside an unknown protobuf group are never treated as
-    nested messages.
+    The check stops early if the message has more than ``max_fields`` fields. This function does not descend into nested
+    messages. It appends them to the list ``inner``, and the caller checks them.
     """
     at = depth = count = 0
     while at < len(body) and count <= max_fields:
@@ -72,6 +71,7 @@ def _walk(body: memoryview, descriptor: Any, max_fields: int, inner: list[tuple[
             _, at = _number(body, at)
         elif wire == WIRE_BYTES:
             size, at = _number(body, at)
+            # A field inside an unknown protobuf group (depth > 0) is never treated as a nested message.
             field = None if depth else descriptor.fields_by_number.get(tag >> 3)
             if field is not None and field.type == FieldDescriptor.TYPE_MESSAGE:
                 inner.append((body[at : at + size], field.message_type))
