@@ -6,11 +6,10 @@ from enum import IntEnum, auto
 
 
 class Layer(IntEnum):
-    """An enumeration of the positions in the chain of gRPC interceptors, from first to last.
+    """The order in which gRPC interceptors see a request, from first to last.
 
-    The comment on each position names the module that registers the interceptor with ``ServiceRouter.intercept``. An
-    interceptor is registered only when it is needed. A single node normally has only the interceptor at OBSERVERS,
-    which times and logs requests.
+    A module passes one of these positions to ``ServiceRouter.intercept``, and the comment on each position names that
+    module. Most interceptors are optional. A single node normally has only the one that times and logs requests.
     """
 
     LEARNER = auto()  # a learner rejects nearly all requests (server.py)

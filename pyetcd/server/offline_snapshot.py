@@ -98,10 +98,10 @@ def _load(backend: RocksBackend, contents: WalContents) -> StateMachine:
 
 
 def _replay(machine: StateMachine, backend: RocksBackend, contents: WalContents, committed_only: bool) -> int:
-    """Apply the WAL entries that are not in the database yet.
+    """Apply the WAL entries that are not in the database yet, and return how many of them are unconfirmed.
 
-    Return the number of entries that may not have been committed. If ``committed_only`` is true, those entries are
-    counted but not applied.
+    An entry is unconfirmed if the member's files do not show that a quorum has committed the entry. If
+    ``committed_only`` is true, unconfirmed entries are counted but not applied.
     """
     alone, unconfirmed = (identity(contents)[0],), 0
     for entry in contents.entries:

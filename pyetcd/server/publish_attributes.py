@@ -37,9 +37,10 @@ class Publisher:
     def start(self, done: Callable[[EtcdError | None], object]) -> None:
         """Propose the member's name and client URLs as soon as there is a leader.
 
-        A single node may then propose the cluster version as well. ``done`` receives None when all proposals have been
-        applied, or an error if the disk fails or the server stops. After any other error, the failed proposal is
-        retried.
+        If this member is a single node and the cluster version is missing or out of date, also propose that version.
+
+        The callback ``done`` receives None when the proposals have been applied. It receives an error if the disk fails
+        or the server stops. After any other error, the proposal is retried.
         """
         self._done = done
         self._attributes()

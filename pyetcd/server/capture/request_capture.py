@@ -30,10 +30,11 @@ class CaptureSink(Protocol):
     def large_call(
         self, origin: Origin, began: float, request: bytes, size: int, pieces: Iterator[bytes], /
     ) -> Iterator[bytes]:
-        """Capture a request whose large response is generated while the client reads it.
+        """Capture a request whose response is too large to build at once.
 
-        ``pieces`` yields the ``size`` bytes of the response. Return an iterator that the caller must use instead of
-        ``pieces`` to send the response to the client.
+        The iterator ``pieces`` yields the response, which has ``size`` bytes in total. This method returns an iterator
+        with the same contents. The caller must send the response from the returned iterator, so that the sink sees the
+        response.
         """
 
     def open_stream(self, origin: Origin, time: float, /) -> int: ...
@@ -42,11 +43,10 @@ class CaptureSink(Protocol):
 
 
 class CapturedCall:
-    """Wraps a unary request, and reports the request and its outcome to a CaptureSink.
+    """Wraps a unary request, and reports the request and its outcome to a CaptureSink exactly once.
 
-    The handler receives this wrapper as its Call, and the wrapper forwards every method call to the wrapped request.
-    The wrapper also registers itself as the observer of the wrapped request, to be notified of cancellations and
-    expired deadlines. The wrapper unregisters itself when it reports the outcome, so the outcome is reported only once.
+    The request's handler receives this wrapper in place of the original Call. The wrapper also reports a request that
+    the handler never answers, because the client canceled the request or its deadline passed.
     """
 
     __slots__ = ("_began", "_call", "_origin", "_request", "_sink", "count", "observed")
@@ -60,6 +60,7 @@ class CapturedCall:
         self._request = request
         self._began = monotonic()
         self.observed: Observed | None = call.observed
+        # The request now calls ``self.ended`` if it is canceled or times out.
         call.observed = self
 
     def reply(self, body: bytes) -> None:
@@ -91,20 +92,18 @@ class CapturedCall:
             self._report(int(code), text)
 
     def ended(self, code: int, size: int = -1, body: bytes | None = None) -> None:
-        """Report to the sink that the request ended without a response from its handler.
-
-        For example, the client may have canceled the request.
-        """
+        """Record a request that ended before its handler responded, for example because the client canceled it."""
         if self._detach(code):
             self._report(NO_STATUS if code == Code.CANCELLED else int(code), _SERVER_ERRORS.get(code, ""))
 
     def _detach(self, code: int, size: int = -1) -> bool:
-        """Stop observing the request. Return True if this wrapper has yet to report the request's outcome.
+        """Stop listening for the end of the request. Return True if its outcome has not been reported yet.
 
-        If the request had another observer before it was wrapped, that observer receives the status ``code``.
+        The caller reports the outcome only if the result is True, so that no request is reported twice.
         """
         was_waiting = self._call.observed is self
         self._call.observed = None
+        # This wrapper replaced the request's previous listener, which still needs to know how the request ended.
         if self.observed is not None:
             self.observed.ended(int(code), size)
         return was_waiting

@@ -66,10 +66,10 @@ class ChangeFeed:
             self._events, self._since = [], 0.0
 
     def poll(self) -> None:
-        """Write the collected watch events to the recording, followed by the state that watch events do not report.
+        """Write the collected watch events to the recording, and then write a status record.
 
-        That state is the store's revision, the compact revision, the auth revision, and the leases that were granted or
-        have ended since the last call.
+        The status record holds what watch events do not show: the store's revision, the compact revision, the auth
+        revision, and the leases that were granted or have ended since the last call.
         """
         self.flush()
         member, now = self._member, monotonic()

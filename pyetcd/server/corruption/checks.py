@@ -96,11 +96,7 @@ class CorruptionChecks:
         self._hash(lambda first: self._ask_hashes(first.hash_revision, partial(self._hash_again, first, done)), done)
 
     def _hash_again(self, first: HashResult, done: Callable[[], None], peers: PeerHashes) -> None:
-        """Hash the store a second time during the periodic check, after the peers have reported their hashes.
-
-        The method first does a linearizable read, which brings this member's store up to date. If a peer has reported a
-        revision or compact revision that is still higher than this member's, the peer must therefore be corrupt. If the
-        read fails, the check ends with a warning.
+        """Finish the periodic check: hash the store a second time, and compare the result with the peers' reports.
 
         Args:
             first: This member's hash from before it queried the peers.
@@ -115,6 +111,8 @@ class CorruptionChecks:
             else:
                 self._hash(lambda second: self._compare(first, second, peers, done), done)
 
+        # The linearizable read brings this member up to date first. After the read, no healthy peer can have reported a
+        # higher revision or compact revision than this member has.
         self._member.linearizable(confirmed)
 
     def _hash(self, then: Callable[[HashResult], object], done: Callable[[], None]) -> None:
@@ -165,9 +163,12 @@ class CorruptionChecks:
         self._check_compaction(unchecked, len(unchecked), done)
 
     def _check_compaction(self, unchecked: list[HashResult], count: int, done: Callable[[], None]) -> None:
-        """Remove the last element of ``unchecked``, and compare that compaction hash with the peers' hashes.
+        """Compare this member's compaction hashes with the peers' hashes, until one comparison is conclusive.
 
-        ``count`` is the length that the list had when the check began, and is used for logging.
+        Args:
+            unchecked: The hashes that remain to be compared, oldest first. This method removes them from the end.
+            count: The original length of ``unchecked``, for the final log message.
+            done: A callback that runs when the check has ended.
         """
         if not unchecked:
             self._finish_compactions(count, done)

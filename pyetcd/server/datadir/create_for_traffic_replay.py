@@ -51,10 +51,12 @@ RAFT_ROWS = {
 
 
 class ReplayDirectory(NamedTuple):
-    """The settings for creating the data directory of a replay.
+    """The settings of the data directory on which ``pyetcd compat replay`` starts the server under test.
 
-    The password of every user is replaced with ``password``. If a lease's TTL is shorter than ``extra_ttl`` seconds,
-    ``extra_ttl`` is added to the TTL, so that no lease expires during the replay.
+    Attributes:
+        password: The new password of every user.
+        extra_ttl: The seconds to add to the TTL of each lease, so that no lease expires during the replay. A lease
+            whose TTL is already at least this long is not changed.
     """
 
     snapshot: str

@@ -256,15 +256,13 @@ def check_revisions(path: str, raws: Sequence[bytes], bodies: Sequence[bytes], s
 
 
 def _are_puts(raws: Sequence[bytes], bodies: Sequence[bytes], skip: int) -> bool:
-    """Return whether a quick check shows that a batch of rows from the ``key`` bucket is valid.
+    """Return True if every row in a batch from the ``key`` bucket is a valid put of a key shorter than 128 bytes.
 
-    The check passes if every row is a put of a key that is shorter than 128 bytes. The length of such a key is encoded
-    in a single byte, which is quick to check. Nearly every batch passes. The check is five times as fast as validating
-    each row.
-
-    False does not mean that a row is invalid. The caller must then validate each row. For the arguments, see
-    ``check_revisions``.
+    This check is a shortcut for ``check_revisions``, and takes the same ``raws``, ``bodies`` and ``skip``. Nearly every
+    batch passes. If a batch does not pass, its rows may still be valid, and the caller must check each row.
     """
+    # The length of such a key is a single byte at a fixed offset. Checking all rows together is therefore five times as
+    # fast as validating each row.
     size = skip + 17
     if set(map(len, raws)) != {size} or b"".join(raws)[skip + 8 :: size] != b"_" * len(raws):
         return False

@@ -100,17 +100,13 @@ def open_directory(data_dir: str, wal_dir: str, log: Logger, *, force_new_cluste
 
 
 def check_unchanged(etcd_directory: EtcdDirectory, import_dir: str) -> bool:
-    """Check that etcd has not modified its database since the database was imported into ``import_dir``.
+    """Raise UnusableDirectory if etcd has modified its database since pyetcd imported it into ``import_dir``.
 
-    The check is skipped for a member that was imported from a multi-node cluster. Such an import moves the WAL files to
-    a subdirectory in which etcd does not find them (``retire_wal``), so etcd cannot have applied more entries.
+    The same error is raised if the record of the import cannot be read.
 
-    Returns:
-        False if the check passed, or True if the check was skipped. After True, the caller must call ``retire_wal``
-            again, in case the import was interrupted before that step.
-
-    Raises:
-        UnusableDirectory: If the database has changed, or if the record of the import cannot be read.
+    Return True if the member was imported from a multi-node cluster. Such an import hides the WAL from etcd, so etcd
+    cannot have applied more entries, and no check is needed. The caller must then call ``retire_wal`` to hide the WAL
+    again, in case the import was interrupted before that step.
     """
     database = etcd_directory.database
     try:

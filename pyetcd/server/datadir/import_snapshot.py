@@ -107,10 +107,10 @@ class MirrorBuilder:
 
 
 def latest_changes(snapshot: Path) -> dict[bytes, int]:
-    """Return a mapping of key to mod revision for the last RECENT_CHANGES keys that were modified in the snapshot.
+    """Return the most recently written keys of a snapshot, each mapped to its mod revision, oldest first.
 
-    The mapping is in ascending revision order, and serves as a fingerprint of the cluster's revision history. Deleted
-    keys and keys that have a lease are skipped, so the mapping can have fewer entries.
+    These keys serve as a fingerprint of the cluster's history. The result has at most RECENT_CHANGES keys. It omits
+    deleted keys and keys that have a lease.
     """
     found: dict[bytes, int] = {}
     changed: set[bytes] = set()
@@ -128,9 +128,13 @@ def latest_changes(snapshot: Path) -> dict[bytes, int]:
 def _buckets(
     rows: Callable[[], Iterator[tuple[int, int, bytes]]], revision: int, leases: Mapping[int, int], bucket: str
 ) -> Iterator[Row]:
-    """Yield the rows of the database bucket ``bucket`` for a snapshot that is built from a list of keys.
+    """Yield the rows of one bucket of a database that holds only the given keys and leases.
 
-    ``rows``, ``revision`` and ``leases`` have the same meaning as in MirrorBuilder.from_keys.
+    Args:
+        rows: A function that returns (main revision, sub-revision, encoded KeyValue) tuples in ascending order.
+        revision: The revision at which the database is marked as compacted.
+        leases: The granted TTL of each lease in seconds, by lease ID.
+        bucket: The name of the bucket.
     """
     if bucket == Bucket.KEY:
         yield from ((to_key(pack(main, sub)), body) for main, sub, body in rows())

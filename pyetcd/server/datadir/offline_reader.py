@@ -29,14 +29,14 @@ class CannotReadMember(Exception):
 def lock_member(path: str, member: str) -> Iterator[None]:
     """Hold a member's lock file for the duration of the ``with`` block, as a running server does.
 
-    If the lock file does not exist, this function does nothing. A server still cannot start in that case, because the
-    caller holds a separate lock on the whole data directory (see lock_directory()). Every server takes the lock on the
-    data directory first.
+    The caller must already have locked the whole data directory with lock_directory().
 
     Args:
         path: The data directory.
         member: The member's directory inside the data directory.
     """
+    # Without a lock file, there is nothing to lock. A server still cannot start, because it must first take the lock on
+    # the data directory, which the caller holds.
     if not os.path.exists(os.path.join(member, "lock")):
         yield
         return

@@ -123,22 +123,24 @@ def key_at(snapshot: Path, revision: int, key: bytes) -> KeyValue | None:
 
 @dataclass
 class PastState:
-    """The state of a cluster at a past revision, which ``rows`` reconstructs from a snapshot and the later changes.
+    """A recipe for rebuilding a cluster's database at a past revision, from a snapshot and the later changes.
+
+    The method ``rows`` yields the rebuilt database.
 
     Attributes:
         snapshot: The snapshot file to start from. The snapshot may be newer than ``revision``, provided that
             ``revision`` has not been compacted in the snapshot.
-        changes: A function that returns the changes after the snapshot, if any, as ``(revision, events)`` pairs in
-            ascending order. Each event is an mvccpb.Event.
-        revision: The revision to reconstruct.
-        compacted: The compact revision of the reconstructed database.
-        seconds: The granted TTL of each lease, by lease ID. A lease without an entry gets its TTL from the snapshot.
-        living: A function that takes the snapshot's lease IDs, and returns the IDs of the leases that existed at
-            ``revision``.
-        is_dense: Whether to omit the compacted rows. If False, those rows stay in the database until a server starts on
-            the database and finishes the compaction.
-        bump: A number to add to ``revision``. If the number is nonzero, all earlier revisions are marked as compacted,
-            as etcdutl does.
+        changes: A function that returns the changes after the snapshot as ``(revision, events)`` pairs in ascending
+            order. Each event is an mvccpb.Event.
+        revision: The revision to rebuild.
+        compacted: The compact revision of the rebuilt database.
+        seconds: Lease TTLs in seconds, by lease ID. These TTLs override the TTLs in the snapshot.
+        living: A function that selects the leases to include. It takes the snapshot's lease IDs, and returns the IDs of
+            the leases that existed at ``revision``.
+        is_dense: If True, the database omits the rows that the compaction removes. If False, the first server that
+            starts on the database removes those rows.
+        bump: The value of --bump-revision, which is added to ``revision``. If the value is nonzero, all earlier
+            revisions are marked as compacted, as etcdutl does.
     """
 
     snapshot: Path
@@ -153,11 +155,12 @@ class PastState:
     _newest: dict[bytes, bytes] | None = field(default=None, init=False)
 
     def rows(self, bucket: str) -> Iterator[Row]:
-        """Return the rows of a database bucket in ascending order.
+        """Return the rows of one bucket of the rebuilt database, in ascending order.
 
-        Read the ``key`` bucket before the ``lease`` bucket, because the keys determine which leases are needed. Raises
-        BrokenFile if the snapshot is corrupt, and OSError if the snapshot cannot be read. An exception from the
-        callback ``self.changes`` propagates to the caller.
+        Read the ``key`` bucket before the ``lease`` bucket, because the keys determine which leases are needed.
+
+        Raises BrokenFile if the snapshot file is corrupt, and OSError if the file cannot be read. Exceptions from the
+        ``changes`` function also reach the caller.
         """
         if bucket == Bucket.KEY:
             marker = [(main_key(self.revision + self.bump), b"")] if self.bump else []
@@ -173,12 +176,12 @@ class PastState:
         return sorted({**dict(rows), SCHEDULED: main_key(compacted)}.items()) if compacted else rows
 
     def _dense_keys(self) -> Iterator[Row]:
-        """Yield only the rows of the ``key`` bucket that would remain after a compaction.
+        """Yield the rows of the ``key`` bucket, without the rows that the compaction removes.
 
-        Those rows are all rows after the compact revision, and the latest row of each key that existed at the compact
-        revision. The method uses ``self.compacted`` as the compact revision, or ``self.revision`` if ``self.bump`` is
-        set.
+        The result has all rows after the compact revision, and the latest row of each key that existed at the compact
+        revision. As in etcd, the tombstones at exactly the compact revision also remain.
         """
+        # A restore with --bump-revision compacts all history before the restored revision.
         compacted = self.revision if self.bump else self.compacted
         begin, stop = main_key(compacted), main_key(compacted + 1)
         if self._newest is None:
@@ -223,13 +226,11 @@ class PastState:
             self._bound.pop(key, None)
 
     def _leases(self, rows: list[Row]) -> Iterator[Row]:
-        """Yield the leases that existed at the restored revision, and every lease to which an existing key is attached.
-
-        The leases of existing keys are always included, because a key whose lease is missing would never expire.
-        """
+        """Yield the rows of the ``lease`` bucket at the restored revision. ``rows`` is that bucket in the snapshot."""
         known = {lease.id: lease.ttl for lease in (from_record(row, 0) for _, row in rows)}
         living = self.living(known.keys())
         seconds = known | dict(self.seconds)
+        # A lease that has keys is included even if ``living`` omits it, because the keys would otherwise never expire.
         for each in sorted({*living, *self._bound.values()}, key=record_key):
             yield record_key(each), Lease(each, seconds.get(each, UNKNOWN_SECONDS)).record()
 

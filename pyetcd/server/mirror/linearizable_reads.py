@@ -35,11 +35,10 @@ class SourceCluster(Protocol):
 
 
 class SourceReads:
-    """The linearizable reads that are waiting for this member to catch up with the source cluster.
+    """Delays linearizable reads until this member has caught up with the source cluster of a migration.
 
-    Runs on the event loop.
-
-    ``when(revision, action)`` runs an action once the mirror has reached a revision.
+    All methods must be called on the event loop. The constructor's argument ``when`` is a function:
+    ``when(revision, action)`` must call ``action`` once this member has reached ``revision``.
     """
 
     def __init__(

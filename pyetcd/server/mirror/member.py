@@ -43,10 +43,9 @@ class MirroredMember:
         self.gate.set(WritePolicy.OPEN if takes_writes else WritePolicy.HOLD)
 
     def _add_member(self, start: Callable[[Call, bytes], object], call: Call, message: bytes) -> None:
-        """Handle a MemberAdd request. The request is rejected until the migration allows other members to join.
+        """Reject a MemberAdd request while a migration can still be rolled back. Otherwise, pass it to ``start``.
 
-        This member must stay a single node while a rollback is possible. A rollback turns the member back into a
-        mirror, and only a single node can be a mirror.
+        After a rollback, this member replicates the old cluster again, and only a single node can do that.
         """
         if self.admits_others:
             start(call, message)

@@ -40,10 +40,12 @@ class MirrorServer:
     ) -> None:
         """Wrap ``server`` so that it can mirror another cluster.
 
-        - ``takes_writes``: Whether the member accepts writes from the start.
-        - ``serving``: A callback that receives the member's MirrorControl when the member begins to serve.
-        - ``stopping``: A callback that runs on a separate thread before anything is stopped.
-        - ``end``: A callback that stops the server. It runs when the migration calls MirrorControl.stop().
+        Args:
+            takes_writes: Whether the member accepts writes from the start.
+            serving: A callback that runs when the member begins to serve. It receives a MirrorControl, the object
+                through which the migration controls the member.
+            stopping: A callback that runs on a separate thread at the start of the shutdown.
+            end: A function that shuts the server down. ``MirrorControl.stop`` calls this function.
         """
         self._server = server
         self._mirror = MirroredMember(server.parts, server.duties, takes_writes=takes_writes)

@@ -85,10 +85,10 @@ def _raise(error: Exception, _call: WaitingCall | None) -> None:
 
 
 class WriteGate:
-    """An interceptor that applies the current WritePolicy to each client write.
+    """An interceptor that allows, rejects, delays or forwards each client write, as the current WritePolicy says.
 
-    Some policies make writes wait. If the handler of a waiting write later raises an exception, the ``failed`` callback
-    receives the exception and the request.
+    When the gate releases a delayed write, the write's handler may raise an exception. The gate then calls
+    ``failed(exception, call)``.
     """
 
     def __init__(

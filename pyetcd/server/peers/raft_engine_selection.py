@@ -145,11 +145,11 @@ def _cluster_engine() -> type[ClusterEngine]:
 
 
 def is_only_voter(own_id: int, applied: Membership, entries: Sequence[Entry], commit: int) -> bool:
-    """Return whether this member is the only voter from the commit index to the end of the log.
+    """Return whether this member is the only voter, and stays so if its uncommitted log entries are applied.
 
-    Such a member can serve its data without the native Raft extension, even if its log mentions other members. For
-    example, the log can mention a learner, a member whose MemberAdd request was rejected, or members that
-    --force-new-cluster has removed.
+    Such a member can run without the native Raft extension, even if its log mentions other members. For example, the
+    log can mention a learner, a member whose MemberAdd request was rejected, or members that --force-new-cluster has
+    removed.
 
     Args:
         own_id: This member's ID.

@@ -77,15 +77,15 @@ class ReceivedFiles:
         ).install(snapshot, done)
 
     def remove_unused(self) -> None:
-        """Remove the files of received snapshots that are not waiting to be installed, such as those that Raft ignored.
+        """Remove the files of received snapshots that are already installed, or that Raft has ignored.
 
-        A snapshot is waiting to be installed if ``applied index < snapshot index <= commit index``. Raft raises the
-        commit index as soon as it accepts a snapshot, and the applied index follows when the snapshot is installed. The
-        method removes nothing while a transfer is in progress.
+        Nothing is removed while a snapshot transfer is in progress.
         """
         if not self._stored or self._transfers:
             return
         member = self._parts.member
+        # Raft raises the commit index when it accepts a snapshot, and the applied index follows when the snapshot is
+        # installed. A snapshot between those two indexes is therefore still needed.
         for index in [index for index in self._stored if not member.applied_index < index <= member.commit_index]:
             self._stored.remove(index)
             self._storage.background.submit(partial(_remove, self._storage, index), _ignore)

@@ -41,9 +41,11 @@ async def database(
     turn: Callable[[], Awaitable[object]],
     measured: Callable[[int], object] = lambda size: None,
 ) -> AsyncIterator[bytes]:
-    """Yield the bbolt file in chunks. ``turn`` is awaited between chunks, so that the event loop can run other work.
+    """Generate a bbolt database file from ``rows``, and yield the file in chunks.
 
-    ``measured`` is called with the file size before the first chunk.
+    Args:
+        turn: An async function that lets the event loop run other work. It is awaited between chunks.
+        measured: A callback that receives the file size before the first chunk.
     """
     meta = Bucket.META.value
     image = Image(Bucket, lambda name: _fitting(rows(name), cluster_version) if name == meta else rows(name))

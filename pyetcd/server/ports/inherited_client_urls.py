@@ -61,10 +61,10 @@ class InheritedAddresses:
             self._close_listeners()
 
     def _are_free(self) -> bool:
-        """Return whether this member may listen on the client URLs of a removed member (--inherited-client-urls).
+        """Return whether this member may listen on the URLs in --inherited-client-urls.
 
-        The result is True if this member is a voter, and the member that used the URLs has been removed from the
-        cluster. A member that is down but not removed will need its URLs when it restarts.
+        This member must be a voter, and the URLs' previous owner must have been removed from the cluster. It is not
+        enough that the previous owner is down, because that member needs the URLs again when it restarts.
         """
         members = self._member.membership.members
         own = members.get(self._member.id)
@@ -73,9 +73,9 @@ class InheritedAddresses:
         return not any(self._from.intersection(each.peer_urls) for each in members.values())
 
     def _take(self, url: Url) -> None:
-        """Try to listen on ``url``, which is a client URL of the removed member.
+        """Try to listen on ``url``, which is one of the --inherited-client-urls.
 
-        The attempt can fail because the removed member's process is still running. The failure is logged once, and the
+        The attempt fails if the URL's previous owner is still running. This method logs only the first failure, and the
         next periodic check tries again.
         """
         try:

@@ -61,11 +61,8 @@ def build_metrics(parts: MemberParts, transport: Callable[[], Transport | None],
 
 
 def _refused_snapshots(parts: MemberParts, current: Callable[[], Transport | None]) -> dict[str, int]:
-    """Return how many snapshots this member has rejected from each sender.
-
-    The counts combine two sources: the peer transport, and the handler that serves the peer port of a single node,
-    which has no peer transport.
-    """
+    """Return how many snapshots this member has rejected from each sender."""
+    # The member counts the rejections while it is a single node. After that, the peer transport counts them.
     refused, transport = Counter(parts.member.refused.snapshots), current()
     if transport is not None:
         refused[UNKNOWN_SENDER] += transport.refused_snapshots

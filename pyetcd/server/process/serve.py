@@ -181,10 +181,9 @@ def freeze_garbage_collector() -> None:
     """Exclude all existing objects from garbage collection, and then enable the garbage collector.
 
     The collector then does not scan the loaded data, so its pauses do not grow with the number of keys.
-
-    The cost is about half a megabyte of garbage from module imports, which is never freed. That garbage still exists
-    when this function runs, because cli/serve.py keeps the collector disabled until then.
     """
+    # cli/serve.py has kept the collector disabled so far, so the module imports have left about half a megabyte of
+    # garbage. That garbage is frozen too, and is never freed.
     gc.freeze()
     gc.enable()
     gc.set_threshold(50_000, 50, 1_000_000)

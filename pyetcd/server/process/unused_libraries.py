@@ -14,9 +14,10 @@ to import with a new version of cryptography.
 
 
 def leave_out_unused_libraries() -> None:
-    """Make imports of Twisted's optional TLS and HTTP/2 libraries fail.
+    """Make imports of Twisted's optional TLS and HTTP/2 libraries fail, so that Twisted does not load them.
 
-    Call this function before Twisted is imported, and only in a pyetcd process.
+    Call this function before Twisted is imported. Do not call it if pyetcd is embedded in another program, because that
+    program may need the libraries.
     """
     for name in _UNUSED:
         sys.modules.setdefault(name, None)  # type: ignore[arg-type]  # None makes the import fail

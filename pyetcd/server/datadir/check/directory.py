@@ -135,10 +135,10 @@ def _check_etcd(path: str, wal_dir: str, progress: Progress) -> Report:
 
 
 class _Pages:
-    """Reports on the copying of etcd's bbolt database into RocksDB, where the data directory check runs faster.
+    """Receives progress updates while ``pyetcd check`` copies an etcd database from bbolt to RocksDB.
 
-    ``checked`` adds the total size of the bbolt pages that are in use to the check's report. ``copied`` updates the
-    progress display with the number of bytes that have been copied.
+    The command makes the copy because the data is faster to check in RocksDB. This class shows the progress of the
+    copy, and adds the size of the used bbolt pages to the command's report.
     """
 
     def __init__(self, part: Part, progress: Progress) -> None:

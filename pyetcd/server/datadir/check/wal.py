@@ -12,14 +12,17 @@ from pyetcd.storage.wal_reader import CorruptWal, TornTail, WalContents, list_se
 
 
 def check_wal(wal: str, part: Part, applied: int = 0, *, ours: bool = False) -> WalContents | None:
-    """Check every record of every segment. Return the WAL's contents, or None if the WAL cannot be read to its end.
+    """Check every record of the WAL in the directory ``wal``, and add any problems to the report section ``part``.
 
-    ``applied`` is the index of the last entry that the database has applied. The function uses this index to recognize
-    a harmless gap in the WAL, where a snapshot from the leader has replaced entries.
+    Args:
+        applied: The index of the last entry that the database has applied. A snapshot from the leader leaves a harmless
+            gap in the WAL, and this index is needed to recognize such a gap.
+        ours: True if pyetcd wrote the WAL, and False if etcd did. An unreadable last record normally counts as a
+            harmless write that a crash interrupted. In pyetcd's WAL, such a record is reported as a problem if its
+            entry was committed.
 
-    Set ``ours`` to True if pyetcd, rather than etcd, wrote the WAL. If the last record is unreadable, the function then
-    also checks whether the entry was committed. A write that a crash interrupted is harmless, but damage to a committed
-    entry is reported as a problem.
+    Returns:
+        The WAL's contents, or None if the WAL cannot be read to its end.
     """
     segments = list_segments(wal)
     if not segments:
