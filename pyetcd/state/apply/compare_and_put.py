@@ -27,7 +27,8 @@ _TOO_LONG: Final = 1 << 62
 class CompareAndPut:
     """A transaction that puts a key if its mod revision matches, and otherwise gets the key.
 
-    ``compare``, ``success`` and ``failure`` exist for code that expects a TxnRequest.
+    An instance can be used in place of a TxnRequest. Its properties ``compare``, ``success`` and ``failure`` decode the
+    original request on each access.
     """
 
     __slots__ = ("_body", "expected", "key", "lease", "value")
@@ -79,9 +80,13 @@ def _done(revision: bytes) -> bytes:
 
 
 def _got(revision: bytes, found: bytes | None) -> bytes:
-    """Encode the TxnResponse for a failed compare, without the header.
+    """Encode the TxnResponse of a transaction whose compare failed, so that the transaction read the key instead.
 
-    ``found`` is the encoded KeyValue to put in the nested RangeResponse. ``found`` is None if the key does not exist.
+    The result lacks the top-level response header.
+
+    Args:
+        revision: The store's revision as a varint.
+        found: The key's encoded KeyValue, or None if the key does not exist.
     """
     answer = b"\x0a" + bytes((len(revision) + 1,)) + b"\x18" + revision
     if found is not None:
@@ -109,10 +114,10 @@ def parse(body: bytes) -> CompareAndPut | None:
 
 
 def _parse_put(body: bytes, at: int, end: int, key: bytes, expected: int) -> CompareAndPut | None:
-    """Parse the put in the success branch, which spans ``body[at:end]``. Return None if the fast path does not apply.
+    """Parse the success branch of the encoded transaction ``body``, which must be a single simple put of ``key``.
 
-    ``at`` is the offset of the length prefix that precedes the encoded operation. ``end`` is the offset at which the
-    failure branch starts.
+    ``body[at:end]`` is the branch's operation, preceded by its length. Return the complete CompareAndPut, or None if
+    the operation has any other form.
     """
     op_size, at = _length(body, at)
     if at + op_size != end or body[at] != 0x12:

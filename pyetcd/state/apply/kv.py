@@ -147,11 +147,9 @@ class KVApplier:
 
 
 def resolve_ignored(r: Put, previous: bytes | None) -> tuple[bytes, int]:
-    """Return the value and the lease to store for a Put that sets ignore_value or ignore_lease.
+    """Return ``(value, lease)`` for a Put that keeps the key's current value or lease (ignore_value, ignore_lease).
 
-    Raises KeyNotFound if the key does not exist.
-
-    ``previous`` is the key's current KeyValue as a length-delimited protobuf field, or None for a missing key.
+    ``previous`` is the key's current encoded KeyValue. Raises KeyNotFound if ``previous`` is None.
     """
     if previous is None:
         raise KeyNotFound

@@ -112,9 +112,9 @@ def paced(draft: RevisionDraft, steps: Iterator[None]) -> Iterator[None]:
 
 
 def detach(writes: KVApplier, keys: Sequence[bytes]) -> Iterator[None]:
-    """Detach deleted keys from their leases.
+    """Detach ``keys`` from their leases, yielding periodically.
 
-    As in etcd, the keys are detached shortly before the deletion is visible.
+    Call this function just before the deletion of the keys becomes visible to readers. etcd uses the same order.
     """
     for at in range(0, len(keys), DETACHED):
         writes.detach(keys[at : at + DETACHED])
@@ -124,16 +124,12 @@ def detach(writes: KVApplier, keys: Sequence[bytes]) -> Iterator[None]:
 def _accepted(
     draft: RevisionDraft, changes: Deletions, body: bytes, work: SlicedWork, *, with_prev: bool = False
 ) -> ApplyResult:
-    """Finish a large deletion by making ``draft`` the current revision, and return the result of the request.
+    """Make the large deletion in ``draft`` visible to readers, and return the result of the request.
 
-    The replaced key tree and the list of deleted keys are large, so this function adds steps to ``work.rest`` that free
-    them gradually.
-
-    Args:
-        with_prev: Whether the response includes the previous values of the deleted keys. If false, those values are
-            also freed gradually.
+    ``with_prev`` tells whether the response includes the previous values of the deleted keys.
     """
     draft.store.revision += 1
+    # The old key tree and the lists of deleted data are too large to free at once, so later steps free them.
     work.rest += (free_tree(draft.accept()), free_list(changes.keys))
     if not with_prev:
         work.rest.append(free_list(changes.prevs))

@@ -89,11 +89,12 @@ def _choose_path(store: Store, r: Txn) -> Generator[None, None, Path]:
 
 
 def _check(writes: KVApplier, r: Txn, path: Iterator[bool]) -> Iterator[None]:
-    """Raise the error that the transaction ``r`` would fail with, if any, before any of its operations is executed.
+    """Raise the error that the transaction ``r`` would fail with, if any, without changing the store.
 
-    ``path`` has the outcomes of the comparisons, first for ``r`` and then for each nested transaction that runs. True
-    selects the success branch. This function performs the same checks as txn.check, but is a generator that yields
-    periodically so that other requests can run.
+    This generator is the version of ``txn.check`` that yields periodically, so that other requests can run.
+
+    ``path`` yields one boolean for ``r``, and then one for each nested transaction that runs. True selects the success
+    branch, and False selects the failure branch.
     """
     store = writes.store
     for at, op in enumerate(txn.next_branch(r, path), start=1):

@@ -41,8 +41,8 @@ class MirrorApplier:
         ``r.revision`` is the transaction's revision in the mirrored cluster. The transaction is skipped if this store
         has already reached that revision.
 
-        After each change, the local key is compared with the same key in the mirrored cluster, as the request describes
-        it. The result's body lists the keys that differ, in hexadecimal, one per line.
+        The request includes the KeyValue that each change produced in the mirrored cluster. If a change has a different
+        outcome on this member, the body of the result lists the key, in hexadecimal, on its own line.
         """
         for lease in r.leases:
             self.lessor.mirror(lease.ID, lease.TTL, now)

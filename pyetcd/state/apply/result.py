@@ -65,12 +65,13 @@ class SlicedWork:
     """The work of applying one large request in short steps (time slices), so that other requests are not blocked.
 
     Attributes:
-        steps: A generator that applies the request. It yields None after each time slice, and its last item is the
-            result. The generator raises EtcdError only before anything has changed. Until the generator ends, reads see
-            the previous state, and no other entry may be applied.
-        rest: Iterators that free the request's memory in time slices. They run after the result has been handled.
-        fits: False if the request exceeded the database size quota. As in etcd, such a request is still applied, but
-            the client receives an error.
+        steps: A generator that applies the request. It yields None after each step, and finally yields the result. If
+            it raises EtcdError, nothing has changed. Until the generator ends, reads see the previous state, and no
+            other entry may be applied.
+        rest: The cleanup work, as a list of iterators that free the request's memory step by step. Run these iterators
+            after handling the result.
+        fits: Whether the request fits in the storage quota. As in etcd, a request that does not fit is still applied,
+            but the client receives an error.
     """
 
     __slots__ = ("fits", "rest", "steps")

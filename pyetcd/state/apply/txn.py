@@ -130,9 +130,9 @@ def compare(store: Store, c: rpc.Compare, weight: TxnBudget | None = None) -> bo
 
 
 def compared_entries(store: Store, c: rpc.Compare) -> Sequence[Sequence[bytes]]:
-    """Return the encoded KeyValues of the key or key range that the compare ``c`` tests.
+    """Return the encoded KeyValues of the keys that the compare ``c`` tests, as a list of chunks.
 
-    The KeyValues are grouped into non-empty lists. Later writes to the store do not change the lists.
+    No chunk is empty, so the result is empty if no key exists. Later writes to the store do not change the result.
     """
     if c.range_end:
         return [chunk for chunk in store.range(Query(key=c.key, end=c.range_end)).kvs.chunks if chunk]
@@ -269,23 +269,19 @@ Steps = Iterator[RangeResult | None]
 
 
 def _begin(writes: KVApplier, r: Txn, taken: bool) -> tuple[list[Steps], list[RangeResult | None]] | EtcdError:
-    """Start the Range operations of the read-only transaction ``r``, so that later writes cannot affect their results.
+    """Start all Range operations of the read-only transaction ``r``, so that they all read the same state.
 
-    Each Range is a generator (``Store.range_steps``). This function runs the first step of each generator, because the
-    first step determines which revision the Range reads.
+    ``taken`` is True to run the success branch, or False to run the failure branch.
 
-    Args:
-        taken: True to run the success branch, or False to run the failure branch.
-
-    Returns:
-        Two parallel lists: the generators and their results. A result is None if its Range has not finished yet. If a
-        Range fails, the function returns the EtcdError instead of the lists.
+    Return ``(generators, results)``, with one item per Range in each list. If a result is None, the caller must keep
+    advancing that Range's generator. If a Range fails, return the EtcdError instead.
     """
     try:
         asked = [op.request_range for op in (r.success if taken else r.failure)]
         for each in asked:
             check_revision(writes.store, each.revision)
         ranges = [writes.store.range_steps(query(each)) for each in asked]
+        # The first step of a generator fixes the revision that it reads, so later writes cannot affect the result.
         return ranges, [next(steps) for steps in ranges]
     except EtcdError as error:
         return error
@@ -354,11 +350,9 @@ def next_branch(r: Txn, path: Path) -> Sequence[rpc.RequestOp]:
 
 
 def check_revision(store: Store, revision: int) -> None:
-    """Raise FutureRevision or Compacted if a Range inside a transaction cannot read ``revision``.
-
-    A negative revision raises Compacted if it is below the compact revision. This differs from a Range outside a
-    transaction, for which a negative revision means the current revision.
-    """
+    """Raise FutureRevision or Compacted if a Range inside a transaction cannot read ``revision``."""
+    # Outside a transaction, a negative revision means the current revision. Inside a transaction, a negative revision
+    # is compared with the compact revision like any other, and can raise Compacted.
     if revision == 0:
         return
     if revision > store.revision:

@@ -72,12 +72,16 @@ class Signer:
 
 
 def signer(method: str, public: bytes, private: bytes) -> Signer:
-    """Return the signer for ``sign-method``, ``pub-key`` and ``priv-key``.
+    """Return the Signer for the JWT options of --auth-token.
 
-    ``public`` and ``private`` are the contents of the key files. Each of them is empty if its option was not given.
+    Args:
+        method: The value of the option ``sign-method``, such as ``RS256``.
+        public: The contents of the ``pub-key`` file, or b"" if the option is not set.
+        private: The contents of the ``priv-key`` file, or b"" if the option is not set.
 
-    Raises BadTokenOptions if the method is unknown, or if the two keys do not form a pair. Also raises BadTokenOptions
-    if a required key is missing, cannot be parsed, or has the wrong type for the method.
+    Raises:
+        BadTokenOptions: If the method is unknown, or the two keys do not form a pair. Also raised if a required key is
+            missing, cannot be parsed, or has the wrong type for the method.
     """
     if method not in METHODS:
         raise BadTokenOptions("auth: invalid auth options")

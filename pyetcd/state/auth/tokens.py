@@ -37,8 +37,17 @@ class Tokens(Protocol):
     def assign(self, username: str, revision: int, prefix: str, index: int) -> str:
         """Create and return a token for an authenticated user.
 
-        ``revision`` is the current auth revision, ``prefix`` is the random part of the token, and ``index`` is the
-        index of the Authenticate request's log entry. Raises an error if the token cannot be signed.
+        A simple token is the text ``PREFIX.INDEX``. A JWT ignores those two arguments, and stores ``username`` and
+        ``revision``.
+
+        Args:
+            revision: The current auth revision.
+            prefix: A random string from the method ``prefix``.
+            index: The index of the log entry just before the Authenticate request's entry.
+
+        Raises:
+            VerifyOnly: If the provider has only a public key, and therefore cannot sign a JWT.
+            AuthFailed: If the provider issues no tokens.
         """
 
     def find(self, token: bytes, revision: int) -> Caller | None:

@@ -70,9 +70,9 @@ class Lease:
 
     @property
     def full(self) -> int:
-        """The number of seconds that the lease has left immediately after a restart of its timer.
+        """The number of seconds that a new leader gives this lease, before any extension.
 
-        This is the remaining TTL from the last checkpoint, or the granted TTL if there is no checkpoint.
+        This is the remaining TTL from the lease's last checkpoint, or the granted TTL if there is no checkpoint.
         """
         return self.checkpointed or self.ttl
 
@@ -120,21 +120,18 @@ def from_record(value: bytes, min_ttl: int) -> Lease:
 def spread_deadlines(leases: Collection[Lease], now: float, extend: float, rate: int = REVOKE_RATE) -> None:
     """Delay the deadlines of some leases, so that not too many leases expire in the same second.
 
-    A new leader restarts the timers of all leases together, so many leases get the same deadline.
-
-    The deadlines are grouped into windows of about one second, starting at the earliest deadline. In each window, the
-    first ``0.75 * rate`` leases keep their deadlines. Every further lease is delayed, and the delay grows with the
-    lease's position in the window (docs/protocol/lease.md#times-after-a-leader-change).
+    A new leader needs this function because it restarts the timers of all leases at once. See
+    docs/protocol/lease.md#times-after-a-leader-change.
 
     Args:
-        extend: The number of seconds that the new leader has already added to every deadline. A delayed lease keeps
-            that extension in addition to its delay.
-        rate: The maximum number of revocations per second. If there are fewer than ``rate`` leases, no deadline
-            changes.
+        extend: The seconds that the new leader has already added to every deadline. Delayed leases keep this time.
+        rate: The maximum number of revocations per second. If there are fewer leases than this, nothing changes.
     """
     if len(leases) < rate:
         return
     ordered = sorted(leases, key=lambda lease: (lease.deadline, lease.id))
+    # The deadlines are grouped into windows of about one second. In each window, the first ``target`` leases keep their
+    # deadlines. Each further lease is delayed, and the delay grows with its position in the window.
     target = 3 * rate // 4
     window_start = ordered[0].deadline - now
     window_end = window_start + 1.0

@@ -221,20 +221,21 @@ class Lessor:
     def renew(self, id: int, now: float) -> int | None:
         """Renew a lease. Raises NotPrimaryLessor if this member is not the leader.
 
-        A renewal that arrives before the lease's deadline must succeed, even if the request then waits in the socket
-        until after the deadline. The attribute ``read_until`` is the time up to which the member has read all incoming
-        requests. A lease counts as expired only when ``read_until`` has reached the deadline.
-
         Returns:
-            The lease's TTL in seconds, None if the lease does not exist, or 0 if the lease has expired but has not been
-            revoked yet. If the result is 0, the caller must delay its response until the revocation is applied. The
-            method ``when_settled`` registers a callback for that moment.
+            One of three values:
+
+            - The lease's TTL in seconds, if the lease was renewed.
+            - None, if the lease does not exist.
+            - 0, if the lease has expired but is not revoked yet. The caller must then delay its response until the
+              lease is revoked (see ``when_settled``).
         """
         if not self.primary:
             raise NotPrimaryLessor
         lease = self._leases.get(id)
         if lease is None:
             return None
+        # A renewal that arrived in time must succeed, even if it then waited in a socket until after the deadline. The
+        # lease therefore counts as expired only once all requests from before its deadline have been read.
         if now >= lease.deadline <= self.read_until:
             return 0
         lease.deadline = now + (lease.checkpointed or lease.ttl)
@@ -268,15 +269,14 @@ class Lessor:
         return self.primary and lease is not None and (lease.checkpointed > 0 or lease.proposed_checkpoint > 0)
 
     def checkpoints_overwritten(self, id: int, serial: int) -> None:
-        """Record that the checkpoint of the lease ``id`` has been reset, so that the lease can be renewed.
+        """Record that the checkpoint of the lease ``id`` has been cleared on every member.
 
-        A checkpoint saves a lease's remaining TTL on every member. After a renewal, the saved TTL would be too short.
-        The leader therefore resets the checkpoint through the Raft log before it renews the lease. Call this method
-        after the reset has been applied.
+        A checkpoint is a saved remaining TTL, which would be too short after a renewal. Before the leader renews a
+        lease, it therefore proposes a log entry that clears the checkpoint. Call this method when that entry has been
+        applied.
 
-        ``serial`` is the value that ``checkpoint_serial`` had when the reset was proposed. If another checkpoint has
-        been proposed for the lease since then, that checkpoint stays in effect and ``has_checkpoint`` still returns
-        True.
+        ``serial`` is the value of the counter ``checkpoint_serial`` at the time of that proposal. If the leader has
+        proposed a newer checkpoint for the lease since then, this method does nothing.
         """
         lease = self._leases.get(id)
         if lease is not None and lease.proposed_checkpoint <= serial:
@@ -290,9 +290,9 @@ class Lessor:
         self._leases[id].waiters.append(wake)
 
     def expired(self, now: float, limit: int = EXPIRED_LIMIT) -> list[int]:
-        """Return the IDs of up to ``limit`` expired leases to revoke.
+        """Return the IDs of up to ``limit`` expired leases, which the caller must revoke.
 
-        A lease that is not revoked is returned again after RETRY_SECONDS.
+        If a returned lease still exists RETRY_SECONDS later, this method returns its ID again.
         """
         due: list[int] = []
         while len(due) < limit and (id := self._expiries.take(now)) is not None:
@@ -321,9 +321,10 @@ class Lessor:
         return due
 
     def promote(self, now: float, extend: float) -> None:
-        """Make this member the primary lessor, which tracks lease expiry, because the member has become the leader.
+        """Start tracking lease expiry, because this member has become the leader.
 
-        Restart the timer of every lease with ``extend`` extra seconds, and spread out the deadlines.
+        Every lease restarts its timer and gets ``extend`` extra seconds. If too many leases would then expire in the
+        same second, some of them get more time.
         """
         self.primary = True
         self._expiries.clear()

@@ -53,9 +53,9 @@ class EarlyBatch(Protocol):
         """Return the value of ``key`` from this batch or else from the backend, or None if the key is in neither."""
 
     def write(self) -> bool:
-        """Write the rows added since the last call.
+        """Stage the rows that were added to this batch since the previous call to ``write``.
 
-        Return False if the disk is too busy and the call must be retried.
+        Return False if the backend cannot accept more rows yet. The caller must then call this method again later.
         """
 
     def join(self) -> None:
@@ -125,8 +125,8 @@ class Backend(Protocol):
 def take_batch(rows: Iterator[tuple[bytes, bytes]], limit: int) -> Batch:
     """Take rows from an iterator until there are ``limit`` rows or the values add up to BATCH_BYTES bytes.
 
-    Return the rows and the key at which the next batch starts. That key is None if the iterator ends before either
-    limit is reached.
+    Return ``(batch, next_key)``. To continue, start a new scan at ``next_key``. If the iterator ran out of rows first,
+    ``next_key`` is None.
     """
     taken: list[tuple[bytes, bytes]] = []
     size = 0
@@ -147,10 +147,10 @@ def in_batches(rows: Iterable[tuple[bytes, bytes]], limit: int) -> Iterator[list
 
 
 def scan_columns(backend: Backend, bucket: Bucket, size: int) -> Iterator[Rows]:
-    """Yield the rows of a bucket as batches of keys and values, by calling ``backend.batch`` repeatedly.
+    """Yield all rows of a bucket in batches of at most ``size`` rows. Each batch is a ``(keys, values)`` pair.
 
-    An implementation of ``Backend.columns`` can return ``(0, scan_columns(...))``. The 0 tells the caller that the keys
-    have no bucket prefix to skip.
+    A backend without a faster method can use this function to implement ``Backend.columns``. The keys have no bucket
+    prefix, so the prefix length is 0.
     """
     start: bytes | None = b""
     while start is not None:

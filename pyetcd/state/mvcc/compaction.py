@@ -58,11 +58,8 @@ class Compaction:
     """The background work of one compaction, which removes old revisions from the index and then from the backend.
 
     Attributes:
-        hash: The HashKV checksum of the store at the compaction's revision. The checksum is set when the background
-            work ends.
-        is_cached: Whether ``hash`` is cached for later requests. The hash is not cached if the previous compaction was
-            still running when this compaction was requested. The hash is also not cached if this compaction is being
-            resumed after a restart of the server, because etcd would have no cached hash in that case.
+        hash: The HashKV checksum of the store at the compaction's revision, or None until the work has ended.
+        is_cached: Whether ``hash`` will be cached for later HashKV requests.
         deleted: The number of backend entries removed so far.
     """
 
@@ -89,6 +86,8 @@ class Compaction:
         self._cache = cache
         self.revision = revision
         self.previous_revision = index.compact_revision
+        # As in etcd, the hash is cached only if every earlier compaction has finished. That excludes a compaction that
+        # overlaps the previous one, and a compaction that is resumed after a restart.
         self.is_cached = read_meta(index, SCHEDULED) == read_meta(index, FINISHED)
         self._previous = previous
         self._readers = index.readers.begun
@@ -163,13 +162,12 @@ class Compaction:
                 self._hasher = Hasher(self.previous_revision, [self._drop] if found.value else [])
 
     def _keeps_anything(self) -> Generator[None, None, bool]:
-        """Return whether the compaction keeps at least one backend entry whose revision is at most ``self.revision``.
-
-        The result is needed to reproduce a quirk of etcd's compaction hash. For example, assume that the previous
-        compaction was at revision 10, and that this compaction removes an entry at revision 10 or earlier. If the
-        result is True, the hash omits that entry. If the result is False, the hash includes that entry.
+        """Return whether any backend entry at or before the compaction's revision survives the compaction.
 
         This generator yields periodically, and the result is the generator's return value.
+
+        The result selects between two behaviors of etcd's compaction hash. Normally, the hash omits the removed entries
+        that are no newer than the previous compaction. If no entry survives, the hash includes those entries.
         """
         if (yield from live_at(self._index, self.revision)):
             return True

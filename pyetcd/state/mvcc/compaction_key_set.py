@@ -44,12 +44,14 @@ class RevisionKeySet:
             yield from part
 
     def forget(self, keys: Iterable[bytes], last: bytes) -> None:
-        """Free memory by dropping keys that a compaction has already deleted from the backend.
+        """Remove keys from this set after a compaction has deleted them from the backend, to free memory.
+
+        Some of the keys may stay in the set until a later call.
 
         Args:
             keys: The backend keys that the compaction has just deleted.
-            last: The last backend key that the compaction has processed. Every member of this RevisionKeySet up to
-                ``last`` must already have been deleted from the backend.
+            last: The highest backend key that the compaction has reached. The compaction must have deleted every key in
+                this set up to ``last``.
         """
         # Keys with the same prefix form a shard, and only whole shards are freed. The shard that contains ``last`` is
         # kept, because it may contain keys that have not been deleted yet.

@@ -71,15 +71,12 @@ class HashCache:
 class Hasher:
     """Computes the HashKV checksum of backend rows, which the caller passes to ``feed`` in ascending order.
 
-    The checksum covers all rows, with two exceptions:
-
-    - Rows at or before ``compact_revision`` that are in ``skip``.
-    - Tombstones at exactly ``compact_revision``.
+    Rows after ``compact_revision`` always count. An older row is left out if it is listed in ``skip``, or if it is a
+    tombstone at exactly ``compact_revision``.
 
     Args:
         compact_revision: The revision of the previous compaction.
-        skip: The backend keys of the rows that compactions remove. The argument is a list of sets, because several
-            compactions can be running.
+        skip: Sets of backend keys. Each set identifies rows that a compaction removes.
     """
 
     __slots__ = ("_compacted", "_lower", "_skip", "crc")
@@ -137,19 +134,16 @@ def _compute(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, None, list[RevisionKeySet]]:
-    """Return the rows that a HashKV request at ``revision`` may leave out of its checksum.
+    """Return the rows to leave out of the HashKV checksum at ``revision``, as the ``skip`` argument for Hasher.
 
-    The result is a list of sets of backend keys, for the ``skip`` argument of Hasher. ``compacted`` is the revision of
-    the store's last real compaction.
+    ``compacted`` is the store's compact revision. Two kinds of rows are left out:
 
-    As in etcd, HashKV selects those rows by simulating a compaction at ``revision``. The function ``kept`` decides
-    which row of each key survives the simulation. Unlike a real compaction, the simulation also removes a tombstone at
-    exactly ``revision``. The result has two kinds of rows:
-
-    - Rows up to ``compacted`` that do not survive the simulation.
+    - Rows up to ``compacted`` that are obsolete, because their key was overwritten or deleted by ``revision``. The
+      function ``kept`` has the exact rule.
     - Rows that a running compaction has removed from the index but not yet from the backend.
 
-    The result is empty if the store has never been compacted, or if no row up to ``revision`` survives the simulation.
+    As in etcd, nothing is left out if the store has never been compacted, or if every row up to ``revision`` is
+    obsolete.
     """
     skip = RevisionKeySet()
     if compacted < 0:
@@ -176,11 +170,12 @@ def _skipped(index: Index, revision: int, compacted: int) -> Generator[None, Non
 
 
 def kept(index: Index, key: bytes, revision: int) -> int:
-    """Return the revision of ``key`` that HashKV treats as surviving a compaction at ``revision``.
+    """Return the packed revision of the row that held the value of ``key`` at ``revision``, or 0 if there was none.
 
-    The result is a packed revision (revision.py), or 0 if no revision survives.
+    HashKV treats the key's earlier rows as obsolete, as if the store were compacted at ``revision``.
 
-    A key that is deleted in ``revision`` and put again in the same transaction is treated as deleted.
+    As in etcd, the result is also 0 if the transaction at ``revision`` deleted the key, even if the same transaction
+    put the key again. A real compaction would keep that tombstone.
     """
     rev = index.live.revision_of(key)
     if not 0 < rev < after(revision):
@@ -193,11 +188,9 @@ def kept(index: Index, key: bytes, revision: int) -> int:
 
 
 def anything_kept(index: Index, revision: int) -> Generator[None, None, bool]:
-    """Return whether any row at or before ``revision`` survives the compaction that HashKV simulates.
+    """Return whether ``kept(index, key, revision)`` is nonzero for any key, including keys that are deleted now.
 
-    To decide which rows to leave out of the checksum, HashKV simulates a compaction at ``revision``. See ``kept()`` for
-    the rule that applies to each key. This function searches all keys, including the keys that have been modified or
-    deleted since ``revision``.
+    This generator yields periodically, and the result is the generator's return value.
     """
     if (yield from live_at(index, revision - 1)):
         return True

@@ -124,10 +124,10 @@ class History:
                     self.supersede(key, rev)
 
     def draft(self) -> History:
-        """Return a draft of this History for a large write that is applied in short steps (incremental_write.py).
+        """Return a History for a large write that readers must not see yet (incremental_write.py).
 
-        Only the set of deleted keys is private to the draft (copy-on-write). The draft and the original share
-        everything else, including the earlier revisions of all keys and the list of changes.
+        The new History has its own copy-on-write set of deleted keys. It shares everything else with this History, so
+        revisions and changes that are added to it appear in both.
         """
         draft = History.__new__(History)
         draft.revs, draft.changed_revs, draft.changed_keys = self.revs, self.changed_revs, self.changed_keys
@@ -153,10 +153,10 @@ class History:
         return revs[i - 1]
 
     def position_after(self, revision: int) -> int:
-        """Find the first change after the main revision ``revision``, and return its position in the list of changes.
+        """Return the position of the first change after ``revision`` in the list of changes.
 
-        A position is the list index plus the number of changes that compactions have removed from the front of the
-        list.
+        Positions count from the first change that the list ever held. Unlike a list index, a position stays valid when
+        a compaction removes changes from the front of the list.
         """
         return self.trimmed + bisect_left(self.changed_revs, after(revision))
 
@@ -204,10 +204,9 @@ class History:
         """Remove up to ``limit`` changes older than ``revision`` from the list of changes.
 
         Return True if no change older than ``revision`` remains.
-
-        The changes at exactly ``revision`` stay in the list. A compaction at ``revision`` keeps the tombstones of that
-        revision, and the next compaction uses the list to find those tombstones.
         """
+        # The changes at exactly ``revision`` must stay. They can include deletions, whose tombstones only the next
+        # compaction removes, and that compaction finds them through this list.
         n = bisect_left(self.changed_revs, revision << MAIN_SHIFT)
         cut = min(n, limit)
         del self.changed_revs[:cut], self.changed_keys[:cut]

@@ -56,9 +56,9 @@ class RevisionDraft:
         base.drafting = True
 
     def accept(self) -> LiveTree:
-        """Make this revision current. Its rows become part of the backend's next commit.
+        """Make the draft's changes visible to readers, and add the draft's rows to the backend's next commit.
 
-        The draft's key tree replaces the store's key tree. Return the replaced tree, to be passed to ``free_tree``.
+        Return the store's old key tree, which the caller must pass to ``free_tree``.
         """
         base, store = self.base, self.store
         before, base.live = base.live, store.live
@@ -71,7 +71,7 @@ class RevisionDraft:
 
 
 def free_tree(before: LiveTree) -> Iterator[None]:
-    """Free the key tree that ``RevisionDraft.accept`` has replaced, a few leaves at a time.
+    """Free the key tree ``before``, which is no longer in use, and yield after every few leaves.
 
     Freeing a million entries in one step would block the event loop for 0.1 seconds.
     """

@@ -62,11 +62,10 @@ class Index:
         self.generation += 1
 
     def restart_if_replaced(self, begin: Callable[[], Iterator[T | None]]) -> Iterator[T | None]:
-        """Run a read that takes several steps, and start it over if a snapshot replaces the store in the meantime.
+        """Run a multi-step read, and start the read over if a snapshot from the leader is installed between two steps.
 
-        The function ``begin`` creates the generator that performs the read. This method yields None between the steps,
-        and then yields the result. Starting over is necessary because the snapshot may have a higher compact revision,
-        so a read that simply continued could silently miss revisions.
+        ``begin()`` must return a new generator for the read. Like that generator, this method yields None between the
+        steps and finally yields the result.
         """
         while True:
             generation = self.generation
@@ -74,6 +73,8 @@ class Index:
                 yield step
                 if step is not None:
                     return
+                # The snapshot may have a higher compact revision, so a read that continued could silently miss
+                # revisions.
                 if self.generation != generation:
                     break
 

@@ -32,8 +32,8 @@ Position = tuple[int, int]
 class Leaf:
     """A leaf of the tree. Three parallel lists hold its sorted keys, their encoded KeyValues and their revisions.
 
-    ``shared`` is nonzero if a query result (a Rope) refers to the list of KeyValues, or if another tree refers to the
-    leaf. Before a shared leaf is modified, the method ``LiveTree.own`` copies the shared data.
+    Leaves are copy-on-write. If the attribute ``shared`` is nonzero, a query result or another tree uses the leaf's
+    data. Call ``LiveTree.own`` before you modify such a leaf.
     """
 
     __slots__ = ("framed", "keys", "revs", "shared")
@@ -90,9 +90,10 @@ class LiveTree:
         return i, bisect_left(self.leaves[i].keys, key)
 
     def bounds(self, key: bytes, end: bytes) -> tuple[Position, Position]:
-        """Return the positions of both ends of a key range.
+        """Return the tree positions at which the key range [key, end) starts and stops.
 
-        An ``end`` of one zero byte means the end of the keyspace.
+        A position is a pair of a leaf's index and an index within that leaf. An ``end`` of one zero byte means the end
+        of the keyspace.
         """
         start = self.position(key)
         if end == b"\0":

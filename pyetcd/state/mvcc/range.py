@@ -37,7 +37,8 @@ Entry = bytes | int  # a framed KeyValue that is in memory, or the packed revisi
 def range_at(index: Index, q: Query, current: int) -> RangeResult:
     """Execute a range query in one step.
 
-    ``current`` is the current revision, or the next revision inside a transaction.
+    ``current`` is the newest revision that the query may read. Inside a transaction that has already changed a key,
+    pass the transaction's own revision.
 
     Raises Compacted if ``q.revision`` has been compacted, and FutureRevision if that revision does not exist yet.
     Raises InvalidSortOption if the sort order or the sort target is unknown.
@@ -134,9 +135,12 @@ def _gather(
 ) -> Generator[None, None, tuple[list[bytes], int]]:
     """Collect the entries from ``source`` that pass the query's filters, yielding periodically.
 
-    The generator's return value is the list of collected entries and the total number of entries read. Reading stops
-    after ``wanted`` entries, unless ``wanted`` is 0. ``is_fetched`` tells whether the entries come from the backend. In
-    that case, large entries make the generator yield more often.
+    Args:
+        wanted: The number of entries after which to stop reading, or 0 to read all entries.
+        is_fetched: True if ``source`` reads from the backend. Large entries then make the generator yield more often.
+
+    Returns:
+        The pair ``(entries, count)``, where ``count`` includes the entries that the filters rejected.
     """
     entries: list[bytes] = []
     seen = work = 0
@@ -185,9 +189,8 @@ def exclusive_end(key: bytes, end: bytes) -> bytes | None:
 def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int = PIECE) -> Iterator[list[Entry]]:
     """Yield the entries of [key, end) at ``revision`` in ascending order, in batches that may be empty.
 
-    ``piece`` is the number of keys to examine for the first batch, which can be small if the query has a small limit.
-    The number doubles with each batch, up to a fixed maximum (PIECE), so that a long run of deleted keys takes only a
-    few batches.
+    The argument ``piece`` sets how many keys the first batch examines. Pass a small number for a query with a small
+    limit.
     """
     while end is None or key < end:
         live, dead = index.live, index.history.dead
@@ -204,16 +207,15 @@ def walk(index: Index, key: bytes, end: bytes | None, revision: int, piece: int 
         yield _piece(index, i, a, b, dead_keys, revision)
         if stop is None:
             return
+        # The batches grow, so that a long run of deleted keys takes only a few batches.
         key, piece = stop, min(2 * piece, PIECE)
 
 
 def _piece(index: Index, i: int, a: int, b: int, dead_keys: list[bytes], revision: int) -> list[Entry]:
-    """Return the entries that existed at ``revision`` in one small part of a key range, in key order.
+    """Look up a small group of keys at ``revision``, and return their entries in key order.
 
-    Two groups of keys may have existed at ``revision``, and this function checks and merges both:
-
-    - The part's current keys, which are the slice ``[a:b]`` of leaf number ``i`` of the key tree.
-    - The part's deleted keys, which are in ``dead_keys``.
+    The group consists of the existing keys ``index.live.leaves[i].keys[a:b]`` and the deleted keys ``dead_keys``. A key
+    that did not exist at ``revision`` has no entry in the result.
     """
     leaf, bound, at = index.live.leaves[i], after(revision), index.history.at
     keys = leaf.keys[a:b]

@@ -78,17 +78,14 @@ def sort_steps(q: Query, entries: list[bytes]) -> Generator[None, None, list[byt
 
 
 def _first_index(of: Callable[[bytes], Any], entries: list[bytes], down: bool) -> Generator[None, None, int | None]:
-    """Return the index of the entry that sorts first, or None if there is a tie for first place.
+    """Return the index of the entry that sorts first, without sorting. Return None if several entries tie for first.
 
-    ``of(entry)`` is the sort key of an entry, and ``down`` selects descending order.
-
-    A sorted query that needs only one entry uses this function instead of a full sort. For example, a lock client sends
-    such a query to find the oldest key. For 2,000 keys, this function takes 0.7 ms, whereas sorting takes 0.9 ms
-    (`make micro`). The gain is larger if any two entries have equal sort keys, because a full sort must then emulate
-    Go's algorithm to order those entries as etcd does.
-
-    If the result is None, the caller falls back to a full sort.
+    ``of(entry)`` is the sort key of an entry, and ``down`` selects descending order. After None, the caller must sort
+    all entries to break the tie as etcd does.
     """
+    # This shortcut serves sorted queries for one entry, such as a lock client's query for the oldest key. For 2,000
+    # keys, it takes 0.7 ms, whereas sorting takes 0.9 ms (`make micro`). The gain is larger if some sort keys are
+    # equal, because a full sort must then emulate Go's algorithm.
     best: Any = None
     where: int | None = None
     alone = False

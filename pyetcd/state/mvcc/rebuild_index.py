@@ -1,12 +1,10 @@
 """Rebuilds the index from the backend after a restart, with one scan of all revisions and one sort.
 
-Startup waits for the rebuild, which may cover a million keys. For speed, each batch of rows is processed as one list of
-keys and one list of values (columns). All per-row work runs in C or in a single comprehension. As long as every row
-creates a new key, the rebuild keeps only a set of the keys that it has seen. Once a row overwrites or deletes a key,
-the rebuild also tracks which row is the newest row of each key.
+Startup waits for the rebuild, which may cover a million keys. For speed, the code processes whole lists of keys and
+values at a time, so that the work for each row runs in C or in a comprehension.
 
-The rebuild creates almost no garbage, so garbage collection would only waste time. The caller may disable garbage
-collection during the rebuild, and call gc.freeze() afterward.
+The rebuild creates almost no garbage. The caller may therefore disable garbage collection during the rebuild, and call
+gc.freeze() afterward.
 """
 
 from __future__ import annotations
@@ -28,10 +26,11 @@ BATCH: Final = 2000  # rows per batch; few enough to fit the CPU cache and to le
 
 
 def load(index: Index, columns: tuple[int, Iterator[Rows]] | None = None) -> int | None:
-    """Load all revisions from the backend into a new index. Return the revision of an unfinished compaction, or None.
+    """Fill the new, empty ``index`` with all revisions in its backend.
 
-    If ``columns`` is given, the rows are read from it instead of from the backend. It must have the same form as the
-    result of Backend.columns.
+    To read the rows from another source, pass ``columns`` in the form that ``Backend.columns`` returns.
+
+    If the backend has an unfinished compaction, return the compaction's revision. Otherwise, return None.
     """
     finished, scheduled = read_meta(index, FINISHED), read_meta(index, SCHEDULED)
     if finished is not None:
@@ -47,23 +46,21 @@ def load(index: Index, columns: tuple[int, Iterator[Rows]] | None = None) -> int
 
 
 class _Loader:
-    """Collects the rows of the ``key`` bucket in revision order.
-
-    The loader must notice when a row overwrites or deletes an earlier key. Until that first happens, a set of the keys
-    (``_seen``) is enough. After that, the loader uses a dict (``_newest``).
+    """Collects the rows of the ``key`` bucket in revision order, and then fills an Index with them.
 
     Attributes:
         keys: The key of each row.
         framed: The encoded KeyValue of each row, preceded by its protobuf tag and length.
         revs: The packed revision of each row.
-        _seen: All keys loaded so far, or an empty set once ``_newest`` is in use.
-        _newest: Maps each existing key to the list index of its newest row, or is None while ``_seen`` is in use.
     """
 
     def __init__(self, history: History, skip: int) -> None:
         self.keys: list[bytes] = []
         self.framed: list[bytes] = []
         self.revs: list[int] = []
+        # As long as every row creates a new key, the set ``_seen`` is enough to detect a repeated key. At the first row
+        # that overwrites or deletes a key, the dict ``_newest`` replaces the set. The dict maps each existing key to
+        # the list index of its newest row.
         self._seen: set[bytes] = set()
         self._newest: dict[bytes, int] | None = None
         self._history = history
@@ -116,12 +113,12 @@ class _Loader:
                 self._add_repeated(newest, key, at, rev)
 
     def _add_repeated(self, newest: dict[bytes, int], key: bytes, at: int, rev: int) -> None:
-        """Process the row at list index ``at``, which may overwrite or delete a key that was loaded earlier.
+        """Process row number ``at``, which puts or deletes ``key`` at the packed revision ``rev``.
 
-        If the key was loaded earlier, its previous revision is recorded in the History as superseded. ``newest`` maps
-        each existing key to the list index of its newest row, and this method updates that map. The same key may appear
-        several times in the rows of one ``feed`` call.
+        If an earlier row has the same key, move that row's revision to the history. This method also updates
+        ``newest``, which maps each existing key to the number of its newest row.
         """
+        # The earlier row can be in the same batch as this row.
         old = newest.get(key, at)
         if old != at:
             self._history.supersede(key, self.revs[old])

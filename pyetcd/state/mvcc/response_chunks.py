@@ -62,11 +62,7 @@ def _chunk_pieces(chunk: Chunk) -> Iterator[bytes]:
 
 
 def _run_pieces(run: Chunk) -> Iterator[bytes]:
-    """Yield the entries of ``run`` as byte strings of at most 64 KiB.
-
-    If the entries do not fit in one byte string, each half of the list is handled separately. A single entry that is
-    larger than 64 KiB is split.
-    """
+    """Join the encoded entries in the list ``run``, and yield the result in byte strings of at most 64 KiB."""
     if sum(map(len, run)) <= PIECE:
         yield b"".join(run)
     elif len(run) == 1:

@@ -30,9 +30,9 @@ def sub_revision(packed: int) -> int:
 
 
 def after(main: int) -> int:
-    """Return the first packed revision of the main revision ``main + 1``, as a bound for binary search.
+    """Return the packed integer that separates the changes up to revision ``main`` from all later changes.
 
-    The packed revisions of all changes up to and including the main revision ``main`` are below this bound.
+    For a packed revision ``rev``, ``rev < after(main)`` means that the change happened at or before ``main``.
     """
     return main + 1 << MAIN_SHIFT
 

@@ -12,10 +12,13 @@ MANY: Final = 16  # merge at least this many keys at a time, unless the affected
 
 
 class SortedKeys:
-    """A sorted set of keys, stored as a list of chunks. The constant ``FULL`` limits the number of keys per chunk.
+    """A sorted set of keys, stored as a list of chunks.
 
-    ``firsts`` has the lower bound of each chunk, and the first bound is b"". ``borrowed`` has the ``id()`` of each
-    chunk that is shared with another set. Such a chunk must be copied before it is modified.
+    Attributes:
+        chunks: Sorted lists of keys. The constant FULL limits their length.
+        firsts: The lower bound of the keys in each chunk. The first bound is b"".
+        borrowed: For a copy-on-write copy, the ``id()`` of each chunk that still belongs to the original set. Such a
+            chunk must be copied before it is modified. For any other set, the value is None.
     """
 
     __slots__ = ("borrowed", "chunks", "firsts")

@@ -87,10 +87,12 @@ class Store(Index):
     def changes(
         self, start: int, end: int, limit_revisions: int, *, with_prev: bool = True
     ) -> list[tuple[int, list[Change]]]:
-        """Return the changes of up to ``limit_revisions`` complete revisions from ``start`` to ``end`` - 1.
+        """Return a ``(revision, changes)`` pair for each revision in [start, end), up to ``limit_revisions`` pairs.
 
-        If ``with_prev`` is true, each change includes its previous value in ``prev``, unless that value was compacted.
-        This option costs one backend read per change. Raises Compacted if ``start`` is before the compact revision.
+        If ``with_prev`` is true, ``Change.prev`` holds the key's previous value, unless that value was compacted. This
+        option costs one backend read per change.
+
+        Raises Compacted if ``start`` is before the compact revision.
         """
         return watch_history.changes(self, start, end, limit_revisions, with_prev)[0]
 

@@ -21,8 +21,9 @@ def changes(
 ) -> tuple[list[tuple[int, list[Change]]], int]:
     """Read the changes in the revision range [start, end) from the backend.
 
-    Return the changes grouped by revision, and a sub-revision. If the read stopped inside a revision, pass that
-    sub-revision as ``sub`` to continue. Otherwise, the sub-revision is 0. See Store.changes_in_parts.
+    This function implements ``Store.changes_in_parts``, which describes the arguments and the result. The arguments
+    ``limit`` and ``max_changes`` are called ``limit_revisions`` and ``most`` in that method. If ``max_changes`` is 0,
+    the read never stops inside a revision.
     """
     if start < index.compact_revision:
         raise Compacted

@@ -151,16 +151,16 @@ class HistoryPass:
     # -- a revision in parts ------------------------------------------------------------------------------------
 
     def _read_on(self, history: list[tuple[int, list[Change]]], sub: int) -> None:
-        """Process the next part of a revision that is too large to read in one step.
+        """Collect the next events of a revision that is too large to read in one step.
 
-        ``self._cursor`` is the number of the large revision. The revision's events are collected in one response per
-        watcher, and the responses are sent after the last part.
+        After the revision's last event, send each watcher one response for the whole revision.
 
         Args:
-            history: The ``(revision, changes)`` pairs that were just read. If the first pair belongs to the large
-                revision, this method removes that pair from the list and collects its events.
+            history: The ``(revision, changes)`` pairs that were just read. This method removes the large revision's
+                pair from the list, and leaves any later revisions to the caller.
             sub: The sub-revision at which the next read must resume, or 0 if ``history`` ends with a complete revision.
         """
+        # The scan's cursor stays at the large revision until that revision is complete.
         if history and history[0][0] == self._cursor:
             revision, changes = history.pop(0)
             self._add_to_large(revision, changes)

@@ -203,26 +203,27 @@ class WatchHub(Registry):
             self.catch_up.add(watcher)
 
     def replaced(self, known: int) -> None:
-        """Update the watchers after a snapshot has replaced the store. ``known`` is the store's previous revision.
+        """Make the watchers catch up after a snapshot from the leader has replaced the store.
 
-        The snapshot must contain a later state of the same cluster. Watchers that were up to date are now behind, and
-        catch up by reading the newer revisions from the snapshot's history. Watchers that start at a future revision
-        are not changed. If a generator from ``notify_steps`` was still delivering a revision, the caller must not
-        resume that generator.
+        The snapshot must contain a later state of the same cluster. The argument ``known`` is the store's revision
+        before the snapshot. The watchers read the revisions after that one from the snapshot's history.
+
+        If a ``notify_steps`` generator was still running, the caller must not resume it.
         """
         self.flush()
         first = self._first_undelivered(known)
         self.notifying = False
+        # A watcher that starts at a future revision has missed nothing.
         for watcher in [watcher for watcher in self.synced if watcher.next_revision <= self.store.revision]:
             watcher.next_revision = max(watcher.next_revision, first)
             self.synced.remove(watcher)
             self.catch_up.add(watcher)
 
     def _first_undelivered(self, known: int) -> int:
-        """Return the oldest revision that has not yet been delivered to all synced watchers.
+        """Return the oldest revision that some up-to-date watcher has not received yet.
 
-        ``known`` is the newest revision that the hub was notified of. The result is ``known`` while ``notify_steps`` is
-        still delivering that revision, and ``known + 1`` otherwise.
+        The argument ``known`` is the newest revision that the store has reported to the hub. If the hub is still in the
+        middle of delivering that revision, the result is that revision. Otherwise, the result is the next revision.
         """
         return known if self.notifying else known + 1
 

@@ -29,13 +29,14 @@ class WatchedStore(Protocol):
     def changes_in_parts(
         self, start: int, end: int, limit_revisions: int, *, with_prev: bool, sub: int, most: int
     ) -> tuple[list[tuple[int, list[Change]]], int]:
-        """Return the changes of up to ``limit_revisions`` revisions in [start, end), and the point at which to resume.
+        """Return the changes in the revision range [start, end), stopping inside a revision if necessary.
 
-        The changes are grouped by revision, in ascending order. ``start`` must not be before the compact revision.
+        ``start`` must not be before the compact revision. The read stops after ``limit_revisions`` revisions or
+        ``most`` changes.
 
-        The read also stops after ``most`` changes, which can be in the middle of a revision. In that case, the second
-        item of the result is a sub-revision of the last returned revision. To resume, pass that revision as ``start``
-        and the sub-revision as ``sub``. Otherwise, the second item is 0.
+        The result is ``(revisions, next_sub)``, where ``revisions`` is an ascending list of ``(revision, changes)``
+        pairs. If ``next_sub`` is not 0, the last revision may be incomplete. To read the rest, pass that revision as
+        ``start`` and ``next_sub`` as ``sub``.
         """
 
 
@@ -123,8 +124,8 @@ class Registry:
     def cancel_with_reason(self, watcher: Watcher, reason: str) -> None:
         """Cancel a watcher, and send ``reason`` to its client.
 
-        The caller must first remove the watcher from its source of events. The source is the group ``synced`` for an
-        up-to-date watcher, or a HistoryPass for a watcher that is catching up.
+        The caller must first stop the delivery of events to the watcher. Remove an up-to-date watcher from the
+        attribute ``synced``, and remove a lagging watcher from its history scan.
         """
         del watcher.stream.watchers[watcher.id]
         watcher.state = WatcherState.CANCELED

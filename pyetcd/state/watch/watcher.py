@@ -161,10 +161,10 @@ class Watcher:
 
     Attributes:
         end: None for a single key, b"" for all keys from ``key`` on, or else the exclusive end of the range.
-        has_options: Whether the watcher has filters or a nonzero ``fragment``.
-        fast_path: True only if ``has_options`` is false and the start revision is not in the future. The WatchHub,
-            which delivers new events, can then send every event in the key range without further checks.
-        fragment: The response size in bytes at which a response is split into fragments. 0 disables fragmentation.
+        fragment: The size in bytes at which a response is split into fragments, or 0 to never split responses.
+        has_options: Whether the watcher uses event filters or fragmentation.
+        fast_path: If True, every new event in the key range can be sent to the watcher without further checks. The
+            value is False for a watcher with options, or with a start revision in the future.
         progress_due: Whether the watcher gets the next periodic progress notification. An event clears this flag.
     """
 
@@ -242,8 +242,10 @@ class Watcher:
 class LargeResponse:
     """A buffer that collects one watcher's events for a revision with very many changes.
 
-    The events of each time slice are joined into one byte string. If the watcher accepts fragmented responses, the
-    events are kept separate instead, so that the response can be split between any two events.
+    Attributes:
+        pieces: The encoded events. One item normally holds all events from one call to ``add``. If the watcher accepts
+            fragmented responses, each item holds one event, so that the response can be split anywhere.
+        count: The number of events.
     """
 
     __slots__ = ("count", "pieces")

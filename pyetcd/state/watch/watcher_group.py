@@ -113,15 +113,13 @@ class Intervals:
             del table[bound]
 
     def _cut(self, bound: bytes) -> None:
-        """Add a segment boundary to the sorted list ``bounds``, unless the boundary is already in the list.
-
-        A segment is the span of keys between two adjacent boundaries. For each segment, a cache lists the watch ranges
-        that cover the segment. The new boundary splits one segment in two, and both halves keep the same cached list.
-        """
+        """Insert the key ``bound`` into the sorted list ``bounds``, unless it is already in the list."""
         bounds = self.bounds
         at = bisect_left(bounds, bound)
         if at < len(bounds) and bounds[at] == bound:
             return
+        # The new bound splits a segment in two. The same watched ranges cover both halves, so the cached result is
+        # reused.
         answer = self._answers[at - 1] if at else ()
         bounds.insert(at, bound)
         self._answers.insert(at, answer)
@@ -135,11 +133,7 @@ class Intervals:
             self._cached -= len(self._answers.pop(at) or ())
 
     def _forget(self, interval: _Interval) -> None:
-        """Clear the cache for the part of the keyspace that ``interval`` covers.
-
-        The cache has one entry for each segment (the span of keys between two adjacent ``bounds``). The entry lists the
-        watch ranges that cover the segment.
-        """
+        """Discard the cached lookup results for all keys in ``interval``."""
         first = bisect_left(self.bounds, interval.start)
         last = len(self.bounds) if interval.end is None else bisect_left(self.bounds, interval.end)
         answers = self._answers
@@ -149,11 +143,9 @@ class Intervals:
     # -- lookup -----------------------------------------------------------------------------------------------
 
     def _answer(self, at: int) -> tuple[_Interval, ...]:
-        """Compute, cache and return the watched key ranges that cover the segment [bounds[at], bounds[at + 1]).
-
-        The computation starts with the cached ranges of the nearest preceding segment that is in the cache. At each
-        bound between the two segments, it adds the ranges that start there and removes the ranges that end there.
-        """
+        """Return the watched ranges that cover the keys in [bounds[at], bounds[at + 1]), and cache the result."""
+        # Start from the nearest cached result to the left, and move right. At each bound, remove the ranges that end
+        # there and add the ranges that start there.
         known = at
         while known >= 0 and self._answers[known] is None:
             known -= 1
