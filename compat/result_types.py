@@ -140,19 +140,13 @@ class Row:
 
 
 def compare_transcripts(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell, ...]:
-    """Compare a client's output on upstream etcd and on the server under test, and return one Cell per feature.
+    """Compare the output of a client's test program on upstream etcd with its output on the server under test.
 
-    A feature is one area that the client's test program checks, and each line of the output belongs to a feature. A
-    Cell holds the result for one feature, and is one cell in the report's table.
+    Each line of output belongs to a feature, which is one area that the program tests. The function returns one result
+    (Cell) for each feature that is listed in ``client.features`` or appears in either output.
 
-    The result covers the features in ``client.features``, and any other feature that appears in either output. A
-    feature's Cell is marked as not run in two cases:
-
-    - Neither output has a line for the feature.
-    - The test program failed on upstream etcd while testing the feature.
-
-    If the test program as a whole fails on only one of the two servers, an additional Cell named ``exit`` reports that
-    failure.
+    A feature is marked as not run if neither output mentions it, or if the program failed on upstream etcd while
+    testing it. If the program fails on only one of the two servers, an extra result named ``exit`` reports the failure.
     """
     declared = list(client.features)
     seen = dict.fromkeys([*declared, *(line.feature for line in (*official.lines, *ours.lines))])

@@ -138,10 +138,12 @@ class Observer:
 
 
 class _Changes:
-    """Receives the cluster's watch events and appends them to the recording's ``log``.
+    """Appends a cluster's watch events to a traffic recording, and detects a restore of the cluster from a backup.
 
-    This class also detects whether the cluster was restored from an older backup. A thread must hold ``lock`` while it
-    uses ``log``.
+    Attributes:
+        log: The part of the recording that stores the cluster's changes.
+        lock: The lock that a thread must hold while it uses ``log``.
+        last: The latest revision that has been recorded.
     """
 
     def __init__(self, source: ClusterClient, log: ChangeLog, last: int) -> None:

@@ -75,7 +75,7 @@ def replay(
 
 @contextmanager
 def _started(process: CandidateProcess, snapshot: Snapshot) -> Iterator[tuple[Candidate, str]]:
-    """Start the server under test, and yield a connection to it together with its version.
+    """Start the server under test, and yield ``(connection, server_version)``.
 
     Raises NotRun if the server does not start, stops responding, or does not use the prepared data directory.
     """

@@ -103,14 +103,11 @@ class Player:
         return self._leases.keys(exchange.request.ID) == self._timeline.deleted_keys(revision)
 
     def _send_or_postpone(self, exchange: DecodedCall) -> None:
-        """Send a request that creates no revision, or postpone it until a later revision.
+        """Send a read or another request that does not advance the revision. Postpone the request if it is too early.
 
-        The first matching case applies:
-
-        - If the server under test has the leases and lock holders that the recorded response requires, the request is
-          sent.
-        - If the recorded server could have run the request at a later revision, the request is postponed.
-        - Otherwise, the responses cannot be compared, and the request is counted as undecided.
+        The request is too early if the leases or lock holders on the server under test do not fit the recorded
+        response. The request can be postponed only if the recorded server may have run it at a later revision. If not,
+        the request is dropped and counted as undecided.
         """
         if self._requests.prepare(exchange):
             if exchange.rpc == "KV.Compact" and exchange.request.revision > self._state.compacted:

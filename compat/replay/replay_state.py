@@ -39,13 +39,14 @@ class ReplayState:
     has_lost_values: bool = False
 
     def excuse(self, differences: list[Difference]) -> list[Difference] | Undecided:
-        """Remove the differences that the replay itself caused by writing empty values.
+        """Filter out the differences that the replay itself has caused.
 
         If the server under test rejects a write, the replay reports the rejection and retries the write with empty
-        values (see ``has_lost_values``). From then on, empty values and different hashes are expected.
+        values. After such a retry, empty values and different hashes are not the server's fault.
 
-        Return the remaining differences, or an Undecided verdict if there were differences and all of them were
-        removed.
+        Returns:
+            The remaining differences. If there were differences and none remains, the result is Undecided, which the
+            report counts as neither a match nor a mismatch.
         """
         if not (differences and self.has_lost_values):
             return differences

@@ -30,9 +30,9 @@ class Requests:
         self._has_auth_diverged = False
 
     def is_auth_certain(self, call: UnaryCall) -> bool:
-        """Return whether the users and roles on the server under test are known to match the recording for ``call``.
+        """Return whether the server under test is known to have the users and roles that applied to a recorded call.
 
-        The result is False if the recording does not show which permissions applied to ``call``. The result is also
+        The result is False if the recording does not show which permissions applied to the call. The result is also
         False once a change to users or roles has succeeded on only one of the two servers.
         """
         return not self._has_auth_diverged and self._timeline.is_auth_certain(call)
@@ -76,9 +76,13 @@ class Requests:
         return found is not None and [(kv.key, kv.value) for kv in found.kvs] == [expected]
 
     def play(self, exchange: DecodedCall, revision: int) -> Verdict:
-        """Send a request, and return the result of comparing its response with the recording. Call ``prepare`` first.
+        """Send a recorded request to the server under test, and compare the response with the recorded response.
 
-        ``revision`` is the revision that the server under test should have afterward.
+        Call ``prepare`` before this method. ``revision`` is the revision that the server should have after the request.
+
+        Returns:
+            The list of differences, which is empty if the responses match. If the responses cannot be compared, the
+            result is an object that gives the reason.
         """
         if undecided := self._reason_not_to_send(exchange):
             return undecided
@@ -116,11 +120,12 @@ class Requests:
         return None
 
     def _adapted(self, exchange: DecodedCall) -> bytes:
-        """Return the serialized request, adapted for the replay.
+        """Return the serialized request, modified so that the server under test can give the recorded response.
 
-        Lease IDs that the recorded server chose are filled in, and TTLs are extended so that no lease expires. The
-        recording contains no passwords, so the replay gives all users the same password and puts that password into the
-        request.
+        - If the recorded server chose a lease ID, the request specifies that ID.
+        - A lease grant gets a longer TTL, so that the lease does not expire during the replay.
+        - Recordings contain no passwords, so a request that needs a password gets the replay's own password. That
+          password is the same for all users.
         """
         name, response = exchange.rpc, exchange.response
         if name == "Lease.LeaseGrant" and response is not None:
@@ -148,9 +153,12 @@ class Requests:
             self._candidate.note_auth_change(name)
 
     def _race(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> Undecided | None:
-        """Return an Undecided verdict if a concurrent change can explain a difference, or None otherwise.
+        """Check whether a concurrent change can explain why the replayed response differs from the recorded response.
 
-        ``fields`` names the fields in which the recorded and the replayed responses differ.
+        ``fields`` names the response fields that differ.
+
+        Returns:
+            An Undecided object that gives the explanation, or None if there is no such explanation.
         """
         name, call, actual, error = exchange.rpc, exchange.call, outcome.response, outcome.status.text or ""
         is_about_auth = name.startswith("Auth.") or infer_cluster_state.is_auth_error(call.error + error)

@@ -92,9 +92,10 @@ class WatchComparison:
             self._next = next(self._recorded, None)
 
     def give_up(self) -> None:
-        """Stop waiting for the server under test, and count the expected events that have not arrived as missing.
+        """Stop waiting for this watcher's events, and report each overdue event as missing.
 
-        Only the recorded events up to that server's current revision are expected.
+        A recorded event is overdue if the server under test has reached the event's revision but has not sent the
+        event.
         """
         if self.is_behind:
             self._awaits_cancel = False

@@ -61,16 +61,17 @@ def _write(operations: list[rpc.RequestOp], candidate: Candidate) -> Outcome:
 
 
 def _expire(events: Sequence[Event], candidate: Candidate, leases: Leases) -> bool:
-    """Simulate a lease expiry if ``events`` delete all keys of one lease and no other keys.
+    """Replay ``events`` as a lease expiry if possible, and return whether the function did so.
 
-    The function revokes that lease on the server under test, and returns whether a lease was revoked. A client may
-    instead have deleted the keys while the lease lived on. Revoking the lease is harmless in that case, because the
-    replay grants the lease again as soon as the recording shows that the lease still exists.
+    The events look like an expiry if they delete all keys of one lease and no other keys. In that case, the function
+    revokes the lease on the server under test.
     """
     if not leases.ttls or any(event.type != Event.DELETE for event in events):
         return False
     found = candidate.ask("KV.Range", rpc.RangeRequest(key=events[0].kv.key))
     lease = found.kvs[0].lease if found is not None and found.kvs else 0
+    # A client may have deleted the keys without the lease expiring. Revoking the lease is harmless even then, because
+    # the replay grants the lease again as soon as the recording shows that the lease still exists.
     return bool(lease) and leases.keys(lease) == [event.kv.key for event in events] and leases.revoke(lease)
 
 

@@ -29,10 +29,10 @@ class Account(NamedTuple):
 
 @contextmanager
 def unprivileged_account(programs: Path) -> Iterator[Account]:
-    """Yield an Account for the current user, or for the system user ``nobody`` if the current user is root.
+    """Yield the settings for running PostgreSQL as a user other than root.
 
-    The user ``nobody`` cannot read root's cache directory, so the packages in ``programs`` are installed again in a
-    temporary directory.
+    ``programs`` is the directory in which PostgreSQL is installed. If the current user is root, the settings select the
+    system user ``nobody`` and a temporary second installation. Otherwise, they select the current user.
     """
     with tempfile.TemporaryDirectory(prefix="compat-postgresql-") as directory:
         home = Path(directory) / "home"
@@ -44,6 +44,7 @@ def unprivileged_account(programs: Path) -> Iterator[Account]:
         os.chmod(directory, 0o755)
         os.chown(home, nobody.pw_uid, nobody.pw_gid)
         copy = Path(directory) / "programs"
+        # The user nobody cannot read the original installation, which is in root's cache directory.
         _install_again(programs, copy)
         yield Account(copy, home, {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": []})
 

@@ -52,10 +52,10 @@ class History(Protocol):
         """Return the highest revision that may have existed at ``time``."""
 
     def deleted_keys(self, revision: int) -> list[bytes]:
-        """Return the keys that ``revision`` deleted, or an empty list if that revision also contains a put.
+        """Return the keys that ``revision`` deleted, or an empty list if the revision also contains a put.
 
-        The result is used to match a revision to an Unlock, Resign or LeaseRevoke request. These requests only delete
-        keys, so a revision with a put cannot match.
+        The replay uses this method to find out whether an Unlock, Resign or LeaseRevoke request created the revision.
+        Those requests only delete keys.
         """
 
     def compaction_place(self, revision: int) -> Place | None:
@@ -119,7 +119,7 @@ def _place_response(exchange: DecodedCall, history: History) -> Place:
 
 
 def _may_own(exchange: DecodedCall, history: History) -> bool:
-    """Return whether an Unlock, Resign or LeaseRevoke request may have created the revision that it returned.
+    """Return whether an Unlock, Resign or LeaseRevoke request may have created the revision in its response header.
 
     All of these conditions must hold:
 
@@ -134,13 +134,14 @@ def _may_own(exchange: DecodedCall, history: History) -> bool:
 
 
 def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
-    """Return the position of a failed request in the replay order.
+    """Decide at which point the replay sends a request that failed in the recording.
 
-    A failed request has no usable revision in a response header, so the position is derived from the request's timing
-    and error. A request whose response reports a missing lease is treated as a failed request too.
+    An error response contains no revision, so the decision is based on the request's timing and error message. This
+    function also handles a response that reports a missing lease.
 
-    Return an Undecided verdict if the position cannot be determined, because the request raced with a compaction or a
-    write.
+    Returns:
+        The sort key (Place) of the request. If the request raced with a compaction or a write, its correct response is
+        unknown, and the result is Undecided.
     """
     error, began, ended = exchange.call.error, exchange.call.began, exchange.call.time
     revisions = infer_cluster_state.requested_revisions(exchange)
@@ -171,11 +172,16 @@ def needed_compaction(exchange: DecodedCall) -> int:
 
 
 def order_compactions(descending: Iterable[tuple[int, Place]]) -> Iterator[tuple[int, Place]]:
-    """Adjust the replay positions of compactions, so that the compactions run in ascending order of revision.
+    """Make the replay run compactions in ascending order of revision, even if they were recorded out of order.
 
-    The recorded order can be wrong, because responses can arrive out of order. ``descending`` provides a (revision,
-    position) pair for each compaction, beginning with the highest revision. The function yields the adjusted pairs in
-    the same order.
+    The recorded order can be wrong because responses can overtake each other.
+
+    Args:
+        descending: A ``(revision, place)`` pair for each compaction, with the highest revision first. ``place`` is the
+            sort key that determines when the replay runs the compaction.
+
+    Yields:
+        The same pairs in the same order, with ``place`` moved to an earlier time where necessary.
     """
     limit = None
     for revision, place in descending:

@@ -42,12 +42,16 @@ class Records(Protocol):
 
 
 class Plan:
-    """The list of steps that a replay runs, in order.
+    """The ordered list of steps that replay a recording. A step is one action, such as sending a recorded request.
 
-    A request that cannot be replayed gets no step, and is only counted in ``results``. The request counts as undecided
-    if the recording does not show which response is correct, and as skipped otherwise.
-
-    ``first`` is the revision of the recording's snapshot, and ``compacted`` is the snapshot's compact revision.
+    Args:
+        records: The recording.
+        database: A temporary database in which the plan is stored.
+        first: The revision of the snapshot that the recording starts from.
+        compacted: The compact revision of that snapshot.
+        results: The counters for the replay's report. The plan leaves out requests that cannot be replayed, and adds
+            them to these counters. Such a request counts as undecided if its correct response is unknown, and as
+            skipped otherwise.
     """
 
     def __init__(

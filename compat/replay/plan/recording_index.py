@@ -34,16 +34,15 @@ CREATE INDEX auth_changes_by_end ON auth_changes (ended);
 
 
 class Timeline:
-    """An index of a traffic recording, which the replay uses to decide in which order to send the requests.
+    """An index of a traffic recording, which the replay uses to put the recorded requests in order.
 
     The index answers questions such as "which revision had the cluster reached at this time?" and "which keys changed
-    at this revision?". It implements the interface ``ordering.History``.
+    at this revision?".
 
-    Build the index in three steps:
+    To build the index:
 
     1. Call ``read`` with the records of the recording.
-    2. Call ``steps_for_poll`` for each Poll record. A Poll record is the result of one of the recorder's periodic
-       checks for leases, compactions and auth changes.
+    2. Call ``steps_for_poll`` for each Poll record, which is the result of one periodic check of the recorded cluster.
     3. Call ``order_compactions``.
 
     Args:
@@ -127,10 +126,11 @@ class Timeline:
         return self._database.execute("INSERT OR IGNORE INTO compactions VALUES (?, ?, ?)", row).rowcount > 0
 
     def steps_for_poll(self, poll: Poll) -> list[Step]:
-        """Return the replay steps for the changes that the recorder found in one poll of the cluster.
+        """Return the actions that replay the changes that the recorder found in one periodic check of the cluster.
 
-        If leases have ended since the previous poll, the result has a LeasesEnded step, which revokes them. If the poll
-        shows a new compaction, the result has a Compaction step. ``order_compactions`` may later move that step.
+        The result contains a LeasesEnded action if leases have ended since the previous check, and a Compaction action
+        if the check found a new compaction. The position of a Compaction action in the replay is provisional until
+        ``order_compactions`` has run.
         """
         previous, self._previous_poll = self._previous_poll, poll
         if previous and 0 < previous.auth_revision < poll.auth_revision:

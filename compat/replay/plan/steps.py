@@ -1,7 +1,8 @@
-"""The steps of a replay.
+"""The types that describe a replay as a sorted list of steps.
 
-Each step has a position, which is represented as a ``Place``. Steps are sorted by revision, then by phase (the write
-that created the revision comes before the reads), and then by time.
+A step is one action on the server under test, such as sending a recorded request or creating a watcher. The sort key of
+a step is a ``Place``, which sorts by revision first. Within a revision, the write that created the revision comes
+before the reads. Any remaining ties are broken by time.
 """
 
 from __future__ import annotations
@@ -64,13 +65,13 @@ class CreateWatcher(NamedTuple):
 
 
 class EndWatcher(NamedTuple):
-    """A step that ends a watcher, because the client canceled the watcher or because its stream ended.
+    """A replay action that ends a watcher, because the client canceled the watcher or because its stream ended.
 
     Attributes:
         is_canceled: True if the client canceled the watcher, and False if the stream ended.
-        confirmed: The revision up to which the server confirmed that it had sent all events.
-        compact_revision: If the server had already stopped the watcher because of a compaction, the compact revision
-            that the server reported. Otherwise, 0.
+        confirmed: The revision up to which the recorded server confirmed that it had sent all events.
+        compact_revision: The compact revision with which the recorded server had already canceled the watcher, or 0 if
+            no compaction canceled the watcher.
     """
 
     stream: int
