@@ -34,16 +34,13 @@ class AllowedDifference:
         return all(actual or not required for required, actual in conditions)
 
     def permits(self, old: int, new: int, live: bool) -> bool:
-        """Return whether this entry of declared.toml permits the difference between two numbers.
+        """Return whether this entry of declared.toml accepts the actual number ``new`` for the expected number ``old``.
 
-        An entry with the rule ``up to N less`` permits ``new`` to be up to N below ``old``. With any other rule, the
-        numbers must be equal.
+        If the entry's rule is ``up to N less``, ``new`` may be up to N below ``old``. If the entry has a different
+        rule, the numbers must be equal.
 
-        Args:
-            old: The expected number.
-            new: The actual number.
-            live: Whether both numbers come from running servers, instead of ``old`` coming from a recording. In that
-                case, ``new`` may also be up to N above ``old``.
+        Pass ``live=True`` if ``old`` comes from a running server and not from a recording. The tolerance of N then
+        applies in both directions.
         """
         slack = int(self.how.split()[2]) if self.how.startswith("up to ") else 0
         return (-slack if live else 0) <= old - new <= slack

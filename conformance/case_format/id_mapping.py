@@ -128,9 +128,10 @@ class NumberMapping:
         )
 
     def constants(self) -> dict[str, int | str]:
-        """Return the values to substitute for the placeholders in a test case's requests, such as ``$member``.
+        """Return the value of each placeholder that a test case can use in a request, keyed by the name without ``$``.
 
-        The values are the IDs of the running cluster and its members, and the variables that the case has saved.
+        ``$cluster`` is the cluster ID. ``$member``, ``$m1``, ``$m2`` and so on are member IDs. The other placeholders
+        are variables, which hold values from earlier responses, such as a lease ID.
         """
         known: dict[str, int | str] = {"cluster": self.cluster_id, "member": self.member_id}
         known |= {f"m{number}": id for number, id in enumerate(self.members, 1)}

@@ -41,10 +41,15 @@ class SideBySideRunner:
         self._pool = ThreadPoolExecutor(1)
 
     def step(self, step: Step, at: int) -> tuple[Outcome | None, Divergence | None]:
-        """Run one step on both servers, and return the reference server's outcome and the difference, if any.
+        """Run one step of a test case, such as a request, on both servers, and compare the responses.
 
-        The returned outcome is normalized, so that it does not depend on the server instance. The cluster ID, the
-        member IDs and counters such as the revision are translated to the values that the recorded cases use.
+        Returns:
+            ``(outcome, divergence)``. Both are None if the step has no response to compare.
+
+            ``outcome`` is the reference server's response. Its IDs and counters, such as the revision, are replaced
+            with the fixed values that recorded test cases use.
+
+            ``divergence`` describes how the responses differ, and is None if they match.
         """
         left_step, right_step = _copy(step), _copy(step)
         # Both servers run the step concurrently, and the next step waits for both.
@@ -80,13 +85,14 @@ class SideBySideRunner:
             slower.actual = Outcome(slower.actual.answers + more.actual.answers, more.actual.status)
 
     def _mapping_to_reference(self) -> NumberMapping:
-        """Return the mapping that makes the responses of the server under test comparable with the reference server's.
+        """Return a table that translates the IDs and counters of the server under test for comparison.
 
-        The mapping translates two kinds of values:
+        Two correct servers still differ in their IDs and counters, so these values are translated first:
 
-        - Cluster IDs, member IDs and counters, such as the revision, become the fixed values that the recorded cases
-          use. The reference server's responses are translated in the same way.
-        - A value that the script has saved in a variable, such as a lease ID, becomes the reference server's value.
+        - Cluster IDs, member IDs and counters such as the revision become the fixed values that recorded test cases
+          use. The reference server's responses get the same treatment.
+        - A value that the test case has saved in a variable, such as a lease ID, becomes the value that the reference
+          server returned for that variable.
         """
         numbers = self._endpoint.numbers
         for name, variable in numbers.variables.items():

@@ -106,15 +106,13 @@ def _create(g: RequestGenerator, name: str, start: int, watch_id: int) -> Lines:
 
 
 def _unsynced(g: RequestGenerator, name: str) -> Lines:
-    """Generate steps that create a watcher on a future or compacted revision, and cancel the watcher soon afterward.
-
-    The last step, ``settle``, requests a progress response and waits for it. The watcher must be canceled first,
-    because a stream with such a watcher does not respond to progress requests.
-    """
+    """Generate steps that create a watcher on a future or compacted revision, and cancel it soon afterward."""
     start = g.random.choice([g.world.revision + 2, g.world.revision + 50, max(1, g.world.compacted - 1), -1])
     lines = _create(g, name, start, 500)
     for _ in range(g.random.randrange(3)):
         lines += g.random.choice([kv, txn])(g)
+    # The settle step sends a progress request and waits for the response. The server ignores progress requests while
+    # this watcher exists, so the watcher must be canceled first.
     return [*lines, f"{name} send cancel_request {{ watch_id: 500 }}", f"{name} settle"]
 
 

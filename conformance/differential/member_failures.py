@@ -24,9 +24,10 @@ NEEDS_ALL_MEMBERS = {
 
 
 def distribute_steps(steps: list[Step], members: int, random: Random) -> list[Step]:
-    """Assign each step to a random member, and insert steps that kill and restart one member where possible.
+    """Assign each step of a test case to a random member, and add steps that kill and restart one member.
 
-    The member is killed and restarted only during a part of the test case in which that member has no open stream.
+    A member is down only while it has no open stream. No member is killed if the cluster is too small to keep its
+    quorum, if the test case needs all members, or if every member has an open stream throughout.
     """
     steps = [replace(step, client=f"{step.client}{random.randint(1, members)}") for step in steps]
     candidates = [
@@ -46,10 +47,10 @@ def distribute_steps(steps: list[Step], members: int, random: Random) -> list[St
 
 
 def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
-    """Yield each stretch of steps in which no streaming RPC, such as a watch, is open on ``member``.
+    """Find the parts of a test case during which ``member`` can be killed and restarted.
 
-    A stretch is a list of at least two consecutive step indexes. The caller kills and restarts the member within one
-    stretch. The first step of the case is never included, so the member is never killed before that step.
+    Each part is yielded as a list of at least two consecutive indexes into ``steps``. During those steps, the member
+    has no open stream, such as a watch. Index 0 is never included.
     """
     streams: set[str] = set()
     busy: list[bool] = []

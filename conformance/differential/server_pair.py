@@ -33,11 +33,12 @@ class UnexpectedElection(Exception):
 class ServerPair:
     """The two servers of a differential test: the reference server and the server under test.
 
-    Before each run, each server is either newly started or emptied.
+    Before each run, each server is either newly started or emptied. A server that was already running before the test
+    may have other clients, so the test skips requests that could harm such a server.
 
-    If a server was already running before the test, it may have other clients, so the test skips steps that could harm
-    that server. ``left_out`` counts how often steps were skipped for each reason. A group of related steps, which is
-    skipped as a whole, counts once.
+    Attributes:
+        endpoint: The server under test.
+        left_out: The number of skips for each reason. Related requests that are skipped together count as one skip.
     """
 
     reference: Target
@@ -47,10 +48,10 @@ class ServerPair:
 
     @property
     def external_surveys(self) -> list[Survey]:
-        """The inspection results (Survey) of the servers in this pair that the test did not start itself.
+        """What the test found when it inspected each external server of this pair.
 
-        The test inspects each such server before writing to it, to determine which requests could harm the server or
-        its other clients.
+        An external server is a server that was already running before the test. The test inspects such a server to
+        determine which requests could harm the server or its other clients.
         """
         sides = (self.reference, self.endpoint)
         return [each.borrowed.survey for each in sides if isinstance(each, RemoteTarget) and each.borrowed is not None]
@@ -58,7 +59,7 @@ class ServerPair:
     def permits(self, steps: list[Step]) -> bool:
         """Return whether ``steps`` can be sent without harming a server that was already running before the test.
 
-        If not, increment the counter for the skip reason in ``left_out``.
+        When the method returns False, it also counts the reason in ``self.left_out``.
         """
         reasons = (skip_reason(survey, step) for survey in self.external_surveys for step in steps)
         reason = next(filter(None, reasons), "")

@@ -35,11 +35,13 @@ def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: in
 
 
 def _tail(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> tuple[Blocks, int]:
-    """Try to shorten a script to its last steps, plus the earlier steps that open streams.
+    """Try to reproduce a difference with only the end of a test script, plus the earlier steps that open streams.
 
-    The last steps often reproduce the difference, so trying them first saves time. ``attempts`` is the maximum number
-    of trial runs. Return the shortened script, or the original script if no trial run shows a difference, together with
-    the number of unused attempts.
+    The end of the script is often enough, so trying it first saves time. The function makes at most ``attempts`` trial
+    runs.
+
+    Returns:
+        ``(script, attempts_left)``. If no trial run reproduced the difference, the script is returned unchanged.
     """
     opening = [block for block in blocks if block[0].startswith("open ")]
     size = 16

@@ -114,8 +114,8 @@ class Round:
     def _check_store(self, workload: Workload) -> Run:
         """Stop the clients, check the key-value guarantees, and return the recorded operations and revision history.
 
-        Raises Violated, which ends the round. The watch and lease checks are then skipped, because an incorrect store
-        would make them report misleading violations.
+        If a guarantee does not hold, the method raises Violated. That exception also skips the watch and lease checks,
+        which would report misleading violations for an incorrect store.
         """
         workload.stop_clients()
         self._cluster.settle()

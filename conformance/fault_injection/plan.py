@@ -23,8 +23,8 @@ class Plan:
         load: When to add background load: always, never or sometimes.
         kubernetes: Whether the clients send only the requests of a Kubernetes API server.
         leases: Whether to run the lease and lock workload.
-        strict_leases: Whether to check every lease renewal. By default, the lease guarantees do not apply to a renewal
-            that a member acknowledges right after its process was paused and resumed.
+        strict_leases: Whether to check every lease renewal. If False, the checks ignore the renewals that a member
+            acknowledges just after it resumes from a pause.
     """
 
     servers: tuple[str, ...]

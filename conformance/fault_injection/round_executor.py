@@ -26,9 +26,14 @@ class RoundExecutor:
         self._healthy = False
 
     def fit(self, plan: Plan) -> tuple[Plan, dict[str, str]]:
-        """Return a copy of ``plan`` with only the faults and requests that this machine and the servers support.
+        """Remove from ``plan`` whatever this machine or the servers do not support.
 
-        Also return the reason for skipping each unsupported fault. Raises CannotTest if no fault remains.
+        Returns:
+            ``(new_plan, skipped)``. The new plan omits the unsupported faults, and its workload omits the unsupported
+            RPCs. ``skipped`` maps the name of each omitted fault to the reason.
+
+        Raises:
+            CannotTest: If none of the faults is supported.
         """
         unmet = {**self._site.lacks, **_unmet_requirements(plan, self._ready(plan).nodes)}
         wanted = plan.faults or [name for name in FAULTS if name != NONE]

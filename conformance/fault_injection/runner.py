@@ -60,9 +60,9 @@ class HuntRunner:
         return test_round
 
     def _record_violation(self, broken: BrokenGuarantee, test_round: Round) -> Violation | None:
-        """Record a violated guarantee, and return a Violation if it has to be reported.
+        """Record that a guarantee was violated. If the violation is new, announce it and return it as a Violation.
 
-        Return None if ``--known-violations`` lists the violation, or if the same guarantee has already been reported.
+        Return None if ``--known-violations`` lists the violation, or if the same guarantee was violated earlier.
         """
         if any(self._known.has(broken.guarantee, fault) for fault in test_round.faults):
             self._verdict.known[broken.guarantee] += 1

@@ -19,9 +19,9 @@ class Violation:
         seconds: The time from the start of the test to the violation.
         faults: The injected faults, without those that turned out to be unnecessary for the violation.
         command: The command that injects these faults again.
-        rounds: The number of attempts to reproduce the violation, each on new servers.
-        again: The number of those attempts that succeeded.
-        also: Descriptions of later violations of the same guarantee, keyed by the fault that caused them.
+        rounds: How many times the test tried to reproduce the violation, each time on new servers.
+        again: How many times the violation was reproduced.
+        also: Descriptions of later violations of the same guarantee, keyed by the faults that were injected then.
     """
 
     guarantee: str

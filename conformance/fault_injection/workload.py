@@ -122,12 +122,13 @@ class Workload:
         return self._cluster.retry(lambda: self._cluster.nodes[0].put(self.load.mark), "no write was acknowledged")
 
     def read_to(self, last: int) -> int:
-        """Extend this workload's revision history through revision ``last`` with the store's events. Return ``last``.
+        """Read the store's events up to and including revision ``last``, add them to the history, and return ``last``.
 
         Revision ``last`` must contain exactly one event, because the read stops at the first event of that revision.
 
-        If no watch delivers revision ``last`` within READ_SECONDS, the method checks whether every member serves reads.
-        It raises Violated if they all do, and NotReady if a member has exited or stays unresponsive.
+        Raises:
+            Violated: If no watch delivers the revision within READ_SECONDS, although all members serve reads.
+            NotReady: If no watch delivers the revision, and a member has exited or stays unresponsive.
         """
         log, reached = read_changes(self._members(), self.load, self._read_to + 1, last)
         if reached < last:

@@ -20,11 +20,15 @@ class Cell:
 def matrix(report: Report) -> tuple[dict[str, Cell], dict[str, str], dict[tuple[str, str], Cell]]:
     """Count the test steps in a matrix with one row for each RPC and one column for each page of docs/protocol.
 
-    Return ``(rows, columns, cells)``. A Cell holds the total number of steps and the number that matched.
+    A step counts toward each page that its test case cites. Each count is a Cell, which holds the total number of steps
+    and the number of steps with the expected response.
 
-    - ``rows`` maps each RPC to a Cell.
-    - ``columns`` maps each page to the section headings that the test cases cite in their ``rule`` headers.
-    - ``cells`` maps each (RPC, page) pair to a Cell.
+    Returns:
+        ``(rows, columns, cells)``:
+
+        - ``rows`` maps each RPC to its count.
+        - ``columns`` maps each page to a comma-separated list of the cited section headings.
+        - ``cells`` maps each (RPC, page) pair to its count.
     """
     rows: dict[str, Cell] = {}
     columns: dict[str, set[str]] = {}

@@ -12,9 +12,9 @@ Result = TypeVar("Result")
 
 
 def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
-    """Check that the files given with ``--json``, ``--junit`` and ``--html`` are writable.
+    """Check that the report files given with ``--json``, ``--junit`` and ``--html`` are writable.
 
-    The extra positional arguments (``*more``) name other options whose files are checked as well.
+    To check the file of another option too, pass that option's argparse name, such as ``"json_summary"``.
 
     A missing file is created. Raises OSError if a file cannot be opened for writing.
     """
@@ -24,10 +24,10 @@ def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
 
 
 def write_reports(arguments: argparse.Namespace, result: Result, **writers: Callable[[Result], str]) -> None:
-    """Write each report that the command line requests.
+    """Write ``result`` to each report file that the command line specifies. The file name ``-`` means stdout.
 
-    Pass one keyword argument for each report option. For example, ``json=write_json`` formats the result with
-    ``write_json`` if the command line has ``--json``.
+    Each keyword argument maps a command-line option to the function that formats its report. For example,
+    ``json=write_json`` handles ``--json``.
     """
     for flag, writer in writers.items():
         name = getattr(arguments, flag)

@@ -84,7 +84,8 @@ def run_workload(
 ) -> Run:
     """Run clients and watchers against all members, and return their results with the store's revision history.
 
-    The function calls ``during`` while the workload runs, and stops the clients when ``during`` returns.
+    Args:
+        during: A callback that is called once the workload has started. The clients stop when the callback returns.
     """
 
     def members(first: int = 0) -> Members:

@@ -120,10 +120,17 @@ def _gaps(watched: WatchHistory, events: list[ObservedEvent], log: Log, last: in
 
 
 def replay(log: Log, base: dict[bytes, Pair], *, versions: bool = True) -> str:
-    """Check that the store's revision history ``log`` is consistent with itself.
+    """Check that each event in the revision history ``log`` follows from the events before it.
 
-    ``base`` is the contents of the store before the first event. Each event's version, create revision and previous
-    value must follow from the earlier events. Return a description of the first inconsistency, or an empty string.
+    The check covers the previous value, the create revision, the mod revision and the version of each key.
+
+    Args:
+        log: The store's events, by revision.
+        base: The contents of the store before the first event.
+        versions: Whether to check the keys' version numbers.
+
+    Returns:
+        A description of the first inconsistency, or an empty string if there is none.
     """
     pairs = dict(base)
     for revision in sorted(log):

@@ -189,12 +189,11 @@ class Watcher:
         self._call: grpc.Future | None = None
 
     def expect(self, log: dict[int, tuple[ObservedEvent, ...]]) -> None:
-        """Tell the watcher which events to wait for, so that the checks do not report a late event as lost.
+        """Tell the watcher which events it should receive. ``log`` is the store's complete revision history.
 
-        ``log`` is the store's revision history, from which the method determines the expected events.
-
-        A watcher normally stops when a progress response reports the final revision. If expected events are still
-        missing at that point, the watcher keeps waiting, but for no longer than OWED_SECONDS after this call.
+        A watcher normally stops as soon as a progress response reports the workload's final revision. After this call,
+        the watcher also waits up to OWED_SECONDS for any missing events. Without the wait, the checks would report a
+        delayed event as lost.
         """
         self._expected_revision = max(
             (at for at, events in log.items() if any(map(self.watched.wants, events))), default=0
@@ -211,10 +210,14 @@ class Watcher:
             self._call.cancel()
 
     def run(self, stop: threading.Event, last: list[int]) -> None:
-        """Watch until ``stop`` is set and a progress response confirms that all watch events have arrived.
+        """Record watch events until the workload has ended and all of its events have arrived.
 
-        ``last`` is a list whose only element is the final revision of the workload. The method reconnects whenever the
-        stream ends.
+        The watcher reconnects whenever its stream ends. About 20 seconds after the workload has ended, the watcher
+        stops reconnecting.
+
+        Args:
+            stop: An event that the caller sets when the workload has ended.
+            last: A list with one element, in which the caller stores the final revision before it sets ``stop``.
         """
         end = NEVER
         while time.monotonic() < end and not self._stopped:
@@ -229,9 +232,10 @@ class Watcher:
         self._members.close()
 
     def _session(self, stop: threading.Event, last: list[int]) -> bool:
-        """Open one watch stream, and read it until it ends or until the watcher closes it to reconnect or to stop.
+        """Open one watch stream, and record its responses.
 
-        Return True if the workload has stopped and all events up to its last revision, ``last[0]``, have arrived.
+        Return True once the workload has stopped and all events up to its final revision, ``last[0]``, have arrived.
+        Return False if the stream ends before that, either because of the server or because the watcher disconnects.
         """
         requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         requests.put(self._create())

@@ -36,8 +36,8 @@ LINEARIZABLE_METHODS = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange"
 def is_served_locally(step: Step) -> bool:
     """Return whether a member might respond to the step's request from its local state, without asking the leader.
 
-    The result is True for every RPC that is not in LINEARIZABLE_METHODS. For the RPCs in that set, the result is True
-    if the request may be serializable or is an empty transaction.
+    Only range, put, delete and transaction requests are known to involve the leader. Even among those, a serializable
+    request or an empty transaction is served locally. A request that is given as raw bytes might be serializable.
     """
     is_empty = step.method == "KV.Txn" and "request_" not in step.request
     may_be_serializable = "serializable" in step.request or step.request.startswith("raw")

@@ -20,10 +20,12 @@ DEPENDS_ON_EARLIER_CASES = ("Maintenance.HashKV", "POST /v3/maintenance/hashkv")
 
 @dataclass
 class InitialState:
-    """The state of a shared cluster before a test case. ``restore`` returns the cluster to this state after the case.
+    """Remembers the state of a shared cluster before a test case, and restores that state after the case.
 
-    ``passwords`` lists the passwords that the case set for the root user. The cleanup needs them because only root can
-    disable authentication.
+    Attributes:
+        passwords: The passwords that the case has set for the root user. The cleanup must log in as root to disable
+            authentication.
+        peer_urls: The original peer URLs of each member, by member ID.
     """
 
     channel: grpc.Channel
@@ -59,10 +61,13 @@ class InitialState:
 
 
 class SharedClusterSession(ClusterSession):
-    """A test session that reuses one cluster for many test cases, and that makes the cluster look new to each case.
+    """A running cluster that many test cases use one after another. The cluster looks new to each case.
 
-    After a case has ended and the cleanup has succeeded, the session passes itself to the callback ``back``, so that a
-    later case can reuse the session.
+    Args:
+        command: The command that starts a member.
+        size: The number of members.
+        back: A callback that makes the cluster available to the next case. It is called with this object after a case
+            has ended and the cleanup has succeeded.
     """
 
     def __init__(self, command: str, size: int, back: Callable[[SharedClusterSession], object]) -> None:

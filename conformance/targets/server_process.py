@@ -17,7 +17,7 @@ PLACEHOLDER = re.compile(r"\{(port|peer|data|host|name|cluster)\}")
 def has_placeholders(command: str) -> bool:
     """Return whether a server command has placeholders such as ``{port}``.
 
-    Raises CannotTest if a required placeholder is missing.
+    A command with placeholders must contain both ``{port}`` and ``{data}``. Raises CannotTest if either is missing.
     """
     named = set(PLACEHOLDER.findall(command))
     if named and (missing := {"port", "data"} - named):

@@ -20,11 +20,16 @@ PROGRESS = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest())
 
 
 def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
-    """Request progress on a watch stream, and return all messages that arrive before the progress response.
+    """Collect the pending messages of a watch stream.
 
-    The server ignores progress requests while a watcher on the stream is still catching up on past events. The function
-    therefore also returns if no message arrives for two consecutive progress requests. After each unanswered request,
-    the function calls ``roundtrip``, which sends another RPC to confirm that the server is responsive.
+    The function sends a progress request, and returns the messages that arrive before the progress response. However,
+    the server ignores progress requests while a watcher is catching up on past events. The function therefore repeats
+    the request, and gives up when the stream has stayed silent after two requests in a row.
+
+    Args:
+        call: The watch stream.
+        roundtrip: A callback that sends an unrelated RPC, to confirm that the server is responsive. It is called after
+            each unanswered progress request.
     """
     bodies: list[bytes] = []
     silent = 0
@@ -43,17 +48,17 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
 
 
 def next_response(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
-    """Return the next message of a watch stream, skipping late responses to the test runner's progress requests.
+    """Return the next message of a watch stream, skipping leftover progress responses.
 
-    The test runner sends progress requests that are not part of the test case (see ``settle()``). Their responses can
-    arrive late, and must not be mistaken for responses to the test case. ``call.unanswered`` is the number of those
-    responses that are still outstanding, and the function skips at most that many progress responses.
+    The test runner sends progress requests of its own, which are not part of the test case. If the runner stops waiting
+    for a response, that response can still arrive later as a leftover. ``call.unanswered`` is the maximum number of
+    leftovers to skip.
 
     Args:
         call: The watch stream.
         timeout: The number of seconds to wait for each message.
-        or_late: Whether to return the last skipped response if no other message arrives. Progress responses do not
-            identify their request, so the skipped response may be the response that the test case is waiting for.
+        or_late: Whether to return the last skipped response if no other message arrives. All progress responses look
+            alike, so the skipped response may be the response that the test case is waiting for.
 
     Returns:
         The serialized message, or None if there is no message to return.

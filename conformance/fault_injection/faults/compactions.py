@@ -57,8 +57,8 @@ def _fill_a_batch(target: FaultTarget, but: int) -> None:
     etcd compacts revisions in batches of a fixed size, and sleeps after each full batch. The sleep gives the caller
     time to kill the member before the compaction finishes.
 
-    ``but`` is the number of revisions that the caller will write before the compaction. The function leaves room for
-    those revisions in the last batch.
+    Args:
+        but: The number of revisions to leave free in the last batch, for the caller's own writes.
     """
     compacted = target.compact(target.crowd.read_history(), physical=True)
     request = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=compacted)

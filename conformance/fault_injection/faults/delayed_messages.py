@@ -46,13 +46,14 @@ def pause_with_late_messages(target: FaultTarget) -> None:
 
 
 def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:
-    """Make ``follower`` retry a ReadIndex request, and delay two of its messages to ``leader``.
+    """Make ``follower`` retry a ReadIndex request, and hold back its next messages to ``leader``.
 
-    The first delayed message is the retry. The second is the follower's confirmation, for the original request, that
-    ``leader`` is still the leader.
+    Two messages are held back:
 
-    The delay is registered on the ExitStack ``links``. It lasts until the caller closes that stack or restores the
-    network link.
+    - The follower's response to the heartbeat with which the leader checks its leadership for the first request.
+    - The retried ReadIndex request.
+
+    The messages are delivered when the caller closes the ExitStack ``links`` or restores the network link.
     """
     with cut([(leader, follower)], Machine.delay_packets_to):
         send_in_background(follower.get)
@@ -62,10 +63,10 @@ def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> Non
 
 
 def _read_as_messages_arrive(leader: Node, follower: Node) -> int:
-    """Send a read to ``leader``, and then deliver the messages that ``_hold_a_repeated_read`` has delayed.
+    """Send a read to the former leader, and then let the follower's delayed Raft messages reach that member.
 
-    By this time, another member has replaced ``leader`` as the leader. Return the revision in the response to the read.
-    Raises grpc.RpcError if there is no response.
+    ``leader`` is the former leader, which another member has already replaced. Return the revision at which the read
+    was served. Raises grpc.RpcError if the read fails or times out.
     """
     with ThreadPoolExecutor(1) as pool:
         read = pool.submit(leader.get, seconds=1)

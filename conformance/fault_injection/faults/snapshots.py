@@ -69,7 +69,8 @@ def _send_snapshots_while_defragmenting(target: FaultTarget, count: int) -> None
 def _send_a_snapshot(target: FaultTarget) -> None:
     """Make the target member fall behind, and then have a newly elected leader send the member a Raft snapshot.
 
-    The caller keeps a defragmentation running on the member, and may call this function twice to send two snapshots.
+    Call this function while the member is defragmenting, so that the member is too busy to install the snapshot. A
+    second call sends a second snapshot.
     """
     leader = target.cluster.leader(besides=target.node)
     rest = [other for other in target.others if other is not leader]

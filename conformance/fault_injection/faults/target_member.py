@@ -35,16 +35,16 @@ class FaultTarget:
         time.sleep(self.random.uniform(shortest, longest))
 
     def start(self, *nodes: Node, told: int = 0) -> None:
-        """Start the given members, and check that no member has lost an acknowledged revision.
-
-        Each member must restart at or above the latest revision that the workload's clients have seen, and at or above
-        ``told``.
+        """Start the given members, and check that no member has lost an acknowledged write.
 
         Args:
             nodes: The members to start.
-            told: The revision of an acknowledged write that the caller made itself, outside the workload.
+            told: The revision of an acknowledged write that the caller made itself. Revisions that the workload's
+                clients have seen are checked automatically.
 
-        Raises Violated if a member restarts at a lower revision, and NotReady if a member does not become ready.
+        Raises:
+            Violated: If a member restarts at a revision below an acknowledged revision.
+            NotReady: If a member does not become ready.
         """
         told = max(told, self.crowd.latest_revision_seen())
         for node in nodes:

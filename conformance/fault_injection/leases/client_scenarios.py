@@ -28,9 +28,10 @@ class Scripts:
         return self._random.choice(self._nodes)
 
     def revoke_at_once(self) -> Steps:
-        """Grant a lease, immediately renew it or read its TTL, and attach a key.
+        """Test whether a lease grant and a lease revocation take effect immediately.
 
-        Then revoke the lease, and immediately try to renew it.
+        Right after the grant, the client renews the lease or reads its TTL. The client then attaches a key and revokes
+        the lease. Right after the revocation, the client tries to renew the lease.
         """
         client, node = self._client, self._any()
         if lease := client.grant(node, SHORT_TTL):

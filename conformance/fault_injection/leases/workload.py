@@ -79,12 +79,11 @@ class LeaseWorkload:
                 return
 
     def finish(self) -> LeaseHistory:
-        """Wait until the leases with a TTL of at most SHORT_TTL have expired, and return the history.
+        """Wait for the remaining short-lived leases to expire, and return the history of all lease requests.
 
-        The clients must have stopped and all faults must be over.
-
-        If no such lease with an attached key remains, the method grants a new lease and waits for that lease to expire.
-        Raises NotReady if ``grant_with_key`` cannot create the new lease.
+        Call this method after the clients have stopped and all faults are over. The wait tests whether leases still
+        expire. It covers the leases that have a key and a TTL of at most SHORT_TTL. If none is left, the method creates
+        such a lease, and raises NotReady if that fails.
         """
         node = self._cluster.nodes[0]
         attached = {call.lease for call in self.calls if call.action is Action.ATTACH and call.exists}

@@ -47,20 +47,22 @@ class ExternalServer:
         self._begun = self._unreachable = False
 
     def begin(self) -> NumberMapping:
-        """Empty the store for the next test case, and return a NumberMapping for the server.
+        """Empty the store for the next test case.
 
-        Raises ServerInUse if other clients have written since the last test case, and CannotTest for other failures.
+        Returns:
+            A table that translates between the server's IDs and counters and those in etcd's recorded responses.
+
+        Raises:
+            ServerInUse: If another client has written to the store since the last test case.
+            CannotTest: If the store cannot be emptied for any other reason.
         """
         return self._with_retries(self._begin)
 
     def _begin(self, channel: grpc.Channel) -> NumberMapping:
-        """Empty the store before a case, and return a NumberMapping for the server.
+        """Make one attempt to empty the store. See ``begin`` for the result.
 
-        The mapping translates the server's IDs and counters, such as the revision, to the values in etcd's recorded
-        responses.
-
-        Before the first case, the store may contain the keys that the initial inspection found and that the user agreed
-        to delete. At any later time, unexpected keys mean that another client is writing, and ServerInUse is raised.
+        Raises ServerInUse if the store contains another client's data. That check is skipped before the first test case
+        if the store was not empty to begin with, because the user has agreed to delete that data.
         """
         if self._begun or not self.survey.standing.contents:
             if self._in_use:  # the cleanup after the last case failed
@@ -82,10 +84,11 @@ class ExternalServer:
             )
 
     def sent(self, step: Step) -> str:
-        """Record ``step`` so that the cleanup can undo it. Call this method just before sending the step.
+        """Record a request (``step``) just before it is sent, so that the cleanup can undo its effects.
 
-        If the step blocks other clients, return a warning that contains the command to undo the step. Return an empty
-        string for any other step, or if the last warning for this RPC gave the same command.
+        Some requests block other clients, for example by enabling authentication. For such a request, the method
+        returns a warning that contains the etcdctl command to unblock the clients. The same warning is not repeated for
+        the next request of the same RPC. If there is no warning, the result is an empty string.
         """
         self._created.note(step)
         if "authenticate" not in step.method.lower():
@@ -155,11 +158,11 @@ class ExternalServer:
         return f"{self.survey.address}: members, users, roles and alarms are unchanged, and {store}"
 
     def _with_retries(self, work: Callable[[grpc.Channel], Result]) -> Result:
-        """Run ``work``, and retry it if the server is restarting.
+        """Call the function ``work`` with a new gRPC channel, and return its result. Retry while the server restarts.
 
-        Raises CannotTest if a request fails with a status that is not in TRANSIENT_CODES, or still fails after
-        RESTART_SECONDS. After such a timeout, later calls do not retry until a call has succeeded.
+        Raises CannotTest if a request fails with a permanent error, or still fails after RESTART_SECONDS.
         """
+        # If an earlier call already gave up waiting for the server, make only one attempt.
         end = time.monotonic() + (0 if self._unreachable else RESTART_SECONDS)
         while True:
             try:

@@ -34,9 +34,13 @@ class StepSelection:
 
 
 def filter_steps(case: Case, survey: Survey) -> StepSelection:
-    """Select the steps of a case that are safe to send to the server that ``survey`` describes.
+    """Select the steps of a test case that are safe to send to a server that was already running before the test.
 
-    The entire case is skipped if omitting an unsafe step could change the results of later steps.
+    ``survey`` describes the state in which the test found the server. An unsafe step is omitted if that cannot change
+    the results of later steps. Otherwise, the entire case is skipped.
+
+    Returns:
+        The selected steps, with the reasons for any omissions.
     """
     selection = StepSelection([])
     for step in case.steps:
