@@ -1,7 +1,7 @@
-"""Encode records into blocks in memory.
+"""Encode the records of a traffic recording, and collect them into blocks in memory.
 
-The log classes in this module never block or do I/O, and are not thread-safe. All time arguments are values of
-``time.monotonic()``.
+CallLog encodes client requests and their responses, and ChangeLog encodes changes to the cluster's state. These classes
+never block or do I/O, and are not thread-safe. All time arguments are values of ``time.monotonic()``.
 """
 
 from __future__ import annotations

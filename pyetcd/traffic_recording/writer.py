@@ -202,10 +202,10 @@ class RecordingWriter:
         self._stop(file, f"cannot write {file.path}: {problem.strerror or problem}", is_failure=True)
 
     def _stop(self, file: _File, reason: str, *, is_failure: bool = False) -> None:
-        """Stop accepting blocks for ``file``, and store ``reason`` in the attribute ``ending``.
+        """Stop accepting blocks for ``file``, and store in ``self.ending`` why the recording ended.
 
-        If ``ending`` already holds a reason, that reason is kept. The exception is the first failure (``is_failure``),
-        whose reason replaces an earlier reason that was not a failure.
+        If this method is called several times, the reason of the first failure is kept. If no call reports a failure,
+        the first reason is kept.
         """
         with self._changed:
             file.is_stopped = True
