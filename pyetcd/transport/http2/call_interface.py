@@ -18,9 +18,9 @@ Handlers then postpone their responses, or send them lazily instead of copying t
 
 
 class Observed(Protocol):
-    """The record of a call that is being timed. ObservedCall (call_observer.py) implements this interface.
+    """The interface through which the transport reports the end of a gRPC call, for request logs, metrics and traces.
 
-    The transport calls ``ended`` when the call ends.
+    ObservedCall in call_observer.py implements this interface.
 
     Attributes:
         count: For a range request, the number of keys that the request found.

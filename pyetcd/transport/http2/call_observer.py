@@ -1,8 +1,7 @@
-"""Measures the duration and outcome of gRPC calls, for request logs, call histograms and traces.
+"""Measure the duration and outcome of gRPC calls, for request logs, histograms and traces.
 
-A call that is being measured is said to be observed. The call holds an ObservedCall, and notifies that object when the
-call ends. For some gRPC methods, an interceptor observes every call from its start. A call of any other method is
-observed only if the call turns out to be slow (see ``CallObserver.adopt``).
+CallObserver selects the calls to measure, and attaches an ObservedCall to each selected call. When the call ends, the
+ObservedCall passes the measurements to each registered CallListener.
 """
 
 from __future__ import annotations
@@ -31,13 +30,13 @@ class CallListener(Protocol):
 
 
 class ObservedCall:
-    """An in-flight call that is being observed.
+    """The measurements of one gRPC call that is in progress.
 
     Attributes:
-        began: The loop time at which the call started.
-        message: The request, or None for a bidirectional stream. The value is raw bytes if the call was observed from
-            its start. It is a parsed message if observation began only when the call turned out to be slow.
-        count: The number of keys that a range found, or -1 if it is unknown.
+        began: The time at which the call started, on the event loop's clock.
+        message: The request, or None for a bidirectional stream. The request is in raw bytes if measuring began at the
+            start of the call. It is a parsed message if measuring began only when the call turned out to be slow.
+        count: The number of keys that a range request found, or -1 if the number is unknown.
     """
 
     __slots__ = ("_observer", "began", "call", "count", "message", "method")
@@ -59,13 +58,13 @@ class ObservedCall:
 
 
 class CallObserver:
-    """Measures the duration and the outcome of selected calls, and reports both to listeners when a call ends.
+    """Selects the gRPC calls to measure, and reports their duration and outcome when they end.
 
-    A call is selected (observed) in any of these cases:
+    The reports go to the CallListener objects that were registered with ``add()``. A call is measured in these cases:
 
-    - The call's handler is wrapped with ``intercept()``. Such a call is observed from its start.
-    - The call is a read that takes longer than ``slow_threshold`` seconds. Reads report their time to ``counted()``.
-    - The call is a slow write, which the server passes to ``adopt()``.
+    - The call's handler was wrapped with ``intercept()``.
+    - The call is a read, and reports to ``counted()`` that it took longer than ``slow_threshold`` seconds.
+    - The server passes the call to ``adopt()``, which it does for slow writes.
     """
 
     def __init__(self, now: Callable[[], float], slow_threshold: float = 0.3) -> None:
@@ -90,10 +89,10 @@ class CallObserver:
             call.observed = ObservedCall(self, call, self.now() - seconds, message)
 
     def counted(self, call: Call, message: Any, count: int, seconds: float) -> None:
-        """Record that a read request has found ``count`` keys. This method is called just before the response is sent.
+        """Record that a read request has found ``count`` keys. Call this method just before sending the response.
 
-        ``seconds`` is the duration of the read so far. If the read is slow, this method makes sure that the read is
-        reported to the listeners when it ends.
+        ``seconds`` is the duration of the read so far. If that duration exceeds the threshold for slow calls, the
+        method starts measuring the call, so that the call is reported when it ends.
         """
         if seconds > self._patience:
             self.adopt(call, seconds, message)

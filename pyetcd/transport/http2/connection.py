@@ -334,9 +334,9 @@ def _acknowledge(state: ConnectionState) -> None:
 def _start_complete(state: ConnectionState) -> None:
     """Start the unary calls whose request message has arrived, and reject calls to unknown methods.
 
-    A call is started or rejected even if the client has not ended its stream yet. This function runs only after all
-    received bytes have been parsed. If END_STREAM arrived together with the request, the stream is therefore already
-    half-closed when the call starts, as in gRPC-Go.
+    The function does not wait for the client to end its stream. Call it only after all received bytes have been parsed,
+    so that an END_STREAM flag that arrived with the request takes effect before the call starts. gRPC-Go uses the same
+    order.
     """
     whole, state.complete_calls = state.complete_calls, []
     for call in whole:

@@ -30,13 +30,12 @@ class ConnectionState:
     frames:
 
     - ``streams`` contains exactly the open and half-closed streams.
-    - ``last_stream`` is the highest stream ID that the client has opened. A lower ID that is not in ``streams`` was
-      reset by the server (``output.recently_reset``), was never used by the client (``skipped``), or is closed.
+    - Any other stream ID up to ``last_stream`` was reset by the server, skipped by the client, or closed.
+      ``output.recently_reset`` and ``skipped`` track the first two cases.
     - While a header block is incomplete, ``assembly`` is set and only CONTINUATION frames may arrive.
-    - ``window``, the remaining receive window, is between half of its configured size and that full size.
-    - ``wake_at``, the time of the next timer run, is no later than any pending deadline. The deadlines are
-      ``preface_at``, ``drain_at``, ``ping_at`` and the deadline of each call. ``acks_due`` also counts while PING
-      acknowledgments are pending. ``__init__`` describes each of these attributes.
+    - The remaining receive window, ``window``, is between 50% and 100% of its configured size.
+    - The next timer run, ``wake_at``, is no later than the earliest deadline. There are deadlines for the client's
+      preface, the graceful stop, the keepalive ping, any pending PING acknowledgments, and each call.
     - While a graceful stop waits for the last calls, ``draining`` and ``refusing`` are set, and new streams are
       refused.
     - Once ``closing`` is set, no stream remains and no more frames are read.

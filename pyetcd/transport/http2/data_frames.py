@@ -53,10 +53,10 @@ def on_data(state: ConnectionState, stream: int, flags: int, payload: bytes) -> 
 
 
 def on_stream_data(state: ConnectionState, call: Stream, flags: int, payload: bytes) -> None:
-    """Handle a DATA frame for a bidirectional call that has no partial message (CallPhase.STREAM_IDLE).
+    """Handle a DATA frame that arrives between two messages of a bidirectional call (CallPhase.STREAM_IDLE).
 
-    Two cases take a fast path: a frame that contains exactly one message, and an empty frame with the END_STREAM flag.
-    Any other frame is passed to ``on_data``.
+    This function is a fast path for a frame that contains exactly one message, and for an empty frame with the
+    END_STREAM flag. Any other frame is passed to ``on_data``.
     """
     size = len(payload)
     if flags == END_STREAM and not size:

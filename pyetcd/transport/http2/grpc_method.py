@@ -104,14 +104,14 @@ class Router(Protocol):
     def admit(self, metadata: Metadata, method: Method) -> tuple[int, str] | None:
         """Return the status code and message with which to reject a call, or None if the call may start.
 
-        A call is rejected because of its headers, or because it requires a leader and the cluster has none. The result
-        is cached, so this method is normally called only once per distinct header block. The result is not cached for a
-        request that requires a leader (``Metadata.has_leader``).
+        The transport caches the result, and reuses it for later calls that have the same headers.
+
+        A client can send the header ``hasleader: true`` to have its call rejected while the cluster has no leader. The
+        result for such a call is never cached.
         """
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the Method object whose metrics counters must be incremented for this call.
+        """Return the copy of ``method`` that holds the metrics counters for the client's API version.
 
-        Each client API version has its own copy of ``method`` with separate counters. The version comes from the
-        ``client-api-version`` header in ``metadata``.
+        Calls are counted separately for each value of the ``client-api-version`` header in ``metadata``.
         """

@@ -101,9 +101,10 @@ class BlockAssembly:
         self._rest = block[at:]
 
     def _field(self, block: bytes, at: int) -> int:
-        """Read the start of an HPACK field.
+        """Read the integer with which an HPACK field begins, and return the offset after that integer.
 
-        Return the offset of its strings, or of the next field if it has no strings.
+        Up to two strings, the header name and the header value, follow the integer. The method stores the number of
+        those strings in ``self._strings``.
         """
         byte = block[at]
         literal = byte & 0xE0 != 0x20 and byte < 0x80
@@ -115,10 +116,16 @@ class BlockAssembly:
         return at
 
     def _begin(self, block: bytes, at: int, size: int, body: int) -> int:
-        """Start reading a long HPACK string whose length prefix is at offset ``at``.
+        """Start reading a long HPACK string, which may continue in later frames.
 
-        Return the offset in ``block`` just after the string, or ``len(block)`` if the string continues in the next
-        frame.
+        Args:
+            block: The bytes that are being parsed.
+            at: The offset of the integer that encodes the string's length.
+            size: The encoded string's length in bytes.
+            body: The offset of the string's first byte.
+
+        Returns:
+            The offset just after the string, or ``len(block)`` if the string continues in the next frame.
         """
         if block[at] & 0x80:
             self._long = HuffmanString()

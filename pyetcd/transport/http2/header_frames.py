@@ -113,8 +113,7 @@ def _remember(state: ConnectionState, stream: int) -> None:
 def _must_refuse(state: ConnectionState) -> bool:
     """Return whether to refuse a new stream because the connection has too many streams or too much buffered data.
 
-    This function is called while the flag ``state.refusing`` is set, and clears the flag if the connection is within
-    its limits again.
+    The function also stores the result in ``state.refusing``. The caller skips this check while that flag is False.
     """
     state.refusing = len(state.streams) >= state.max_streams or state.output.held > state.settings.max_held
     return state.refusing

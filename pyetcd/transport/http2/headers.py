@@ -186,17 +186,17 @@ class HeaderDecoder:
     def _literal(self, block: bytes, position: int, prefix: int, full: int, index: int, fields: list[Field]) -> int:
         """Decode the literal header field at ``position`` in ``block``, and return the offset at which the field ends.
 
-        The field is appended to ``fields``. As an exception, the value of grpc-timeout is stored in ``self.timeout``.
+        The field is appended to ``fields``, except that the value of grpc-timeout is stored in ``self.timeout``.
 
-        The low bits of the field's first byte identify the header name (RFC 7541 §6.2). The caller has already parsed
-        that byte, and passes the result in three arguments.
+        The field begins with the table index of the header name, encoded as an HPACK integer (RFC 7541 §5.1 and §6.2).
+        The caller has already read the first byte of that integer.
 
         Args:
-            prefix: The number of those low bits, which is 4 or 6. With 6 bits, the field is also added to the dynamic
-                table.
-            full: The largest value that fits in the low bits, which is 15 or 63.
-            index: The value of the low bits, which is normally the table index of the name. 0 means that the name
-                follows as a string. A value equal to ``full`` means that the index continues in the following bytes.
+            prefix: The number of index bits in the first byte, which is 4 or 6. A field with 6 bits is also added to
+                the dynamic table.
+            full: The largest value of those bits, which is 15 or 63.
+            index: The actual value of those bits. If the value is 0, the name follows as a string. If the value equals
+                ``full``, the index continues in the next bytes.
         """
         if index == 0:
             name, position = _string(block, position + 1)

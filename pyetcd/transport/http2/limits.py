@@ -137,10 +137,13 @@ class TokenBucket:
         self._worked = 0
 
     def spend(self, now: float, work: int = 0, cost: int = 1) -> None:
-        """Take ``cost`` tokens for a frame. Raises HTTP2ConnectionError if the bucket is empty.
+        """Charge ``cost`` tokens for a frame. Raises HTTP2ConnectionError if not enough tokens are left.
 
-        ``work`` is the number of requests plus the number of response DATA frames on the connection so far. The bucket
-        gains tokens as that number grows, so a busy connection may send more frames.
+        Tokens are replenished over time and by useful traffic, so a busy connection may send more frames.
+
+        Args:
+            work: The amount of useful traffic so far, which is the number of requests plus the number of response DATA
+                frames on the connection.
         """
         self._tokens -= cost
         if self._tokens >= 0:

@@ -152,13 +152,11 @@ def _enqueue(output: Output, call: Stream) -> None:
 
 
 def take(output: Output) -> bytes | list[Piece]:
-    """Remove and return the queued frames, plus up to BURST bytes of buffered response data.
+    """Remove and return the data for the next socket write.
 
-    The result is normally one byte string. If buffered response data is included, the result is a list of buffers
-    instead, provided that there are at most MAX_PIECES buffers.
+    The data consists of the queued frames, plus as much buffered response data as one write may carry. The result is
+    either one byte string or a list of buffers to write in order.
     """
-    # Returning a list avoids joining large data. For each join, the kernel would have to allocate and zero several
-    # hundred kilobytes, which costs more than sending the data.
     large = bool(output.waiting)
     if large:
         _pump(output)
@@ -169,14 +167,17 @@ def take(output: Output) -> bytes | list[Piece]:
         output.acks = b""
     output.new_burst()
     output.must_announce = not (output.waiting and output.room)
+    # Returning a list avoids joining large data. For each join, the kernel would have to allocate and zero several
+    # hundred kilobytes, which costs more than sending the data.
     return frames if large and len(frames) <= MAX_PIECES else b"".join(frames)
 
 
 def _pump(output: Output) -> None:
     """Send the buffered response data of the calls in ``output.waiting``, in round-robin order.
 
-    Sending stops when no data is left, or when flow control or the burst limit allows no more data. This function
-    compresses at most COMPRESSION_SLICE bytes each time it runs, so that it does not block the event loop.
+    Sending stops when no data is left, when flow control allows no more data, or when the size limit for one socket
+    write (BURST) is reached. The function compresses at most COMPRESSION_SLICE bytes each time it runs, so that it does
+    not block the event loop.
     """
     waiting = output.waiting
     moved, compressed = True, False
@@ -200,10 +201,10 @@ def _pump(output: Output) -> None:
 
 
 def _push(output: Output, call: Stream, send_buffer: SendBuffer) -> None:
-    """Send up to SLICE bytes of the buffered data of a waiting call.
+    """Give one call its turn to send buffered response data. A turn is limited to SLICE bytes.
 
-    The call is removed from the queue ``output.waiting`` if its flow control window is used up or it has no more data.
-    Otherwise, the call moves to the end of the queue.
+    Calls take turns in the order of the queue ``output.waiting``. After its turn, the call moves to the end of that
+    queue. The call leaves the queue instead if it has no more data, or if its flow control window was already used up.
     """
     limit = min(SLICE, output.room, output.initial_window + call.credit)
     if send_buffer and limit <= 0:

@@ -97,10 +97,10 @@ class RequestResolver:
         """Validate a request's header fields, and return a RequestHead with either the method to call or a rejection.
 
         Args:
-            fields: The header fields, normally without grpc-timeout. ``HeaderDecoder.decode`` stores that header
-                separately, because its value differs on every call.
-            timeout: A malformed grpc-timeout value, which makes this method reject the request. Pass None if the header
-                is valid or absent.
+            fields: The header fields. They normally exclude grpc-timeout, which the caller parses separately because
+                its value differs on every call.
+            timeout: Normally None. If the caller could not parse grpc-timeout, it passes the invalid value here, and
+                the request is rejected.
         """
         head = RequestHead()
         try:

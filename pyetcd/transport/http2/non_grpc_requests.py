@@ -50,10 +50,10 @@ class PlainStream:
 
     @property
     def held(self) -> int:
-        """The number of request body bytes received so far. They all count toward the connection's memory limit.
+        """The number of bytes of this request's body that have been received so far.
 
-        The handler of the request (its Receiver) limits the size of this body. The connection limits the total size of
-        all request bodies on the connection.
+        The connection adds up this number for all of its requests to enforce its memory limit. Limiting the size of a
+        single body is up to the request's handler.
         """
         return len(self._piece) + self._given
 

@@ -149,8 +149,9 @@ class SendBuffer:
     def take(self, limit: int) -> list[Piece]:
         """Remove and return up to ``limit`` bytes from the front of the buffer.
 
-        Parts of large chunks are returned as views, not copies. A large response can come from the iterator ``source``.
-        Raises ValueError if that iterator yields more or fewer bytes than ``source_left`` specifies.
+        Parts of large chunks are returned as views, not copies. A large response can be generated on demand by an
+        iterator. Raises ValueError if such an iterator yields more or fewer bytes than the declared length of the
+        response.
         """
         parts: list[Piece] = []
         chunks = self.chunks

@@ -143,10 +143,13 @@ class Output:
     # -- windows ---------------------------------------------------------------------------------------------------
 
     def _grant(self) -> None:
-        """Recompute ``room`` after either connection-wide limit changes, or the transport pauses or resumes.
+        """Recompute ``room``, the number of DATA bytes that may be queued before the next socket write.
 
-        ``_granted`` keeps the computed value, so ``_granted - room`` is the number of bytes queued since the last
-        computation. The caller must account for those bytes in ``_window`` and ``_burst`` before calling this method.
+        Call this method after the connection's flow control window (``_window``) or the remaining size of the next
+        write (``_burst``) changes, and after the transport pauses or resumes.
+
+        Queuing data decreases only ``room``. Before the call, subtract the queued bytes (``_granted - room``) from each
+        of the two limits, unless that limit is being reset.
         """
         room = self._burst if self._burst < self._window else self._window
         self._granted = self.room = room if room > 0 and self.writable else 0
@@ -228,8 +231,8 @@ class Output:
     def mute(self) -> None:
         """Remove the callback that reports new data to send, so that the closed connection can be freed.
 
-        The callback forms a reference cycle with the connection. The garbage collector might never free that cycle,
-        because the server almost never runs a full garbage collection (see process.serve).
+        The callback forms a reference cycle with the connection. Only a full garbage collection is sure to free a
+        cycle, and the server tunes the garbage collector so that full collections almost never run.
         """
         self._announce = _ignore
 

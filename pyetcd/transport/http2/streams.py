@@ -20,8 +20,10 @@ _NO_MESSAGE: Final = "cardinality violation: received no request message from no
 def charge(state: ConnectionState, cost: int = 1) -> None:
     """Count a frame against the client's rate limit, which protects the server against frame floods.
 
-    Call this function for a frame that does not help any request make progress. Useful traffic raises the limit: the
-    client gets an extra allowance for each request that it sends and for each DATA frame that the server sends.
+    Call this function for a frame that does not help any request make progress. An expensive frame can count as several
+    frames, which ``cost`` specifies. Raises HTTP2ConnectionError if the client exceeds the limit.
+
+    The limit rises with each request that the client sends and with each DATA frame that the server sends.
     """
     state.control.spend(state.now, state.last_stream // 2 + state.output.data_frames, cost)
 

@@ -1,7 +1,8 @@
-"""Adapts the reactor of a host application to the needs of a server.
+"""Give an embedded pyetcd server monotonic timers and IPv6 name resolution on any Twisted reactor.
 
-Twisted's built-in reactors schedule timers by the wall clock, so setting the clock back would stop elections and lease
-expiry. They also resolve host names only to IPv4 addresses.
+A Twisted application that embeds the server supplies its own reactor. Twisted's built-in reactors schedule timers by
+the wall clock, so setting the clock back would stop elections and lease expiry. They also resolve host names only to
+IPv4 addresses. This module wraps the reactor to fix both problems.
 """
 
 from __future__ import annotations

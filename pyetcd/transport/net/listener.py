@@ -32,8 +32,8 @@ def listen_on(
         new_connection: A factory for the HTTP/2 state of each unencrypted gRPC connection, or None if the port does not
             serve unencrypted gRPC.
         http_factory: An IProtocolFactory for HTTP/1.1 connections, or None if HTTP/1.1 is not served.
-        greeting: A ProtocolDetection value, which selects how the port detects the protocol from the first bytes of an
-            unencrypted connection.
+        greeting: The protocol of unencrypted connections: always gRPC, always HTTP/1.1, or (by default) detected from
+            each connection's first bytes.
         secured: The TLS options of the port, or None if the port does not serve TLS.
     """
     name = format_peer(listening.getsockname())

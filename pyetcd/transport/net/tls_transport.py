@@ -86,9 +86,10 @@ class TLSTransport(Protocol):
             self.readConnectionLost()
 
     def _read_on(self, first: bytes) -> tuple[bytes, bool]:
-        """Decrypt the remaining TLS records, and append their data to ``first``, the data that is already decrypted.
+        """Decrypt the remaining buffered TLS records, and return ``(data, has_session_ended)``.
 
-        Return the combined data and whether the TLS session has ended.
+        The argument ``first`` holds the bytes that the caller has already decrypted. The returned data begins with
+        those bytes.
         """
         pieces, incoming = [first], self._incoming
         try:

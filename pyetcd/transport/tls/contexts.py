@@ -156,9 +156,10 @@ def check_settings(info: TLSInfo) -> None:
 
 
 def check_client_pair(info: TLSInfo) -> None:
-    """Raise TLSError if the certificate and the key that this member presents as a client are unusable.
+    """Validate the certificate and the key that this member presents as a TLS client.
 
-    It is also an error to set both allowed common names and allowed host names.
+    Raises TLSError if only one of the two files is specified, or if the files are unreadable or do not match. Also
+    raises TLSError if ``info`` sets both ``allowed_cns`` and ``allowed_hostnames``, which are mutually exclusive.
     """
     if bool(info.client_key_file) != bool(info.client_cert_file):
         raise TLSError(

@@ -90,10 +90,11 @@ class Security:
     def check_client(
         self, tls: ssl.SSLObject, address: str, done: Callable[[Certificate | ClientRejected | None], None]
     ) -> None:
-        """Check the client after a completed handshake.
+        """Decide whether to accept a client after its TLS handshake, and pass the result to the callback ``done``.
 
-        If the client is rejected, ``done`` receives a ClientRejected. Otherwise, ``done`` receives the client's
-        certificate, or None if the client presented no certificate.
+        The result is a ClientRejected if the client is rejected. For an accepted client, the result is the client's
+        certificate, or None if no certificate was requested or presented. If the check needs a DNS lookup, the callback
+        is called after this method has returned.
         """
         leaf = tls.getpeercert(binary_form=True) if self._info.demands_certificate else None
         if leaf is None:

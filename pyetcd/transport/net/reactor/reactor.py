@@ -141,15 +141,14 @@ class LoopReactor(AsyncioSelectorReactor):
 
 
 class GlobalReactor(LoopReactor):
-    """A LoopReactor that can serve as the global reactor of any Twisted application.
+    """An asyncio-based reactor that any Twisted application can install as its global reactor.
 
-    LoopReactor is a Twisted reactor that uses its event loop's own transports. Those transports lack some
-    Twisted features, such as passing file descriptors over a Unix socket. A pyetcd server does not need those features,
-    but other applications may. This class therefore uses the event loop's transports only for plain TCP connections.
-    All other connections use Twisted's own transports.
+    The base class uses the event loop's own transports. Those transports lack some features that other applications may
+    need, such as passing file descriptors over a Unix socket. This class therefore uses them only for plain TCP, and
+    uses Twisted's transports for all other connections.
 
-    As Twisted's interfaces require, the method ``seconds`` returns the Unix time, and uncaught exceptions go to
-    Twisted's log. Timers still use the monotonic clock.
+    As Twisted's interfaces require, ``seconds()`` returns the Unix time, and uncaught exceptions go to Twisted's log.
+    Timers still use the monotonic clock.
     """
 
     _registerAsIOThread = True
@@ -201,8 +200,8 @@ class GlobalReactor(LoopReactor):
     def resolve_host(self, host: str) -> Deferred[list[str]]:
         """Return a Deferred that fires with the IPv4 and IPv6 addresses of ``host``.
 
-        Code that connects to another cluster member calls this method instead of passing a host name to connectTCP. The
-        reason is that connectTCP would try only IPv4 addresses if the application has installed its own resolver.
+        To reach hosts over IPv6 reliably, call this method and pass an address to ``connectTCP``. Given a host name,
+        ``connectTCP`` tries only IPv4 addresses if the application has installed its own resolver.
         """
         lookup = Deferred.fromFuture(self.loop.create_task(self._names.addresses(host)))
         return lookup.addErrback(_raise_twisted_cancellation)

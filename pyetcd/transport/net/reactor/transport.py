@@ -39,9 +39,14 @@ class LoopTransport(asyncio.Protocol):
         lost: Callable[[Failure], object],
         open: set[LoopTransport],
     ) -> None:
-        """Create a transport, which is in the set ``open`` while it is connected.
+        """Create a transport that is not connected yet.
 
-        The callback ``lost`` is called after the protocol's connectionLost.
+        Args:
+            soon: A function that schedules a callback for the next iteration of the event loop.
+            build: A function that creates the Twisted protocol once the connection is established.
+            lost: A callback that is called after the protocol's ``connectionLost``.
+            open: The set of all connected transports. The transport adds itself when it connects, and removes itself
+                when it disconnects.
         """
         self.protocol: Any = None
         self.connected = self.disconnecting = self.disconnected = False
