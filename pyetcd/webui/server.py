@@ -96,8 +96,11 @@ class PageHandler(BaseHTTPRequestHandler):
         """Keep requests out of the log."""
 
     def if_allowed(self, answer: Callable[[], object], content_type: str = "") -> None:
-        """Call the handler function ``answer`` if the request has the access token, and otherwise reject the
-        request.
+        """Check the request's origin and access token, and then send either an error or the normal response.
+
+        Args:
+            answer: A function that sends the normal response. It is called only if the checks pass.
+            content_type: The content type that the request body must have, or "" to accept any content type.
         """
         if refusal := self.access.refusal(self.headers, content_type):
             self.refuse(*refusal)
