@@ -189,8 +189,8 @@ class RenewalDetector:
     def expects_renewal(self) -> bool:
         """Whether a longer observation could reveal another lease renewal.
 
-        ``undecided`` holds the leases whose renewal is not due yet. Clients usually renew a lease after a third of its
-        TTL. The result is True if that renewal interval is shorter than MAX_SECONDS for any of those leases.
+        Clients usually renew a lease each time a third of its TTL has passed. The result is True if some lease is not
+        due for renewal yet, and its usual renewal interval is shorter than MAX_SECONDS.
         """
         return any(_interval(ttl) < MAX_SECONDS for ttl in self.undecided.values())
 
@@ -231,10 +231,14 @@ def observe_usage(source: ClusterClient, own_watches: int = 0) -> SourceUsage:
 
 
 def count_requests(readings: Sequence[dict[str, Counters]], own_watches: int) -> dict[str, Any]:
-    """Count the requests and open streams of the source's clients, and return the counts as fields for SourceUsage.
+    """Count the requests and open streams of the source's clients.
 
-    ``readings`` has successive readings of the members' counters. ``own_watches`` is the number of the caller's own
-    watch streams, which are not counted as streams of other clients.
+    Args:
+        readings: Samples of the members' request counters, oldest first.
+        own_watches: The number of watch streams that the caller has open. These streams are not counted.
+
+    Returns:
+        Keyword arguments for SourceUsage.
     """
     members = [member for member in readings[-1] if all(member in reading for reading in readings)]
     # A proxy replaces the declared version, and then the migration's own requests look like those of other clients.

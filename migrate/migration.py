@@ -261,10 +261,12 @@ class Migration:
     # -- commands ----------------------------------------------------------------------------------------------------
 
     def wait_until_serving(self) -> None:
-        """Wait until the member serves clients, which can be some time after the migration's state has changed.
+        """Wait for the member to finish starting and to serve clients.
 
-        Raises MigrateError if the member does not serve clients within BEGIN_SECONDS. The method waits only in the
-        states ``following``, ``cutting over`` and ``reversing``.
+        The method returns immediately unless the migration's state is ``following``, ``cutting over`` or ``reversing``.
+        The migration can be in these states for some time before the member is ready.
+
+        Raises MigrateError if the member is not ready within BEGIN_SECONDS.
         """
         serves_soon = self.journal.state in (State.FOLLOWING, State.CUTTING_OVER, State.REVERSING)
         if serves_soon and not self._has_begun.wait(BEGIN_SECONDS):
@@ -318,9 +320,10 @@ class Migration:
             raise
 
     def rollback(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Roll back and return the report.
+        """Handle the ``rollback`` command, which makes the old cluster the primary again. Return a report for the user.
 
-        If the request has ``dry_run`` set, change nothing, and return the unmet preconditions.
+        ``request`` holds the command's options. If the ``dry_run`` option is set, the method only checks the
+        preconditions and returns the results.
         """
         limits = {name: request[name] for name in ("max_lag", "max_pause") if name in request}
         self.wait_until_serving()
@@ -345,8 +348,8 @@ class Migration:
         return {"state": self.journal.state.value}
 
     def request_shutdown(self) -> None:
-        """Record that the process must exit instead of restarting when the member stops.
+        """Mark the process as shutting down, without stopping the member.
 
-        This method does not stop the member.
+        When the member stops later, the process exits instead of restarting.
         """
         self.shutdown_requested = True

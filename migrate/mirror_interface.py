@@ -41,10 +41,10 @@ class Replica(Protocol):
         """Compact at this revision, as the source did."""
 
     def hash_kv(self, revision: int) -> tuple[int, int]:
-        """Return the hash of the keys at a revision, and the compact revision.
+        """Return the pair (hash, compact revision), as etcd's HashKV RPC does for ``revision``.
 
-        If ``revision`` has been compacted, a pyetcd member raises Compacted, and the target of an export raises
-        grpc.RpcError.
+        If ``revision`` has been compacted, the error depends on the implementation. A local pyetcd member raises
+        Compacted, and a remote cluster raises grpc.RpcError.
         """
 
 
@@ -56,10 +56,10 @@ class ReplicationSource(Protocol):
         """The latest revision of the data that is being replicated."""
 
     def range(self, request: rpc.RangeRequest) -> bytes:
-        """Return a serialized RangeResponse without its header.
+        """Execute a Range request, and return the serialized RangeResponse without its header.
 
-        If the requested revision has been compacted, a pyetcd member raises Compacted, and the source of an export
-        raises grpc.RpcError.
+        If the requested revision has been compacted, the error depends on the implementation. A local pyetcd member
+        raises Compacted, and a remote cluster raises grpc.RpcError.
         """
 
     def leases(self) -> dict[int, int]:
@@ -114,16 +114,19 @@ class FencedMember(Replica, ReplicationSource, Protocol):
         """
 
     def open(self, remaining: dict[int, float]) -> int:
-        """Start accepting client writes, and return the revision that the member had at that moment.
+        """Start accepting client writes, and return the member's revision at that moment.
 
-        ``remaining`` maps each lease ID to the remaining TTL, in seconds, that the member sets for the lease.
+        ``remaining`` maps lease IDs to seconds. The member sets the remaining TTL of each listed lease to that value.
         """
 
     def close(self, state: str = "refuse") -> int:
-        """Stop accepting writes. Apply all earlier writes, and return the last revision.
+        """Stop accepting client writes, wait for the pending writes to be applied, and return the resulting revision.
 
-        ``state`` says what happens to later writes: "refuse" rejects them, "hold" makes them wait, and "forward" sends
-        them to the source.
+        ``state`` selects how the member handles new writes:
+
+        - "refuse": Reject the writes.
+        - "hold": Make the writes wait.
+        - "forward": Send the writes to the source.
         """
 
     def status(self) -> rpc.StatusResponse:
@@ -151,9 +154,8 @@ class Builder(Protocol):
     def from_snapshot(self, snapshot: Path, data_dir: Path) -> dict[bytes, int]:
         """Build a data directory from a snapshot. On failure, the directory is deleted.
 
-        Return a dictionary that maps the most recently changed keys to their mod revisions, oldest change first. The
-        migration later recognizes the source cluster by checking that the cluster modified the same keys at the same
-        revisions.
+        Return the most recently changed keys as ``{key: mod revision}``, oldest change first. The migration uses these
+        keys as a fingerprint to recognize the source cluster later.
         """
 
     def from_keys(
@@ -165,8 +167,10 @@ class Builder(Protocol):
     ) -> dict[bytes, int]:
         """Build a data directory from individual keys, and mark the history before ``revision`` as compacted.
 
-        The function ``rows`` yields each key as (main revision, sub revision, KeyValue), in order. The return value is
-        the same as for ``from_snapshot``.
+        Calling ``rows()`` must yield one (main revision, sub revision, serialized KeyValue) tuple for each key, in
+        order.
+
+        Return the most recently changed keys as ``{key: mod revision}``, oldest change first.
         """
 
     def read_auth(self, snapshot: Path) -> mirror.MirroredAuth:

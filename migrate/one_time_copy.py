@@ -23,9 +23,13 @@ NO_PROGRESS_SECONDS = 20.0
 
 
 def verify_and_detach(migration: Migration) -> dict[str, Any]:
-    """Catch up with the source, verify the copy, and return a summary with the result in its ``verify`` field.
+    """Finish a one-time copy by catching up with the source and verifying the copied data.
 
-    The migration is marked as complete only if the verification passes. Raises MigrateError or grpc.RpcError.
+    If the verification passes, the function marks the migration as complete. Return a summary of the copied data, whose
+    ``verify`` field holds the verification result.
+
+    Raises MigrateError if replication has not started or the verification cannot finish. A failed request to the source
+    raises MigrateError or grpc.RpcError.
     """
     migration.wait_until_serving()
     replication = migration.replication
@@ -77,9 +81,9 @@ def check_can_copy_once(journal: Journal) -> None:
 def remove_migration_state(journal: Journal) -> None:
     """Delete the migration's state files, so that only an ordinary data directory remains.
 
-    The files are kept if there was a cutover, because they may hold user data. After a cutover, replication back to the
-    old cluster can overwrite keys that other clients wrote there. The migration saves the overwritten keys in one of
-    these files.
+    If the migration has had a cutover, the function deletes nothing.
     """
+    # After a cutover, replaced.jsonl may hold the only copy of some user data. That file saves the values that clients
+    # wrote directly to the old cluster and that replication then overwrote.
     if journal.get("cutover") is None:
         shutil.rmtree(journal.folder, ignore_errors=True)

@@ -163,10 +163,18 @@ def make_plan(
     once: bool = False,
     accept_v2_loss: bool = False,
 ) -> Plan:
-    """Inspect the source and this machine without changing anything.
+    """Check the source cluster and this machine, and return the migration plan. The function changes nothing.
 
-    ``quota_bytes`` and ``listen_urls`` are settings of the new member. ``obstacle`` says why ``data_dir`` cannot be
-    used, or is empty if the directory is usable. The other arguments are options of ``start`` and ``cutover``.
+    Args:
+        source: The client for the source cluster.
+        data_dir: The new member's data directory.
+        quota_bytes: The new member's storage quota.
+        fence: How the cutover will block writes to the source (``--fence``).
+        obstacle: The reason why ``data_dir`` cannot be used, or "" if the directory is usable.
+        listen_urls: The URLs on which the new member will listen.
+        copy: How the initial copy will be made: "snapshot", "range" or "auto".
+        once: Whether the migration is a one-time copy without a cutover (``--once``).
+        accept_v2_loss: Whether use of the v2 API is only a warning instead of a blocker.
     """
     fence = "" if once else fence
     source.patience = TIMEOUT_SECONDS
@@ -194,8 +202,7 @@ def make_plan(
 def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:
     """Choose the source endpoint to use, and check the source's members.
 
-    Return the results of the checks and the endpoints that responded. The list of endpoints is empty if the source
-    cannot be used.
+    Return the pair (check results, responding endpoints). If the source cannot be used, the second list is empty.
     """
     try:
         probes = probe_endpoints(source)

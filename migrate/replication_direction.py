@@ -21,9 +21,12 @@ from .states import State
 class Replication:
     """Controls the direction of replication between the new pyetcd member and the source cluster.
 
-    A cutover or a rollback reverses the direction. The ``fence`` object is used to unblock writes to the source. If
-    ``forwards`` is true, the mirror forwards client writes to the source. ``reverse`` replicates this member's writes
-    back to the source after the cutover, and is None before the cutover.
+    A cutover or a rollback reverses the direction.
+
+    Attributes:
+        fence: Unblocks writes to the source after a cutover attempt has blocked them.
+        forwards: Whether the new member forwards client writes to the source before the cutover.
+        reverse: Replicates the new member's writes back to the source. None before the cutover.
     """
 
     def __init__(self, follower: Follower, fence: ActiveFence, lock: OperationLock, *, forwards: bool) -> None:
@@ -61,10 +64,10 @@ class Replication:
         self.reverse.start()
 
     def keep(self, **values: Any) -> None:
-        """Save each entry of ``values`` in the state file.
+        """Save the keyword arguments in the state file.
 
-        A failed write raises nothing and is retried in the background. Use this method only for values whose loss is
-        harmless.
+        If the write fails, the method returns normally and retries in the background. The values may therefore never
+        reach the disk, so use this method only for values that are safe to lose.
         """
         until_done(JOURNAL, partial(self.journal.note, **values), self.troubles)
 

@@ -46,10 +46,12 @@ class Diff:
 
 
 def run_diff(diff: Diff, source: ClusterClient, member: FencedMember, keep: Callable[[Diff], object]) -> None:
-    """Compare the keys of the source and the mirror from ``diff.next_key`` onward, and record the results in ``diff``.
+    """Compare the keys of the source and the mirror, starting at ``diff.next_key``. Record the results in ``diff``.
 
-    ``keep`` is called with ``diff`` after every page of keys, so that the caller can save the progress that ``diff``
-    holds. ``keep`` can raise an exception to stop the comparison. Raises grpc.RpcError, SourceLost or EtcdError.
+    After each page of keys, the function calls ``keep(diff)``, so that the caller can save the progress. The callback
+    can raise an exception to stop the comparison.
+
+    Raises SourceLost or grpc.RpcError if a read from the source fails, and EtcdError if a read from the mirror fails.
     """
     page = PAGE
     revision = _pin(diff, member)

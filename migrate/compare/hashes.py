@@ -26,10 +26,11 @@ SAMPLE_KEYS = 100  # number of keys that are compared individually
 
 
 def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *, compact: bool) -> bool | None:
-    """Return whether ``cluster`` has the same history as ``member`` at ``revision``, or None if that is unknown.
+    """Return whether ``cluster`` and ``member`` have the same history at ``revision``, or None if that is unknown.
 
-    The function compares a sample of keys, and then compares the hashes if possible. If ``compact`` is true and the
-    sample matches, the member is compacted to the cluster's compact revision so that the hashes are comparable.
+    The function compares a sample of keys first, and then the hashes. Hashes are comparable only if both sides have the
+    same compact revision. Pass ``compact=True`` to let the function compact ``member`` for that purpose. The function
+    compacts ``member`` only if the sample matches.
     """
     if revision <= 1:  # all clusters are identical at revision 1
         return None
@@ -108,11 +109,13 @@ def equal_hashes(one: ClusterClient, other: ClusterClient, revision: int) -> boo
 
 
 def compare_hashes(source: ClusterClient, replica: Replica, revision: int, *, compact: bool = True) -> dict[str, Any]:
-    """Compare the hashes of the source cluster and its mirror at a revision.
+    """Compare the hashes of the source cluster and its mirror (``replica``) at ``revision``.
 
-    In the result, ``equal`` is True or False, or None with a ``reason`` if the hashes are not comparable. Hashes are
-    comparable only if both sides have the same compact revision. If the compact revisions differ, the function retries.
-    If ``compact`` is true, the function compacts the mirror to the source's compact revision before each retry.
+    Return a dictionary whose ``equal`` field is True, False or None. None means that the hashes cannot be compared, and
+    the ``reason`` field then says why.
+
+    Hashes are comparable only if both sides have the same compact revision, so the function retries while the compact
+    revisions differ. If ``compact`` is true, each retry first compacts the mirror to the source's compact revision.
     """
     if not source.has_comparable_history:
         return {

@@ -33,7 +33,12 @@ def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Pr
     """Copy the source into a new data directory, which ``install_copy`` later moves into place.
 
     ``method`` is ``snapshot``, ``range`` or ``auto``. The ``auto`` method uses a snapshot, or Range requests if the
-    source has no Snapshot RPC. Raises the same errors as ``download``.
+    source has no Snapshot RPC.
+
+    Raises:
+        SourceLost: If the source is unavailable.
+        NoSnapshot: If ``method`` is ``snapshot`` and the source has no Snapshot RPC.
+        MigrateError: If the source rejects a request, or if the snapshot is corrupt.
     """
     journal.note(next_ready=None)
     shutil.rmtree(journal.folder / "next", ignore_errors=True)

@@ -126,14 +126,13 @@ class Preparation:
     # -- cluster identity --------------------------------------------------------------------------------------------
 
     def _verify_source(self) -> None:
-        """Check that the endpoints belong to the source cluster that the state file records, before they are used.
+        """Check that the endpoints still belong to the source cluster that is recorded in the state file.
 
-        Raises WrongCluster if an endpoint belongs to a different cluster and ``--overwrite`` is not set.
+        If the check fails, the method normally raises WrongCluster. In two cases, the migration instead starts over and
+        copies the cluster that is now at the endpoints:
 
-        The migration restarts, with the cluster at the endpoints as its new source, in these cases:
-
-        - ``--overwrite`` is set, and the cluster is a different cluster or cannot be identified.
-        - The initial copy is unfinished, and the cluster cannot be identified.
+        - ``--overwrite`` is set.
+        - The initial copy is unfinished, and the check failed only because the cluster could not be identified.
         """
         first_copy = not self._has_member()
         try:

@@ -43,10 +43,10 @@ class Pages:
         return int(self._read_position("revision") or 0)
 
     def read(self, source: ClusterClient, progress: Progress) -> None:
-        """Read the keys that have not been copied yet from the source cluster, and save them in the SQLite file.
+        """Read the remaining keys from the source cluster, and save each page in this object's SQLite file.
 
-        If the source compacts the revision at which the keys are being read, the copy starts over. Raises SourceLost or
-        grpc.RpcError.
+        All pages are read at one revision. If the source compacts that revision, the copy starts over. Raises
+        SourceLost or grpc.RpcError if a read fails for another reason.
         """
         page = PAGE
         while (next_key := self._next_key()) is not None:

@@ -70,10 +70,12 @@ class CutoverCoordinator:
         return {"steps": steps, **conditions_as_json(self._before_cutover(options))}
 
     def find_clients(self, fence: str) -> dict[str, Any]:
-        """Observe the source for a few seconds to find the clients that still use it.
+        """Observe the source for a few seconds to find the clients that still use the source.
 
-        The result's ``warnings`` field lists messages for the user about those clients. If the observation succeeded,
-        the result's ``usage`` field has the observed activity (see SourceUsage).
+        Return a dictionary with these fields:
+
+        - ``warnings``: Messages for the user about those clients.
+        - ``usage``: The clients' activity (see SourceUsage). This field is present only if the observation succeeded.
         """
         replication = self.replication
         if replication is None or self._journal.state is not State.FOLLOWING:
@@ -156,10 +158,15 @@ class CutoverCoordinator:
             return Cutover(self.replication, options, fence).run()
 
     def forced_cutover(self) -> dict[str, Any]:
-        """Make the mirror the primary after the source cluster has been lost, and return the report.
+        """Make the mirror the primary after the source cluster has been lost.
 
-        Raises MigrateError if the source is still available, the mirror has no complete copy, or this member is already
-        the primary. The function ``force`` lists the errors that can occur after these checks.
+        Return a report that says which writes the mirror may lack.
+
+        Raises MigrateError in these cases:
+
+        - The source is still available, the mirror has no complete copy, or this member is already the primary.
+        - The previous cutover or rollback has not finished, or the process is shutting down.
+        - Replication from the source does not stop in time.
         """
         require_all(self._before_forced_cutover())
         assert self.replication is not None  # otherwise a precondition would have failed
@@ -197,10 +204,12 @@ class CutoverCoordinator:
             return Rollback(self.replication, self.replication.reverse, max_lag, max_pause).run()
 
     def complete(self, unfence: bool) -> dict[str, Any]:
-        """Finalize the migration, which stops replication to the old cluster. This member keeps serving.
+        """Complete the migration by stopping replication to the old cluster, and return a report for the user.
 
-        If ``unfence`` is true, the method also unblocks writes to the old cluster. After a cutover that completed the
-        migration by itself, such as a forced cutover, the method only returns the report.
+        This member keeps serving. If ``unfence`` is true, the method also unblocks writes to the old cluster.
+
+        A forced cutover or a cutover from kine has already completed the migration. After such a cutover, this method
+        changes nothing.
 
         Raises MigrateError in these cases:
 

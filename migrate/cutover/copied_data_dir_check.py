@@ -61,8 +61,8 @@ class PrimaryLease:
     def begin(self) -> None:
         """Check at startup that this process would not become a second primary.
 
-        Raises MigrateError if the state file says that this member is the primary, but another process is renewing the
-        lease. The check passes if the old cluster is unreachable.
+        A running primary keeps renewing a lease in the old cluster. Raises MigrateError if this member is about to
+        accept writes while another process is renewing that lease. If the old cluster is unreachable, the check passes.
         """
         home = self._home()
         takes_writes = self.journal.state is State.REVERSING
@@ -76,10 +76,10 @@ class PrimaryLease:
                 self.journal.note(home=home)
 
     def renew(self) -> None:
-        """Renew the lease.
+        """Renew the lease in the old cluster that shows that the primary is running.
 
-        This method is called every RENEW_SECONDS seconds. Errors are ignored, because the replication to the old
-        cluster reports the same errors.
+        Call this method every RENEW_SECONDS seconds. The method ignores a failed request. If the old cluster has a
+        problem, replication to that cluster also fails and reports the problem.
         """
         with self._lock, suppress(grpc.RpcError, MigrateError):
             if self.lease not in (0, self._ended) and self.journal.state is State.REVERSING:

@@ -42,10 +42,12 @@ RENEW_BELOW_SECONDS = 30.0
 
 
 def timeout_error(problem: str, stall_reason: str, advice: str) -> MigrateError:
-    """Return the error for a step that timed out while it waited for replication.
+    """Build the error for a step that timed out while the step was waiting for replication.
 
-    ``stall_reason`` says why replication is stalled, or is empty if replication is running. The message includes
-    ``advice`` only if replication is running.
+    Args:
+        problem: The beginning of the error message, which says what timed out.
+        stall_reason: The reason why replication is stalled, or "" if replication is running.
+        advice: What the user should do next. The message includes this text only if ``stall_reason`` is empty.
     """
     if stall_reason:
         return MigrateError(f"{problem}, because replication is stalled: {stall_reason}. Fix that problem, and retry")
@@ -144,7 +146,10 @@ class Cutover:
     def _switch(self) -> tuple[dict[str, Any], dict[int, float]]:
         """Replicate the last changes, compare the two clusters, and record in the state file that the cutover is final.
 
-        Return the report of the cutover, and the remaining TTL of each of the source's leases by ID.
+        Return a pair:
+
+        1. The cutover report, which includes the last revision and the result of the hash comparison.
+        2. A dictionary that maps the ID of each source lease to its remaining TTL in seconds.
         """
         self._drain()
         remaining = self._leases()
@@ -206,14 +211,15 @@ class Cutover:
         return remaining
 
     def _hash(self, last: int) -> dict[str, Any]:
-        """Compare the hashes of both clusters at revision ``last`` while writes are paused, unless hashing is slow.
+        """Compare the hashes of both clusters at revision ``last`` while writes are paused, and return the result.
 
-        The hashes were already compared once before the pause. If that comparison took more than HASH_SECONDS, the
-        method returns the earlier result instead of hashing again. The earlier result is sufficient, because the mirror
-        has checked that each later transaction got the same revision and result as at the source
-        (follow/watch_session.py).
+        The cutover has already compared the hashes once, before the pause. If that comparison took more than
+        HASH_SECONDS, this method keeps the pause short by returning the earlier result. Raises MigrateError if the
+        hashes differ.
         """
         if self.early["seconds"] > HASH_SECONDS:
+            # Reusing the earlier result is safe. Since that comparison, the mirror has checked that each replicated
+            # transaction produced the same revision and the same result as at the source.
             return {**self.early, "taken": "before the fence"}
         hashes = compare_hashes(self.source, self.member, last)
         if hashes["equal"] is False:

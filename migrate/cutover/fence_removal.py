@@ -1,8 +1,9 @@
 """Undo a cutover's changes to the source cluster once the changes are no longer needed.
 
-A cutover makes two changes to the source. The first change is the fence, which blocks client writes. The second change
-is the migration lock, which the code calls the claim. The lock is a key that prevents other migrations from cutting
-over.
+A cutover makes two changes to the source:
+
+- The fence blocks client writes.
+- The migration lock (``Claim``) is a key that prevents other migrations from cutting over.
 """
 
 from __future__ import annotations
@@ -27,12 +28,12 @@ from .migration_lock import Claim
 
 
 class ActiveFence:
-    """Removes the fence and the migration lock that the last cutover placed on the source cluster.
+    """Unblocks writes to the source cluster and releases the migration lock after a cutover attempt.
 
-    The fence is the mechanism that blocks client writes to the source. The removal also works if the migration process
-    has restarted since the cutover.
+    The write block is called the fence. The state file records the fence and the lock, so this class can also remove
+    them after the migration process has restarted.
 
-    ``shutdown`` is an event that signals that this process is shutting down.
+    The caller sets the ``shutdown`` event when the process begins to shut down.
     """
 
     def __init__(

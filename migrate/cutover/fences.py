@@ -62,9 +62,9 @@ class Fence(Protocol):
         """
 
     def lower(self) -> None:
-        """Unblock writes to the source.
+        """Unblock writes to the source. Repeated calls are harmless.
 
-        Repeated calls are harmless. The caller removes the fence from the state file.
+        The state file still records the write block afterward. The caller must delete that record.
         """
 
 

@@ -37,9 +37,10 @@ OLD_CLUSTER = (
 
 
 def promote(member: FencedMember, journal: Journal, report: dict[str, Any]) -> None:
-    """Complete the migration, and make the member accept writes. Stop replication before calling this function.
+    """Mark the migration as complete, and make the mirror (``member``) accept writes.
 
-    ``report`` is saved in the state file as the result of the cutover.
+    Stop replication before you call this function. The function saves ``report`` in the state file as the result of the
+    cutover.
     """
     journal.decide(State.DONE, cutover={**report, "at": time.time()}, next_ready=None)
     member.admit_others()
@@ -95,11 +96,14 @@ def _endpoint_problem(source: ClusterClient, journal: Journal, endpoint: str) ->
 
 
 def loss_report(journal: Journal, revision: int, source_revision: int = 0, synced_at: float = 0.0) -> dict[str, Any]:
-    """Return the report of a forced cutover at ``revision``. Its ``warnings`` say which writes the mirror may lack.
+    """Build the report of a forced cutover. The report's ``warnings`` field says which writes the mirror may lack.
 
-    ``source_revision`` is the source's last known revision, and ``synced_at`` is the Unix time at which the mirror was
-    last in sync. If the state file records a higher revision or a later time, the report uses the recorded value
-    instead.
+    Args:
+        journal: The state file. If the file has a newer source revision or sync time than the arguments, the report
+            uses the newer value.
+        revision: The mirror's revision.
+        source_revision: The source's last known revision.
+        synced_at: The Unix time at which the mirror was last in sync with the source.
     """
     source_revision = max(revision, source_revision, (journal.get("cluster") or {}).get("revision", 0))
     synced_at = max(synced_at, journal.get("synced_at", 0.0))

@@ -19,12 +19,11 @@ SHUTDOWN_TIMEOUT_SECONDS = 2.0
 class OperationLock:
     """A lock that allows only one cutover or rollback at a time.
 
-    A cutover or rollback counts as running until its last step has succeeded, even if that step is being retried in the
-    background (see ``finish``).
+    If the last step of a cutover or rollback fails, ``finish`` retries the step in the background. The operation counts
+    as running until that step succeeds.
 
     Attributes:
-        mutex: The underlying lock. Other work acquires ``mutex`` directly if that work must not overlap with a cutover
-            or rollback.
+        mutex: The underlying lock. Hold ``mutex`` to keep any other task from overlapping with a cutover or rollback.
         ending: An event that is set when the process is shutting down.
     """
 
@@ -63,10 +62,12 @@ class OperationLock:
             cluster.patience = min(cluster.patience, SHUTDOWN_TIMEOUT_SECONDS)
 
     def end(self, cluster: ClusterClient, seconds: float) -> bool:
-        """Prepare for shutdown: reject new cutovers and rollbacks, and abort any running operation.
+        """Prepare for shutdown by rejecting new cutovers and rollbacks and aborting any running operation.
 
-        The method shortens the request timeout of the client ``cluster``, so that the operation ends sooner. Return
-        whether the running operation ended within ``seconds``.
+        ``cluster`` is the client that the running operation uses. This method shortens that client's request timeout,
+        so that the operation ends sooner.
+
+        Return False if the operation is still running after ``seconds``, and True otherwise.
         """
         self.ending.set()
         self.shorten_timeout(cluster)

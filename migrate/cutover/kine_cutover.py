@@ -41,9 +41,10 @@ def can_fence_kine(options: CutoverOptions, *, forwards: bool) -> bool:
 
 
 def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence: Fence | None) -> dict[str, Any]:
-    """Make the mirror the primary, and return the cutover's report.
+    """Move client writes from kine to the mirror, and return a report with the last revision and the pause duration.
 
-    Raises MigrateError, in which case kine stays the primary.
+    Raises MigrateError if a step fails. Unless the state file already records the cutover, the function first undoes
+    the cutover, so kine stays the primary.
     """
     try:
         if fence is None:

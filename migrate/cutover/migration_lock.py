@@ -67,8 +67,13 @@ class Claim:
     def take(self) -> None:
         """Acquire the migration lock by creating the lock key in the source.
 
-        The key's value is the result of ``generate``, which the caller must already have saved in the state file.
-        Raises MigrateError on failure. If another migration holds the lock, the error message names that migration.
+        Before you call this method, create the key's value with ``generate()`` and save the value in the state file as
+        ``claim``.
+
+        Raises:
+            MigrateError: If another migration holds the lock. The message names that migration.
+            SourceLost: If the source does not respond.
+            grpc.RpcError: If the source rejects the request.
         """
         self.source.identity.check_still_same()
         value = self._value()

@@ -32,8 +32,8 @@ class Condition:
 
     Attributes:
         met: Whether the precondition is met.
-        text: A description with the relevant values, and a remedy if the precondition is not met.
-        passing: Whether a failure may be transient, so that a short wait can help. The name means "temporary".
+        text: A description with the relevant values. For an unmet precondition, the text also says what to do.
+        passing: Whether a failure of this precondition may be temporary, so that a short wait can help.
     """
 
     met: bool
@@ -44,10 +44,10 @@ class Condition:
 def cutover_preconditions(
     state: State, replication: Replication | None, verification: Verification | None, options: CutoverOptions
 ) -> list[Condition]:
-    """Return the preconditions of a cutover.
+    """Check the preconditions of a cutover, and return one Condition for each check.
 
-    If the migration is not replicating from the source, the result is a single unmet precondition that says so. The
-    other preconditions do not apply in that case.
+    The first precondition is that the mirror is replicating from the source. If that precondition is not met, the
+    function skips the other checks.
     """
     if state is not State.FOLLOWING or replication is None or replication.follower.lag is None or verification is None:
         return [
@@ -102,9 +102,12 @@ def list_blockers(found: Iterable[Condition]) -> list[str]:
 
 
 def conditions_as_json(found: list[Condition]) -> dict[str, Any]:
-    """Return the JSON fields of a dry run.
+    """Format checked preconditions for the JSON output of a dry run.
 
-    ``conditions`` lists every precondition, and ``obstacles`` has the messages of the unmet preconditions.
+    Return a dictionary with two fields:
+
+    - ``conditions``: Every precondition in ``found``.
+    - ``obstacles``: The messages of the unmet preconditions.
     """
     return {"conditions": [{"met": each.met, "text": each.text} for each in found], "obstacles": list_blockers(found)}
 

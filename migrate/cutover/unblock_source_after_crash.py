@@ -1,9 +1,10 @@
-"""Unblock writes to the source cluster after a migration process was killed while it was blocking those writes.
+"""Unblock writes to the source cluster after a killed migration process has left them blocked.
 
-The next ``pyetcd migrate`` command that uses the data directory calls this module.
+The next ``pyetcd migrate`` command on the same data directory uses this module. The module reads from the state file
+how the writes were blocked.
 
-The state file has all the necessary information. The caller must hold the lock on the data directory, because a running
-migration unblocks the source itself.
+The caller must hold the lock on the data directory, which proves that no migration process is running. A running
+migration process unblocks the source itself.
 """
 
 from __future__ import annotations

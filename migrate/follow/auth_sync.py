@@ -15,9 +15,10 @@ from ..mirror_interface import FencedMember
 
 
 class Users:
-    """Replicates the source's users and roles.
+    """Replicates the source's users and roles to the mirror.
 
-    The function ``reread`` reads the source's current users and roles, including the password hashes.
+    The constructor argument ``reread`` is a function that returns the source's current users and roles, including the
+    password hashes.
     """
 
     def __init__(self, source: ClusterClient, member: FencedMember, reread: Callable[[], mirror.MirroredAuth]) -> None:
@@ -43,9 +44,10 @@ class Users:
         return self._poller.status(fresh=True)
 
     def are_current(self) -> bool:
-        """Return whether the mirror's users and roles are up to date, according to the auth revisions.
+        """Return whether the mirror's users and roles are up to date.
 
-        If the source reports no auth revision, they are assumed to be up to date.
+        The method compares the auth revision and the auth enabled flag of the mirror with those of the source. If the
+        source reports no auth revision, the result is True.
         """
         remote, local = self.source_status(), self.member.auth()
         return remote is None or remote == (local.enabled, local.revision)

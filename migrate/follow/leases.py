@@ -36,9 +36,9 @@ class Leases:
             return [mirror.MirroredLease(ID=each.ID, TTL=each.grantedTTL) for each in described]
 
     def reread(self) -> None:
-        """Reload the lease cache ``known`` from the mirror.
+        """Reload the cached list of the mirror's leases (``self.known``).
 
-        The cache can be wrong if the mirror failed to store a lease that had already been added to the cache.
+        If the mirror fails to store a lease, the cache may still list that lease. Reloading corrects the cache.
         """
         with self._lock:
             self.known = self.member.leases()

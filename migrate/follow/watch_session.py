@@ -40,9 +40,10 @@ MAX_PENDING = 512  # maximum number of transactions that are received but not ap
 class FollowSession:
     """Replicates the source's transactions through one watch on one endpoint, until the watch is stopped or fails.
 
-    ``replica`` is the destination, which is the mirror or the target of an export. A lease must exist at the
-    destination before a key can be attached to the lease. The session therefore uses the ``leases`` object to fetch
-    missing leases from the source. If ``leases`` is None, ``replica`` creates missing leases itself.
+    The session applies the transactions to ``replica``, which is the mirror or the target cluster of an export.
+
+    A replicated key may be attached to a lease that ``replica`` does not have yet. The ``leases`` argument copies such
+    a lease from the source first. Pass None if ``replica`` creates missing leases itself.
     """
 
     def __init__(self, source: ClusterClient, replica: Replica, leases: Leases | None, lag: Lag, gapless: bool) -> None:

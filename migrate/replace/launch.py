@@ -38,11 +38,19 @@ class Launcher:
         self._printed: set[str] = set()
 
     def start(self, place: MemberAddress, words: Sequence[str], before: Sequence[str] = ()) -> None:
-        """Start a new member. ``place`` has the member's name and URLs, and ``words`` is its command line.
+        """Start a new member.
 
-        ``before`` is an optional wrapper command that is put in front of ``words``. If the member belongs on another
-        host and there is no ``--run`` template, the command is only printed. If the member was already started, the
-        method raises MigrateError, whose message describes the member's status.
+        If the member belongs on another host and there is no ``--run`` template, the method only prints the command for
+        the user to run.
+
+        Args:
+            place: The member's name and URLs.
+            words: The member's command line.
+            before: An optional wrapper command to put in front of the command line.
+
+        Raises:
+            MigrateError: If an earlier call started the member, and that process is still running or exited only
+                recently. The message says what is known about the process.
         """
         process, since = self._started.get(place.name, (None, 0.0))
         self._save_command(place, words)
@@ -72,8 +80,8 @@ class Launcher:
     def describe_members(self, places: Sequence[MemberAddress]) -> str:
         """Return a message that says where the members' command lines and logs are stored.
 
-        If the members were started directly from their command lines, the message also warns that no process supervisor
-        restarts them after a crash.
+        The message also warns that no process supervisor will restart the members after a crash. The warning is omitted
+        for a ``--run`` template without ``{command}``, such as ``systemctl start {name}``.
         """
         lines = []
         for place in places:

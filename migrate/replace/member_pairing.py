@@ -111,12 +111,13 @@ def _unresponsive_advice(view: ClusterView) -> str:
 
 
 def correct_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the member pairs in ``exchanges``, updated for membership changes that the user made manually.
+    """Update the (old member, new member) pairs in ``exchanges`` after manual membership changes, and return the pairs.
 
-    - If the user added a pair's old member back after its removal, that member has a new ID. The pair's ``leaver`` is
-      set to the new ID.
-    - If the user removed a pair's new member although ``stays`` was true, ``stays`` is cleared, so that the member is
-      added again.
+    The function handles two changes:
+
+    - The user added an old member back after its removal. That member now has a different ID, which the pair records.
+    - The user removed a new member that the pair expected to be in the cluster already. The pair now requires that
+      member to be added.
     """
     return [_correct_pair(view, each) for each in exchanges]
 
@@ -135,14 +136,14 @@ def _is_learner(view: ClusterView, place: MemberAddress) -> bool:
 
 
 def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the plan for a rollback, by reversing each MemberPair in ``exchanges``.
+    """Plan a rollback by swapping the old and the new member of each pair in ``exchanges``. Return the swapped pairs.
 
-    A rollback can begin at any stage. Each old member rejoins the cluster, or stays if it was never removed. Each new
-    member that was already added is removed. Pairs with nothing to undo remain in the result, so that the rollback can
-    itself be reversed.
+    A rollback can begin at any stage. Original members that have left will rejoin, and replacement members that have
+    joined will leave. The result also includes the pairs that need no work, because the user may resume the migration
+    later.
 
-    Raises MigrateError if a pair does not name its old member. That name is unknown if the state file was lost after
-    the old member had been removed.
+    Raises MigrateError if the name of an original member is unknown. That happens if the state file was lost after the
+    member had left the cluster.
     """
     return [_reverse_pair(view, each) for each in exchanges]
 

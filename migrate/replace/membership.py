@@ -105,12 +105,7 @@ class Membership:
         return None
 
     def serves(self, view: ClusterView, url: str) -> bool:
-        """Return whether the server that responds at ``url`` is a current member of the cluster.
-
-        The preflight check uses this method to decide whether a busy client URL is a problem. For example, the pyetcd
-        member p1 has replaced the etcd member e1 and now listens on e1's client URL. In a rollback, e1 needs that URL
-        again. The busy URL is not a problem, because p1 stops listening on the URL when e1 rejoins.
-        """
+        """Return whether the server that responds at ``url`` is a current member of the cluster."""
         client = ClusterClient([url], self.access)
         try:
             status = _status_at(client, url)

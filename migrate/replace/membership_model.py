@@ -123,10 +123,9 @@ class MemberPair:
 
     @property
     def is_idle(self) -> bool:
-        """Whether there is nothing to do, because no member has to join or leave.
+        """Whether this pair needs no work, because no member has to join or leave.
 
-        This happens if a rollback begins before this member's replacement has started. The state file keeps the
-        MemberPair in case the user resumes the migration.
+        This happens in a rollback, if the migration had not yet begun to replace the pair's etcd member.
         """
         return self.stays and not self.leaver
 

@@ -65,9 +65,9 @@ def _members(membership: Membership, view: ClusterView, exchanges: Sequence[Memb
 
 
 def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Finding:
-    """Check that one member is a running, reachable voter, and return the result.
+    """Check that ``member`` is a running, reachable voter, and return the result.
 
-    The argument ``there`` lists the IDs of the members that take part in Raft. It is empty if the IDs are unknown.
+    ``there`` holds the member IDs that the leader's Raft state lists, or is empty if those IDs are unknown.
     """
     level, id = BLOCKER, f"{member.id:x}"
     if not member.answers and there and member.id not in there and _has_release(view, LISTS_STALE_MEMBERS):
@@ -230,6 +230,9 @@ def _new_member(membership: Membership, view: ClusterView, place: MemberAddress)
             "Without --run, pyetcd prints the member's start command, and you must run that command on that machine",
         )
         return
+    # A client URL is not a conflict if a current member listens on it. For example, a pyetcd member takes over the
+    # client URL of the etcd member that it replaced. In a rollback, the pyetcd member releases that URL when the etcd
+    # member rejoins.
     busy = [url for url in place.client_urls if _is_busy(url) and not membership.serves(view, url)]
     busy += filter(_is_busy, place.peer_urls)
     if busy:

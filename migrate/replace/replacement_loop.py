@@ -138,13 +138,13 @@ class Replacement:
         return command_line(self._program, exchange, view, str(self.record.path.parent.resolve()))
 
     def _start(self, view: ClusterView, exchange: MemberPair) -> None:
-        """Start the new member of ``exchange``.
+        """Start the new member of an (old member, new member) pair.
 
-        Raises MigrateError if the member has run before with a data directory that this command does not manage. This
-        command could start such a member only on an empty directory, and the member would then forget how it voted in
-        Raft elections.
+        Raises MigrateError if the new member has run before, but its data directory is not managed by this command.
         """
         new, address, argv = exchange.new_member(view), exchange.joins, self._command_line(view, exchange)
+        # Without the member's existing data directory, this command would start the member on an empty directory. The
+        # member would forget its Raft votes, and could vote twice in one election.
         if new and new.name and not self._launcher.has_started(address, argv):
             raise MigrateError(
                 f"{address.name} does not respond. 'pyetcd migrate replace' cannot restart the member, because the "

@@ -55,10 +55,11 @@ def command_line(program: Program, exchange: MemberPair, view: ClusterView, fold
 
 
 def _pyetcd_flags(exchange: MemberPair, view: ClusterView) -> Iterator[str]:
-    """Yield the pyetcd-specific flags for a new member.
+    """Yield the flags of a new member that exist only in pyetcd.
 
-    ``--compat-release`` makes the member emulate the cluster's etcd version until the replacement is finalized. The
-    ``--inherited-*`` flags let the member take over the client URLs of an old member on the same host.
+    - ``--compat-release`` makes the new member emulate the cluster's etcd version until the replacement is finalized.
+    - ``--inherited-client-urls`` and ``--inherited-from`` make the new member listen on the old member's client URLs
+      after the old member has left. These two flags are used only if both members are on the same host.
     """
     if not exchange.completes and (release := oldest_release(view.members)) in OLDER_RELEASES:
         yield f"--compat-release={release}"

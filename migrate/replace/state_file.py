@@ -64,9 +64,10 @@ class ReplaceRecord:
         }
 
     def record_addresses(self, view: ClusterView, named: Iterable[str] = ()) -> bool:
-        """Record the cluster's current addresses, and return whether the record has changed.
+        """Update ``endpoints``, ``addresses`` and ``cluster_id`` from the cluster's current state (``view``).
 
-        ``named`` lists the endpoints that the user specified, which are recorded too.
+        The ``named`` argument lists the endpoints that the user specified. The method adds them to ``addresses`` too.
+        Return whether ``endpoints`` or ``addresses`` has changed.
         """
         before = self.endpoints, self.addresses
         self.endpoints = sorted(url for each in view.members if _serves(each) for url in each.client_urls) or before[0]

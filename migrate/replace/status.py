@@ -18,11 +18,15 @@ STATES = {
 
 
 def summary(record: ReplaceRecord, view: ClusterView | None) -> dict[str, Any]:
-    """Return the status for JSON output. If ``view`` is None, the status has only the information from the state file.
+    """Return the status of a rolling replacement for JSON output.
 
-    The ``exchanges`` field of the result has one entry for each pair of an old and a new member. In an entry,
-    ``leaves`` is the old member and ``joins`` is the new member. ``next`` is the next step as a value of Action, or ""
-    if the pair has no steps left.
+    If ``view`` is None, the status has only the information from the state file.
+
+    The ``exchanges`` field lists the member replacements. Each entry has these fields:
+
+    - ``leaves``: The name of the old member.
+    - ``joins``: The name of the new member.
+    - ``next``: The name of the next step, or "" if no steps are left. This field is absent if ``view`` is None.
     """
     exchanges = [_pair_status(each, view) for each in record.exchanges if not each.is_idle]
     is_completed = any(each.completes for each in record.exchanges)

@@ -148,9 +148,10 @@ def _unresponsive_names(view: ClusterView) -> str:
 
 
 def successor(view: ClusterView, exchange: MemberPair) -> MemberView | None:
-    """Return the member to which leadership should be transferred before the old member leaves.
+    """Choose the next leader for the case that the member being replaced is the current leader.
 
-    The result is the new member if that member is available, and otherwise the most up-to-date voter.
+    The function prefers the replacement member, if that member is a healthy voter. Otherwise, the function chooses the
+    healthy voter that has applied the most entries. Return None if no other voter is healthy.
     """
     new = exchange.new_member(view)
     fit = [each for each in view.voters if each.answers and each.id != exchange.leaver]

@@ -181,17 +181,17 @@ class Export:
     # -- cluster identity --------------------------------------------------------------------------------------------
 
     def _verify_clusters(self) -> None:
-        """Verify that the source and the target are the clusters that the state file records.
+        """Check that the endpoints still belong to the source and target clusters that the state file records.
 
-        This check runs before anything is written. A new export has no recorded target, so only the source is checked.
-        ``_find_position`` later checks that the target may be overwritten, and records the target.
+        Call this method before writing to the target. If either cluster has changed, the method raises WrongCluster.
+        With ``--overwrite``, the export starts over instead.
 
-        Raises WrongCluster if an endpoint belongs to a cluster other than the recorded cluster. With ``--overwrite``, a
-        resumed export starts over instead. Also raises WrongCluster if the source's endpoints belong to more than one
-        cluster.
+        Also raises WrongCluster if the source's endpoints belong to more than one cluster.
         """
         source = ClusterIdentity(self.source, self.journal, "source", lambda cluster: None, lambda: REMEDY)
         if not (self.position or self.journal.get("target")):
+            # A new export has no recorded target to check. Later, ``_find_position`` checks that the target may be
+            # overwritten, and records the target.
             source.settle()
             return
         try:
@@ -273,13 +273,10 @@ class Export:
         self._save_position()
 
     def _should_keep(self, kv: Any, only_there: bool) -> bool:
-        """Return whether the export must leave the target's key ``kv`` unchanged instead of making it match the source.
+        """Return whether the export must leave ``kv``, a key in the target cluster, unchanged.
 
-        The key is left unchanged only if all of these conditions are true:
-
-        - The key exists in the target but not in the source (``only_there`` is true).
-        - A client other than the export wrote the key.
-        - ``--overwrite`` is not set.
+        ``only_there`` is true if the source cluster does not have the key. The export keeps such a key if another
+        client wrote the key and ``--overwrite`` is not set. The export makes every other key match the source.
         """
         foreign = only_there and not self.overwrite and self.target.identity.is_foreign(kv)
         self.foreign_keys += foreign

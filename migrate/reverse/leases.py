@@ -27,20 +27,20 @@ LOST_TTL = 60  # the TTL for a lease that ended here before its put was replicat
 
 
 class ReverseLeases:
-    """Replicates leases to a destination cluster, on a background thread.
+    """Copies leases to a destination cluster and keeps them alive there, on a background thread.
 
     The destination is the old cluster after a cutover, or the target of an export. Other threads may call
     ``ensure_granted``.
 
     Args:
-        source: The client for the destination, despite the name. The old cluster was the migration's source.
+        source: The client for the destination. The name refers to the old cluster, which was the migration's source.
         original: The member or cluster from which the leases are copied.
-        has: ``has(revision)`` returns whether the destination has all changes of ``original`` up to ``revision``.
-            Leases are revoked in the destination only when the destination has caught up.
+        has: A function that takes a revision of ``original``, and returns whether the destination has caught up to that
+            revision. This class revokes leases only when the destination has caught up.
         troubles: The tracker that records errors.
         spared: The ID of a lease that exists only in the destination and must not be revoked.
-        only_used: If true, only the leases that were passed to ``ensure_granted`` are renewed and revoked. Set this
-            option if other applications also use the destination.
+        only_used: If true, renew and revoke only the leases that were passed to ``ensure_granted``. Set this option if
+            other applications also use the destination.
     """
 
     def __init__(
@@ -135,9 +135,10 @@ class ReverseLeases:
         self.known.add(lease)
 
     def _revoke_empty(self, leases: list[int]) -> None:
-        """Ask the old cluster to revoke those of ``leases`` that have no keys left.
+        """Revoke leases in the destination cluster that have ended in the original cluster.
 
-        ``leases`` lists the IDs of leases that no longer exist on this member. Replication deletes their keys.
+        ``leases`` lists the IDs of those leases. The method skips any lease that still has keys in the destination,
+        because only replication may delete keys.
         """
         empty = [each.ID for each in describe_leases(self.source, leases, keys=True) if not each.keys]
         with self._lock:
@@ -152,14 +153,14 @@ class ReverseLeases:
                 self._used.difference_update(empty)
 
     def _renew(self, here: dict[int, int], there: set[int]) -> None:
-        """Renew each of the destination's leases that is due, so that no lease expires in the destination.
+        """Renew the leases in the destination cluster that are due for renewal.
 
-        An expiry would delete the lease's keys, and only replication may delete keys in the destination. A lease is
-        therefore renewed even if ``original`` no longer has that lease.
+        The method also renews leases that have already ended in the cluster that is being replicated. If such a lease
+        expired in the destination, etcd would delete its keys, and only replication may delete keys.
 
         Args:
-            here: The TTL of each lease in ``original``, by lease ID.
-            there: The IDs of the destination's leases to keep alive.
+            here: The TTL of each lease in the cluster that is being replicated, by lease ID.
+            there: The IDs of the leases to keep alive in the destination.
         """
         self._ttl = {lease: here.get(lease, self._ttl.get(lease, 1)) for lease in there}
         now = time.monotonic()
@@ -173,10 +174,10 @@ class ReverseLeases:
 
 
 def primary_lease_id(claim: dict[str, Any] | None) -> int:
-    """Compute the ID of the primary's lease from ``claim``, the value of the migration lock. Return 0 for None.
+    """Return the ID of the lease that shows that the new member is running as the primary.
 
-    The new member renews this lease in the old cluster to signal that it is running as the primary. See
-    cutover/copied_data_dir_check.py.
+    The new member keeps renewing this lease in the old cluster (see cutover/copied_data_dir_check.py). The ID is
+    derived from ``claim``, which is the value of the migration lock. If ``claim`` is None, the result is 0.
     """
     return int(claim["id"], 16) >> 1 if claim else 0
 

@@ -21,14 +21,14 @@ def reconcile(
     spared: Callable[[Any, bool], bool],
     key_range: tuple[bytes, bytes] = (b"\0", b"\0"),
 ) -> int:
-    """Compare the keys of ``cluster`` with the keys of ``original``, and write the differences to ``cluster``.
+    """Make the keys of ``cluster`` match the keys of ``original``, by writing only the differences.
 
     Args:
         cluster: The cluster to update, which is the old cluster after a cutover or the target of an export.
         original: The member or cluster that has the correct data.
-        leases: Grants a lease in ``cluster`` before a key that needs the lease is written.
-        spared: Called as ``spared(kv, only_in_cluster)`` before a key in ``cluster`` is overwritten or deleted. If the
-            callback returns true, the key is left unchanged.
+        leases: The object that grants missing leases in ``cluster``.
+        spared: A callback that can protect a key in ``cluster`` from being overwritten or deleted, by returning True.
+            The callback receives the KeyValue, and a flag that is true if ``original`` does not have the key.
         key_range: The start and the end of the keys to compare. The default is all keys.
 
     Returns:
@@ -36,9 +36,8 @@ def reconcile(
 
     Raises:
         SourceLost: If a cluster does not respond.
-        grpc.RpcError: If a cluster rejects a request. The source of an export does so if it compacts the revision that
-            is being read.
-        Compacted: If ``original`` is a pyetcd member and compacts the revision that is being read.
+        grpc.RpcError: If a remote cluster rejects a request, for example because the revision has been compacted.
+        Compacted: If ``original`` is a local pyetcd member and compacts the revision that is being read.
     """
     revision = original.revision
     start: bytes | None = key_range[0]
@@ -56,9 +55,13 @@ def reconcile(
 def _differences(
     there: Any, here: Any, leases: ReverseLeases, spared: Callable[[Any, bool], bool]
 ) -> list[rpc.RequestOp]:
-    """Compare one range of keys, and return the puts and deletes that bring the old cluster up to date.
+    """Return the puts and deletes that bring one key range of the destination cluster up to date.
 
-    The arguments ``there`` and ``here`` are the KeyValues of that range in the old cluster and on this member.
+    Args:
+        there: The KeyValues that the destination has in the range.
+        here: The KeyValues that the destination should have in the range.
+        leases: The object through which this function grants missing leases in the destination.
+        spared: A callback that returns True for a destination key that must stay unchanged.
     """
     wanted = {kv.key: (kv.value, kv.lease) for kv in here}
     leases.ensure_granted({lease for _, lease in wanted.values() if lease})

@@ -1,6 +1,7 @@
-"""Save the values that clients wrote directly to the old cluster, when replication overwrites or deletes them.
+"""Back up values in the old cluster that replication overwrites or deletes.
 
-The old cluster acknowledged those writes, so their values must not disappear silently.
+After a cutover, a client may still write directly to the old cluster. Replication from the new member can then
+overwrite that write. The old cluster has acknowledged the write, so the value must not disappear silently.
 """
 
 from __future__ import annotations
@@ -34,10 +35,11 @@ class ReplacedKeys:
             self._saved_in_advance[kv.key] = kv.mod_revision
 
     def save_after_overwrite(self, key: bytes, revision: int) -> None:
-        """Save the value that ``key`` had until a replicated transaction changed the key at ``revision``.
+        """Back up the value that ``key`` had in the old cluster before replication overwrote the key at ``revision``.
 
-        Replication often learns of another client's write only from the response to the transaction that overwrote it.
-        The value is then read from the old cluster's history. If the value cannot be saved, a warning says where it is.
+        Replication often notices another client's write only after overwriting the value. This method therefore reads
+        the value from the old cluster's history. If the backup fails, the method logs a warning with the key and the
+        revision, so that the user can recover the value.
         """
         try:
             for kv in self._old_cluster.range(rpc.RangeRequest(key=key, revision=revision - 1)).kvs:

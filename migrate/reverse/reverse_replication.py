@@ -121,11 +121,13 @@ class ReverseReplicator:
         return IN_DOUBT_SECONDS if may_arrive else RETRY_INTERVAL_SECONDS
 
     def _find_position(self) -> None:
-        """Set ``position`` to the last revision of this member that the old cluster has.
+        """Set ``position`` to the last revision of this member that has been replicated to the old cluster.
 
-        If the old cluster has unexpected data, the method first compares all keys and updates the old cluster to match
-        this member. Unexpected data can be detected only in lockstep, which means that both clusters have the same
-        revision numbers. Without lockstep, the method keeps the saved position, so some changes may be written again.
+        If both clusters still use the same revision numbers (``lockstep``), the method checks the old cluster for
+        unexpected writes. If there are any, the method updates the old cluster's keys to match this member's keys.
+
+        If the revision numbers have diverged, that check is impossible. The method then keeps the saved position, so
+        some changes may be replicated twice.
         """
         if self.unmended:
             self._reconcile(
@@ -151,13 +153,12 @@ class ReverseReplicator:
     def shares_history(self, cluster: ClusterClient) -> bool | None:
         """Check whether ``cluster`` is the old cluster, by comparing its revision history with this member's history.
 
-        Return True if the histories match, False if they differ, or None if they cannot be compared. Writes that other
-        clients made to ``cluster`` after the last replicated revision do not affect the result.
-
-        The result is always None once the revision numbers of the two clusters have diverged (``lockstep`` is false).
-        The caller, ClusterIdentity, then recognizes the old cluster only by a few saved keys and their mod revisions.
+        Return True if the histories match, False if they differ, or None if they cannot be compared. The comparison
+        ignores writes that other clients made to ``cluster`` after the last replicated revision.
         """
         if not self.lockstep:
+            # The revision numbers of the two clusters have diverged, so the histories cannot be compared. The old
+            # cluster can now be recognized only by a few saved keys and their mod revisions (see ClusterIdentity).
             return None
         for revision in (min(cluster.revision(), self.member.revision), self.position):
             same = same_history(cluster, self.member, revision, compact=False)
@@ -166,10 +167,12 @@ class ReverseReplicator:
         return False
 
     def follow_compaction(self) -> None:
-        """Replicate compactions, so that the hashes stay comparable and the old cluster does not grow without limit.
+        """Compact the old cluster to this member's compact revision.
 
-        This method does nothing if the revision numbers of the two clusters have diverged. Raises grpc.RpcError or
-        SourceLost.
+        Compacting keeps the hashes comparable, and keeps the old cluster from growing without limit. If the revision
+        numbers of the two clusters have diverged, the method does nothing.
+
+        Raises grpc.RpcError or SourceLost if the request to the old cluster fails.
         """
         wanted = self.member.compact_revision
         if self.lockstep and self._compacted < wanted <= self.position:

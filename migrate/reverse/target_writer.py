@@ -26,10 +26,11 @@ Changes = Sequence[tuple[bool, bytes]]
 def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
     """Apply ``operations`` to ``cluster`` in one or more transactions, and return the cluster's resulting revision.
 
-    Each transaction includes a comparison on a known key, so that nothing is written to the wrong cluster.
+    A different cluster could be listening at the endpoint. If possible, each transaction therefore has a condition on
+    one key that is true only in the intended cluster.
 
     Raises:
-        UnexpectedWrite: If that comparison fails, for example because another client has modified the key. The failed
+        UnexpectedWrite: If that condition is false, for example because another client has modified the key. The failed
             transaction wrote nothing.
         Unanswered: If a transaction got no response, so its outcome is unknown. Wait IN_DOUBT_SECONDS before a retry.
             Until then, etcd could still apply the unanswered transaction and overwrite a later write.
@@ -65,9 +66,11 @@ def identity_guards(cluster: ClusterClient) -> list[rpc.Compare]:
 def write_merged(
     cluster: ClusterClient, leases: ReverseLeases, changes: Sequence[tuple[int, Changes]]
 ) -> Iterator[int]:
-    """Write several transactions in merged batches. Raises the same errors as ``write``.
+    """Merge the transactions in ``changes`` into batches, and write each batch to ``cluster``.
 
-    After each batch, yields the revision up to which all changes have been written.
+    After each batch, yield the original revision of the last transaction in that batch.
+
+    Raises UnexpectedWrite or Unanswered in the same cases as ``write``.
     """
     for revision, each in merge_transactions(changes):
         operations, needed = as_operations(each)

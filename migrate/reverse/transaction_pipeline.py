@@ -66,12 +66,13 @@ class LockstepWriter:
         """Write the transactions in ``changes`` to the destination cluster, in order.
 
         For each written transaction, yield (original revision, revision in the destination). The two revisions are
-        equal as long as no other client writes to the destination and no transaction has to be split. If an error is
-        raised, all transactions that are known to be written have already been yielded.
+        equal unless another client writes to the destination or a transaction has to be split. Before the method raises
+        an error, it yields every transaction that is known to be written.
 
         Raises:
             Unanswered: If a write got no response, so its outcome is unknown.
-            UnexpectedWrite: If the key by which the destination is recognized has changed unexpectedly.
+            UnexpectedWrite: If the check that the destination is the right cluster fails. The check tests one key, so
+                another client's write to that key also causes this error.
             SourceLost: If the destination is unreachable.
             grpc.RpcError: If the destination rejects a request.
         """
@@ -105,15 +106,16 @@ def make_step(revision: int, changes: Changes) -> Step:
 
 
 def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[Step, Guards]]:
-    """Return the next transactions to send together, each paired with its guards.
+    """Choose the next transactions to send together, and return them as (transaction, guards) pairs.
 
-    Guards are the comparisons that make a transaction fail if it arrives out of order or at the wrong cluster.
+    A guard is a comparison that makes a transaction fail if the transaction arrives out of order or at the wrong
+    cluster.
 
     Args:
-        waiting: The transactions that have not been written yet, in order. The result has the first few of them.
+        waiting: The unwritten transactions, in order. The function takes transactions from the front.
         most: The maximum number of transactions to return.
-        left: The guards for the first transaction. That transaction cannot arrive too early, so its guards only check
-            that the destination is the right cluster.
+        left: The guards for the first transaction. No other transaction is ahead of the first, so these guards only
+            check that the destination is the right cluster.
     """
     window: list[tuple[Step, Guards]] = []
     trail = PendingChanges(left)
@@ -129,12 +131,13 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
 
 
 class PendingChanges:
-    """Builds the guards for the transactions of one window, by tracking the keys that those transactions change.
+    """Builds the guards for a group of transactions that are sent without waiting for each other's responses.
 
-    A guard is a comparison that makes a transaction fail if it arrives out of order or at the wrong cluster.
+    A guard is a comparison that makes a transaction fail if the transaction arrives out of order or at the wrong
+    cluster.
 
     Args:
-        left: The guards of the window's first transaction, which check the identity of the destination cluster.
+        left: The guards for the first transaction of the group. They check that the destination is the right cluster.
     """
 
     def __init__(self, left: Guards) -> None:
@@ -143,10 +146,10 @@ class PendingChanges:
         self._touched: set[bytes] = set()
 
     def after(self, step: Step) -> Guards | None:
-        """Record the transaction ``step``, and return the guards for the next transaction.
+        """Record the transaction ``step``, and return the comparisons (guards) to add to the next transaction.
 
-        The guards pass only in the destination cluster, and only after ``step`` has been applied. Return None if no
-        such guards can be built.
+        The comparisons are true only in the destination cluster, and only after ``step`` has been applied. If no such
+        comparisons exist, return None.
         """
         # If ``step`` only deletes keys, the guard checks that one of those keys is gone. Pick a key that no earlier
         # transaction in flight changes. For example, a key that is yet to be created would already look deleted.

@@ -40,8 +40,11 @@ FENCES = ("auth", "corrupt", "nospace", "none")
 class Actions:
     """Runs the actions that a user starts in the web UI.
 
-    ``handlers`` maps each command of the control socket to the function that executes it. ``offered`` maps the name of
-    each available action to an ActionSpec, which names the command to run.
+    Each action runs one of the migration's commands, such as ``cutover``.
+
+    Args:
+        handlers: The function that executes each command, by command name.
+        offered: The actions that the web UI offers, by action name.
     """
 
     def __init__(self, handlers: Mapping[str, CommandHandler], offered: Mapping[str, ActionSpec]) -> None:

@@ -26,9 +26,9 @@ class Rows(Protocol):
     """The interface for rendering a status in ``status --watch``.
 
     - ``render`` returns the complete view for a terminal.
-    - ``change_key`` returns the values that cause a new line of output when they change.
-      It excludes values that change constantly.
-    - ``line`` returns the status on one line.
+    - ``line`` returns the status on one line, for line-by-line output.
+    - ``change_key`` returns the significant values of the status. Line-by-line output prints a new line only when this
+      result changes. Leave out values that differ at every poll.
     """
 
     def render(self, status: dict[str, Any]) -> RenderableType: ...

@@ -34,10 +34,10 @@ def build_page_model(migration: Migration, handlers: Mapping[str, CommandHandler
 
 
 def build_view(migration: Migration, actions: Actions) -> dict[str, Any]:
-    """Return the view data.
+    """Return all data that the web UI shows about a migration.
 
-    The data contains no secrets. If keys differ between the source and the mirror, the data has only their names and
-    the sizes of their values.
+    The data contains no secrets. For a key that differs between the source and the mirror, the data has the key's name
+    and the sizes of the values, but not the values.
     """
     now, action = time.time(), actions.last()  # read first, so that the status reflects a finished action
     status = build_status(migration)
