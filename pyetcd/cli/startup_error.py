@@ -24,9 +24,9 @@ def print_last_line(text: str) -> None:
 
 
 def report_fatal_exit(exit_error: FatalExit, reason: str = "") -> int:
-    """Print the output of a fatal error, and return its exit status.
+    """Print the message of ``exit_error`` to standard error, and return the status with which the process should exit.
 
-    If given, ``reason`` replaces the error's own explanation in the final line.
+    On a terminal, the function adds one line that explains the error. Pass ``reason`` to override that explanation.
     """
     sys.stderr.write(exit_error.text)
     print_last_line(reason or exit_error.reason)

@@ -24,10 +24,12 @@ from pyetcd.storage.data_directory import DirectoryInUse, lock_directory
 def member_config(
     verb: str, data_dir: str, flags: Sequence[str], instead: Logger | None = None
 ) -> tuple[Config, Logger]:
-    """Load the configuration and the logger of the member from flags, environment variables or a configuration file.
+    """Load the member's settings from flags, environment variables or a configuration file.
 
-    ``instead`` is an optional logger that replaces the configured logger. Raises FatalExit as ``load_config`` does, and
-    MigrateError for settings that a migration does not support.
+    Return the pair (configuration, logger). If you pass a logger as ``instead``, the function returns that logger and
+    does not open the configured log outputs.
+
+    Raises FatalExit if a setting is invalid, and MigrateError if a migration does not support a setting.
     """
     argv, path = [*flags, f"--data-dir={data_dir}"], config_file(flags)
     environ = os.environ if path else _without_data_dir(os.environ, data_dir)
@@ -131,7 +133,9 @@ def _check_supported(config: Config) -> None:
 def lock_data_dir(data_dir: str, allowed: frozenset[DirKind]) -> int:
     """Lock the data directory, and return a file descriptor. Closing the descriptor releases the lock.
 
-    Raises MigrateError if another process holds the lock, or if the directory is not of an ``allowed`` kind.
+    ``allowed`` lists the kinds of directory that the command accepts, such as an empty directory or a mirror's data
+    directory. Raises MigrateError if the directory is of another kind, is inaccessible, or is locked by another
+    process.
     """
     try:
         lock_fd = lock_directory(data_dir)

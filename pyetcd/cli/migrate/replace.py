@@ -152,11 +152,11 @@ def _run(given: argparse.Namespace, rest: list[str], towards: str, prepare: Prep
     """Run a rolling replacement until all members are replaced or the user stops the command. Return the exit status.
 
     Args:
-        given: The parsed options of the command.
-        rest: The remaining command-line arguments.
-        towards: The direction of the replacement, either TO_PYETCD or TO_UPSTREAM.
-        prepare: A function that runs before any member is replaced, and returns whether to proceed. The default is
-            ``_prepare_replacement``.
+        given: The command's parsed options.
+        rest: The command-line arguments that the parser did not consume.
+        towards: TO_PYETCD to replace etcd members with pyetcd members, or TO_UPSTREAM to roll back.
+        prepare: A function that plans the replacement before any member is changed. If the function returns False, the
+            command fails. The default is ``_prepare_replacement``.
     """
     from pyetcd.cli.migrate.config import lock_data_dir
     from pyetcd.migrate.background_task_names import IDENTIFIERS
@@ -243,10 +243,15 @@ def _prepare_replacement(
 def _prepare_completion(
     record: ReplaceRecord, membership: Membership, towards: str, settings: dict[str, Any], given: argparse.Namespace
 ) -> bool:
-    """Begin the final step of a rolling replacement, which restarts each pyetcd member without ``--compat-release``.
+    """Record in the state file that each pyetcd member must be restarted without ``--compat-release``. Return True.
 
-    The members then stop emulating an older etcd version, and report version 3.7. Raises MigrateError if an etcd member
-    is still in the cluster or if a member is down.
+    That restart is the last step of a rolling replacement. The flag makes a member emulate an older etcd version.
+    Without the flag, the member reports version 3.7.
+
+    Raises MigrateError in these cases:
+
+    - An etcd member is still in the cluster, a member is down, or a rollback has started.
+    - The saved ``--run`` template has no ``{command}`` placeholder, and the user did not pass a new template.
     """
     from pyetcd.migrate.errors import MigrateError
     from pyetcd.migrate.replace.finalize import mark_for_completion

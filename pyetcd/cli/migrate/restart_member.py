@@ -39,10 +39,10 @@ def restart(command: Sequence[str]) -> int:
 
 
 def _stop_holder_and_lock(path: str) -> int:
-    """Send SIGTERM to the process that has locked the data directory, acquire the lock, and return the lock's file
-    descriptor.
+    """Take over the lock on the data directory ``path``, and return the lock's file descriptor.
 
-    Raises DirectoryInUse if the directory is still locked after ``TIMEOUT_SECONDS``.
+    If another process holds the lock, the function sends SIGTERM to that process and waits. Raises DirectoryInUse if
+    the directory is still locked after ``TIMEOUT_SECONDS``.
     """
     end, signaled_pid = time.monotonic() + TIMEOUT_SECONDS, 0
     while True:

@@ -28,10 +28,15 @@ def serve_mirror(
     signaled: Callable[[], object] = lambda: None,
     stopping: Callable[[], object] = lambda: None,
 ) -> int:
-    """Run the mirror (the new pyetcd member) until it is stopped, and return the exit status.
+    """Run the mirror (the new pyetcd member) until the mirror is stopped, and return the exit status.
 
-    For the arguments ``serving``, ``takes_writes`` and ``stopping``, see MirrorServer. The callback ``signaled`` is
-    called for each shutdown signal.
+    Args:
+        config: The member's configuration.
+        log: The member's logger.
+        serving: A callback that receives the member's MirrorControl when the member begins to serve clients.
+        takes_writes: Whether the member accepts writes from the start.
+        signaled: A callback that runs each time the process receives a shutdown signal.
+        stopping: A callback that runs on a separate thread before the member begins to stop.
     """
     leave_out_unused_libraries()
     from pyetcd.server.mirror.server import MirrorServer
@@ -66,9 +71,9 @@ class FinalTask:
         member.stop()
 
     def result(self) -> dict[str, Any]:
-        """Return the value that the task's ``work`` function returned. Call this method after the member has stopped.
+        """Return the result of the function that was passed to the constructor.
 
-        Raises MigrateError if the function failed or has not finished.
+        Call this method after the member has stopped. Raises MigrateError if the function failed or has not finished.
         """
         if not self._result.done():
             raise MigrateError(
