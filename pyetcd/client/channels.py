@@ -108,8 +108,10 @@ class Status(Protocol):
 
 
 def to_call_failed(status: Status, target: Target) -> CallFailed:
-    """Convert a grpcio status to CallFailed. The error message either comes from the server or describes the connection
-    failure.
+    """Convert the status of a failed grpcio call to a CallFailed exception.
+
+    After a connection failure or a client-side timeout, the exception's message names the endpoint and the problem.
+    Otherwise, the exception carries the server's message.
     """
     code, text = status.code().value[0], status.details() or ""
     if text.startswith(CONNECT_FAILURES):

@@ -1,6 +1,7 @@
-"""Watches, leases, locks and other resources for asyncio, with the same attributes and errors as those in ``sync``.
+"""The asyncio versions of watches, leases, locks and other client resources.
 
-Awaiting a resource opens it. An ``async with`` statement opens it and closes it on exit.
+Each class has the same attributes and errors as its synchronous counterpart. To open a resource, await the resource or
+use ``async with``. An ``async with`` statement also closes the resource on exit.
 """
 
 from __future__ import annotations
@@ -371,15 +372,13 @@ class AsyncLock:
         return self
 
     def _was_awaited_by_current_task(self) -> bool:
-        """Return whether the current task acquired the lock with ``await lock`` and still holds it.
-
-        If the lock is passed to ``asyncio.gather`` (or to ``asyncio.wait_for`` in Python 3.11), asyncio awaits the lock
-        in a separate helper task. The helper task finishes as soon as it has the lock. From then on, the task that
-        created the lock object counts as the holder.
-        """
+        """Return whether the current task acquired the lock with ``await lock`` and still holds the lock."""
         acquirer, task = self._acquiring_task, asyncio.current_task()
         if acquirer is None or not self._locking.is_taken:
             return False
+        # ``asyncio.gather(lock)`` awaits the lock in a helper task, and so does ``asyncio.wait_for`` in Python 3.11.
+        # The helper task ends as soon as the lock is acquired. In that case, treat the task that created the lock
+        # object as the holder.
         return acquirer is task or (acquirer.done() and task is self._creating_task)
 
     async def __aenter__(self) -> Self:

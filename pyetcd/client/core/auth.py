@@ -23,9 +23,9 @@ class Login:
 
 
 def build_credentials(user: str | None, password: str | None) -> Login | None:
-    """Return the credentials, or None if there is no user.
+    """Return a Login for ``user`` and ``password``, or None if ``user`` is empty or None.
 
-    Raises TypeError if the user name or password is neither str nor bytes, and ValueError if it is not valid UTF-8.
+    Raises TypeError if an argument is neither str nor bytes, and ValueError if an argument is not valid UTF-8.
     """
     return Login(text(user, "user"), text(password or "", "password")) if user else None
 

@@ -26,10 +26,10 @@ def backoff_delays(chance: Callable[[], float], longest: float = LONGEST) -> Ite
 
 
 class Outage:
-    """The state that the requests of one client share while no member responds.
+    """Lets a client's requests wait together while no member responds.
 
-    The requests wait for a single background probe instead of retrying individually. The ``answers`` argument is the
-    probe: an async function that returns whether any member is usable.
+    One background task probes the members, so that the requests do not each retry. The task calls ``answers()``, an
+    async function that returns whether any member is usable.
     """
 
     def __init__(self, transport: Transport, answers: Callable[[], Awaitable[bool]]) -> None:

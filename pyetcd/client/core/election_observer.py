@@ -26,7 +26,7 @@ class LeaderWatch:
         self._closed = False
 
     async def open(self) -> None:
-        """Read the current leader, and set up a watch from the revision of that read, so that no change is missed.
+        """Read the current leader, and prepare a watch for all changes after that read.
 
         Raises EtcdError if the server rejects the read, or if no member responds within the client's timeout.
         """
@@ -47,8 +47,8 @@ class LeaderWatch:
         - ``(None,)`` if the election has no leader.
         - None if ``close`` was called.
 
-        Raises EtcdError if the server rejects or cancels the watch. After a compaction, the method instead reads the
-        election's keys again, and raises EtcdError only if that read fails.
+        If a compaction cancels the watch, the method recovers by reading the election's keys again. Raises EtcdError if
+        that read fails, or if the watch fails for any other reason.
         """
         if self._is_first and not self._closed:
             self._is_first = False

@@ -12,10 +12,13 @@ LAST = b"\0"  # as a range end, this means that the range has no upper bound
 
 
 def to_bytes(text: Text) -> bytes:
-    """Return a string as UTF-8, or a bytes-like object as bytes.
+    """Convert a string or a bytes-like object to bytes. A string is encoded as UTF-8.
 
-    A key that is not valid UTF-8 is decoded with ``surrogateescape``, and this function restores its original bytes.
-    Raises TypeError for any other type, and UnicodeEncodeError for a string with any other surrogate character.
+    The client represents invalid UTF-8 in keys with surrogate escapes (``surrogateescape``). This function converts
+    those escapes back to the original bytes.
+
+    Raises TypeError if ``text`` is neither a string nor bytes-like. Raises UnicodeEncodeError if the string contains a
+    surrogate character that is not such an escape.
     """
     if isinstance(text, bytes):
         return text

@@ -33,8 +33,8 @@ def require_granted(grant: Grant | None) -> Grant:
 class Grant:
     """The client-side state of one lease, with methods that grant, renew and revoke the lease.
 
-    The callback ``on_lost`` is called if the lease is lost while it is being kept alive, or if the client that owns the
-    lease is closed.
+    If the lease is lost while background renewal is running, this object calls ``on_lost()``. Closing the client also
+    counts as losing the lease.
 
     The client counts the TTL from the time at which it sent the last renewal. The server starts counting later, when
     the renewal arrives. The client therefore considers the lease expired before the server does.
@@ -68,10 +68,12 @@ class Grant:
         return max(0.0, self._expires_at - self._session.transport.now())
 
     async def renew(self, within: float | None = None) -> None:
-        """Reset the lease to its full TTL. Raises EtcdError, such as LeaseLost if the lease no longer exists.
+        """Reset the lease to its full TTL.
 
-        Background renewals pass ``within``, a timeout in seconds that replaces the client's timeout. If such a renewal
-        fails, it is retried only after the client has found a member that responds.
+        Background renewals pass ``within``, a timeout in seconds that replaces the client's timeout. If ``within`` is
+        set and the request fails, the method waits until a member responds again before it retries.
+
+        Raises LeaseLost if the lease no longer exists, and another EtcdError if the request fails.
         """
         sent_at = self._session.transport.now()
         request = rpc.LeaseKeepAliveRequest(ID=self.id)

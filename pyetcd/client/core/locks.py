@@ -83,10 +83,10 @@ class ReusableLock(Generic[E]):
 
     @property
     def leader(self) -> Candidate:
-        """The Candidate with which this object most recently acquired the lock.
+        """The wait queue entry (Candidate) through which this object most recently acquired the lock.
 
-        A Candidate is an entry in the lock's wait queue. Locks and elections use the same kind of queue, so the
-        candidate that holds a lock is called the leader. Raises NotHeld if this object has never acquired the lock.
+        The property is named ``leader`` because elections use this class too. Raises NotHeld if this object has never
+        acquired the lock.
         """
         self._space.session.check_process()
         if self._latest is None:

@@ -109,7 +109,8 @@ class Pages:
     def _consume_page(self, response: rpc.RangeResponse) -> Sequence[kv.KeyValue]:
         """Return the items to deliver from one Range response, and prepare the request for the next page, if any.
 
-        The result can omit the last items of the response. ``_prepare_next_page`` explains why.
+        If the items are sorted by revision, the page may end partway through the items of one revision. The method then
+        leaves out the items of that revision, and the next page reads them again.
         """
         pairs: Sequence[kv.KeyValue] = response.kvs
         self._more = response.more and len(pairs) < self._left

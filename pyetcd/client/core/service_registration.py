@@ -83,8 +83,8 @@ class RegisteredKey:
     async def _put(self, patient: bool) -> None:
         """Grant a new lease, and put the key with that lease. If the put fails, revoke the lease.
 
-        If ``patient`` is true and no member responds, the lease request waits for a member to recover instead of being
-        retried repeatedly.
+        Background tasks pass ``patient=True``. During an outage, the lease request then waits until a member responds
+        again before it retries.
 
         Raises EtcdError if the server rejects either request, or if no member responds within the client's timeout.
         Raises ClientClosed if ``close`` was called before the put.

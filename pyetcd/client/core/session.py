@@ -103,12 +103,16 @@ class Session:
     ) -> Stream:
         """Open a streaming RPC and return the stream.
 
-        If ``until`` is set, the stream ends at that deadline. The callback ``accept`` checks the first response of the
-        stream. If the callback raises CallFailed, this method handles the error like a failed attempt, and may open the
-        stream again.
+        Args:
+            method: The RPC to call.
+            request: The first message to send.
+            accept: A callback that checks the stream's first response. The callback rejects the response by raising
+                CallFailed. If that failure is retryable, this method opens a new stream.
+            until: The time at which the stream ends (see ``Transport.now``), or None for no limit.
 
-        Raises EtcdError if the server rejects the request. Raises Unavailable if no member sends a first response
-        within the client's timeout, or before ``until``.
+        Raises:
+            Unavailable: If no member sends a first response within the client's timeout, or before the stream ends.
+            EtcdError: If the server rejects the request.
         """
         body = request.SerializeToString()
         default_deadline = self.transport.now() + self.timeout
@@ -161,11 +165,18 @@ class Session:
         writes: bool = False,
         patient: bool = False,
     ) -> A:
-        """Call ``attempt`` repeatedly to send one request, and return the first successful result.
+        """Send one request with retries and failover, and return the first successful result.
 
-        Raises EtcdError if the request cannot be retried or the deadline ``end`` is reached. For a write that the
-        server may have applied, the exception class is ``Unanswered`` (exported as ``OutcomeUnknown``). For
-        ``repeatable`` and ``patient``, see ``Session.call``.
+        Args:
+            attempt: A function that sends the request once.
+            repeatable: Whether the request is safe to send again after it may have reached a server.
+            end: The deadline for all attempts.
+            writes: Whether the request modifies data.
+            patient: If true, wait during an outage until a member responds again, and only then retry.
+
+        Raises:
+            OutcomeUnknown: If a write got no response and may have been applied.
+            EtcdError: If a failure is not retryable, or if the deadline is reached.
         """
         self.check_process()
         attempts = 0
@@ -205,8 +216,9 @@ class Session:
             raise to_client_error(NotSent(UNAVAILABLE, f"{self.endpoint} cannot be reached"))
 
     async def _probe_members(self) -> bool:
-        """Probe the members, and make a usable member the current endpoint. Return whether a usable member was
-        found.
+        """Send a small read to one endpoint after another, and return whether any member is usable.
+
+        The first usable member becomes the current endpoint.
         """
         for _ in self.endpoints:
             endpoint = self.endpoint

@@ -62,8 +62,9 @@ class UnusedLock:
 class UnusedLocks:
     """Tracks a client's lock objects that the program has created but has not tried to acquire yet.
 
-    Each lock is recorded with its creation time and the thread or task that created it. The constructor takes a
-    function for each value: ``now()`` returns the time, and ``caller()`` returns the ID of the current thread or task.
+    Args:
+        now: A function that returns the current time.
+        caller: A function that returns the ID of the current thread or task.
     """
 
     def __init__(self, now: Callable[[], float], caller: Callable[[], int]) -> None:

@@ -20,8 +20,12 @@ from .transport import CallFailed, Stream
 class ResumingWatch:
     """A watch that delivers each change in a key range exactly once and in order, even across reconnections.
 
-    The watch starts after revision ``after``. If ``after`` is None, the watch starts with the next change. If ``until``
-    is set, the watch ends at that time, as measured by ``Transport.now``.
+    Args:
+        space: The client's session and key prefix.
+        keys: The key range to watch.
+        after: The revision after which the watch starts, or None to start with the next change.
+        previous: Whether each change includes the key's previous item.
+        until: The time at which the watch ends (see ``Transport.now``), or None for no limit.
     """
 
     def __init__(
