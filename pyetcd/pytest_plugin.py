@@ -1,8 +1,8 @@
 """The pytest fixtures (docs/guides/testing/pytest.md). The server is not imported until a test uses a fixture.
 
-pytest loads this plugin into every project that has pyetcd installed. A project's fixture overrides a plugin's fixture
-of the same name. If the public fixtures depended on internal fixtures, a project could break them by reusing a name by
-accident. This plugin therefore defines no internal fixtures.
+pytest loads this plugin into every project that has pyetcd installed. A project that defines a fixture overrides any
+plugin fixture with the same name, even by accident. The plugin's helpers are therefore plain functions instead of
+fixtures, so that a name clash cannot break the public fixtures.
 """
 
 from __future__ import annotations

@@ -52,8 +52,8 @@ class AnyEtcd:
     def end(self) -> None:
         """Close the clients, stop the server and release its resources.
 
-        Tests normally call ``close`` instead. In a forked child process, ``close`` does nothing, whereas this method
-        still runs.
+        Call ``close`` instead of this method. ``close`` adds a check that keeps a forked child process from stopping
+        its parent's server.
         """
         self.close_clients()
         self.stop()

@@ -41,10 +41,13 @@ FROM_TEXT: Mapping[str, Callable[[str], object]] = {
 
 
 class Control:
-    """The implementation of the HTTP control API, which runs actions on a test server and injects faults into it.
+    """Implements the HTTP control API of a test server.
 
-    Each URL path names one action, such as stopping the server, or one fault. The argument ``make`` is a function that
-    creates a new test server, always on the same address.
+    Each URL path either runs an action, such as stopping the server, or injects a fault.
+
+    Args:
+        make: A function that creates a new test server. Every server that the function creates must have the same
+            address.
     """
 
     def __init__(self, make: Callable[[], Etcd]) -> None:

@@ -71,9 +71,13 @@ def lose_answer(cut: Callable[[], object]) -> Act:
 
 
 class _Cutter:
-    """A request observer that resets the connection when the request ends, so that the client receives no response.
+    """Resets the connection when a call ends, so that the client receives no response.
 
-    Implements Observed.
+    This class implements the Observed protocol, so the transport calls ``ended`` at the end of the call.
+
+    Args:
+        before: The Observed object that the call already had, if any. That object is still notified.
+        cut: A function that resets the connection.
     """
 
     def __init__(self, before: Observed | None, cut: Callable[[], object]) -> None:

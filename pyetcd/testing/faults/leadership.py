@@ -84,8 +84,9 @@ async def _wait_for_leader_change(embedded: EmbeddedMember) -> None:
 
 
 async def _partition(embedded: EmbeddedMember) -> None:
-    """Drop peer messages in both directions, and advance the Raft ticks until the member notices that it has no
-    leader.
+    """Cut the member off from its peers, and return once the member has noticed that there is no leader.
+
+    The function advances the Raft clock itself, so that the caller does not wait for an election timeout.
     """
     peers: Any = embedded.server.peers
     peers.send = peers.received = lambda *_: None
