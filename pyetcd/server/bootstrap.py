@@ -74,17 +74,27 @@ def open_member(config: Config, log: Logger, loop: ServerLoop) -> LoadedState:
     """
     try:
         directory = _open_directory(config, log)
-    except (DirectoryInUse, CorruptWal, DiskFailure) as error:
+    except CorruptWal as error:
+        raise _corrupt_data(error) from None
+    except (DirectoryInUse, DiskFailure) as error:
         raise StartError(str(error)) from None
     try:
         return _open(config, log, loop, directory)
     except (CorruptWal, DiskFailure, WalLocked, ConfigError, ValueError, OSError) as error:
-        failure = StartError(readable(error))
+        failure = _corrupt_data(error) if isinstance(error, CorruptWal) else StartError(readable(error))
         directory.close()
         raise failure from error
     except BaseException:
         directory.close()
         raise
+
+
+def _corrupt_data(error: Exception) -> StartError:
+    """Return a StartError that describes the corruption and explains how to recover from it."""
+    return StartError(
+        f"{readable(error)}. Keep a copy of the data directory. If the cluster has other members, remove this member "
+        "and add it again with an empty data directory. Otherwise, restore a snapshot or a backup"
+    )
 
 
 def _open_directory(config: Config, log: Logger) -> DataDirectory:
@@ -96,7 +106,9 @@ def _open_directory(config: Config, log: Logger) -> DataDirectory:
 
     try:
         return open_directory(config.data_dir, config.wal_dir, log, force_new_cluster=config.force_new_cluster)
-    except (InUse, UnusableDirectory, BrokenFile) as error:
+    except BrokenFile as error:
+        raise _corrupt_data(error) from None
+    except (InUse, UnusableDirectory) as error:
         raise StartError(str(error)) from None
 
 

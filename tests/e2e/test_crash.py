@@ -171,12 +171,12 @@ def test_torn_wal_tail_is_repaired(written: Server) -> None:
     written.stop()
 
 
-def test_server_fails_to_start_and_reports_the_file_and_offset_of_a_corrupt_wal_record(written: Server) -> None:
+def test_corrupt_wal_record_prevents_startup_and_the_error_gives_its_location_and_a_solution(written: Server) -> None:
     path = segment(written)
     data = bytearray(path.read_bytes())
     data[data.index(b"k/b", end_of_records(bytes(data)) // 2)] ^= 0x55  # avoids padding, which no checksum covers
     path.write_bytes(data)
-    with pytest.raises(NotReady, match=r"\.wal: corrupt record at offset \d+"):
+    with pytest.raises(NotReady, match=r"\.wal: corrupt record at offset \d+.* restore a snapshot or a backup"):
         written.start()
 
 
