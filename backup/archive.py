@@ -62,9 +62,12 @@ class Archive:
         self.catalog = Catalog(self.sizes, idle_marker, manifest)
 
     def _read_idle_marker(self) -> tuple[IdleMarker | None, bool]:
-        """Return the idle marker (or None), and whether the archive should have a manifest.
+        """Read ``latest.json``, which records the latest time at which the source cluster still had no new changes.
 
-        The idle marker records the latest time at which the source cluster still had no new changes.
+        Returns a pair:
+
+        - The contents of the file, or None if the file is missing or corrupt.
+        - Whether the file was written by a pyetcd version that also writes a manifest.
         """
         try:
             fields = decode_json(self.storage.read(LATEST), self.path_of(LATEST), set(IdleMarker._fields))

@@ -42,15 +42,13 @@ def as_text(archive: Archive) -> str:
 
 
 def _position(span: RestorableRange | Gap) -> tuple[int, int, bool]:
-    """Return the key that sorts restorable ranges and gaps in the order in which they were recorded.
+    """Return the sort key that puts restorable ranges and gaps in the order in which they were recorded.
 
     The order is by timeline number (see file_names.py), and then by start time.
-
-    A gap that was caused by setting the clock back is an exception, and always sorts first in its timeline. Such a gap
-    opens a new timeline, but its start time was read before the clock was set back. Sorting by that time could put the
-    gap after the ranges that follow the gap.
     """
     is_gap = isinstance(span, Gap)
+    # If the clock was set back, the resulting gap must come first in the new timeline. The gap's start time was read
+    # from the old clock and is too late for that position, so the key uses 0 instead.
     return span.history, 0 if is_gap and span.until <= span.since and span.last < span.first else span.since, is_gap
 
 

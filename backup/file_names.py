@@ -67,10 +67,10 @@ class ChangeFile(NamedTuple):
         history: The number of the timeline (a separate sequence of revisions) that the file belongs to.
         first: The first revision in the file.
         last: The last revision in the file. If the file holds no changes, ``last`` is less than ``first``.
-        since: The start of the period, as Unix time in milliseconds. The source cluster had not reached revision
-            ``first`` at that time.
-        until: The end of the period. The source cluster had not gone past revision ``last`` at that time.
-        late: Whether the backup received changes so long after they were written that their times are unknown.
+        since: The start of the period, as Unix time in milliseconds. Revision ``first`` was written after this time.
+        until: The end of the period. All revisions that were written by this time are ``last`` or lower.
+        late: True if the times of the file's changes are unknown, because the backup received the changes long after
+            they were written.
     """
 
     history: int

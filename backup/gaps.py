@@ -95,10 +95,13 @@ def find_gaps(catalog: Catalog) -> list[Gap]:
 
 
 def _next_mark(run: list[ChangeFile], start: int) -> int:
-    """Return the time at which the backup caught up with the source cluster after a gap.
+    """Return the time at which the backup caught up with the source cluster after falling behind.
 
-    ``run`` is a list of consecutive change files, and ``run[start]`` is the first file that the backup wrote while
-    catching up. If the backup has not caught up yet, return the start time of that file.
+    If the backup has not caught up yet, return the time at which the backup fell behind.
+
+    Args:
+        run: A list of consecutive change files.
+        start: The index in ``run`` of the first file that was written after the backup fell behind.
     """
     # The times in the file names do not advance until the backup has caught up.
     since = run[start].since

@@ -72,9 +72,9 @@ class HistoryReader:
         return None
 
     def _in_time_range(self, query: HistoryQuery) -> list[Segment]:
-        """Return the segments that can contain changes from the query's time range.
+        """Return the parts of the archive that can contain changes from the query's time range, oldest first.
 
-        A segment is a range of revisions in one archive file.
+        Each part is a Segment, which is a range of revisions in one file.
         """
         chosen: list[Segment] = []
         history, is_too_old = 0, False

@@ -20,9 +20,10 @@ class RevisionSpan(NamedTuple):
 
 
 class SourcePosition(NamedTuple):
-    """The source cluster's progress, which the backup saves to detect a later restore of that cluster.
+    """A Raft index and a revision of the source cluster.
 
-    See ``SourceGuard.check_position`` for the check.
+    The backup process saves these values and later compares them with the current values. The comparison can reveal
+    that the cluster was restored from a snapshot in the meantime (see ``SourceGuard.check_position``).
 
     Attributes:
         history: The number of the timeline that ``revision`` belongs to (see file_names.py).

@@ -139,16 +139,15 @@ class Catalog:
 
     @cached_property
     def losses(self) -> Losses:
-        """The revisions and files that have been lost from the archive.
+        """The revisions and files that the manifest lists but that have been lost from the archive.
 
-        The manifest lists what the archive must contain. Normally, everything that is listed but absent counts as lost.
+        A copy of an archive can lack the newest files if the copy was made while the backup was running. Therefore,
+        unless the manifest records a clean shutdown, these files do not count as lost:
 
-        An archive that was copied while the backup was running is an exception, because the copy can lack the newest
-        files. An archive may be such a copy if it has change files and its manifest records no clean shutdown. In that
-        case, these absent files do not count as lost:
+        - Files that are newer than the last change file in the archive.
+        - Snapshots that can be rebuilt from an older snapshot and change files.
 
-        - A file that is newer than the last existing change file.
-        - A snapshot that can be rebuilt from an older snapshot and change files.
+        If the archive has no change files at all, everything that is absent counts as lost.
         """
         absent, last = self.absent, self.last
         if self.manifest.is_stopped or last is None:
@@ -196,12 +195,16 @@ class Catalog:
         return self.history
 
     def plan_restore(self, revision: int, history: int = 0, moment: int = 0) -> RestorePlan:
-        """Return the preferred plan for restoring a revision, which is the first result of ``plans``.
+        """Choose the snapshot and the change files from which to restore ``revision``.
 
-        ``history`` is the number of the revision's timeline, and defaults to ``history_of(revision)``. If the time
-        ``moment`` is set, users and roles are restored as of that time.
+        Args:
+            revision: The revision to restore.
+            history: The number of the revision's timeline. The default is the newest timeline that has the revision.
+            moment: The requested time, if any. Snapshots that were taken by that time are preferred, so that the
+                restore does not get later users and roles.
 
-        Raises NotRestorable if the archive lacks a snapshot or a change file that the revision needs.
+        Raises:
+            NotRestorable: If the archive lacks a snapshot or a change file that the revision needs.
         """
         history = history or self.history_of(revision)
         if plan := next(self.plans(revision, history, moment), None):
@@ -209,12 +212,10 @@ class Catalog:
         raise NotRestorable(f"revision {revision} is not in the archive: {self._describe_nearest(revision, history)}")
 
     def plans(self, revision: int, history: int, moment: int = 0) -> Iterator[RestorePlan]:
-        """Yield every plan that can restore ``revision``, best first.
+        """Yield each combination of a snapshot and change files that can restore ``revision``, best first.
 
-        ``history`` identifies the timeline that ``revision`` belongs to (see file_names.py).
-
-        The first plans apply change files to a snapshot at or before the revision. The remaining plans use a later
-        snapshot in which the revision has not been compacted.
+        Snapshots at or before the revision come first. They are followed by later snapshots in which the revision has
+        not been compacted. The arguments are the same as for ``plan_restore``, but ``history`` is required.
         """
         bases = [base for base in self.bases if base.history == history]
         before = [base for base in bases if base.revision <= revision]
@@ -270,10 +271,10 @@ class Catalog:
         return found
 
     def _ranges_with_changes(self) -> Iterator[RestorableRange]:
-        """Yield a restorable range for each gapless sequence of change files that can be applied to a snapshot.
+        """Yield the range of revisions and times that can be restored from each gapless sequence of change files.
 
-        A snapshot qualifies if its revision is within the sequence or immediately before it. The range starts at the
-        oldest revision that any such snapshot can restore, and ends with the last change file of the sequence.
+        Changes must be applied to a snapshot. A sequence is therefore skipped unless there is a snapshot within the
+        sequence or immediately before it.
         """
         for run in self.runs:
             history, start, last = run[0].history, run[0].first - 1, run[-1].last

@@ -93,10 +93,11 @@ class RestorePoint:
 def open_with_fallback(
     archive: Archive, wanted: ResolvedRevision, warn: Callable[[str], object]
 ) -> Iterator[RestorePoint]:
-    """Open a restore point, and try another snapshot if the preferred snapshot or a change file after it is corrupt.
+    """Open the data at the revision ``wanted``, using the best snapshot and change files that are intact.
 
-    ``warn`` is called with a message if the preferred snapshot is not used. Raises NotRestorable, and the same errors
-    as ``open_restore_point``.
+    If a corrupt or missing file forces the use of another snapshot, ``warn`` is called with a message.
+
+    Raises NotRestorable if the revision is not in the archive. Also raises the same errors as ``open_restore_point``.
     """
     catalog = archive.catalog
     best, damage = catalog.plan_restore(*wanted), list[CorruptArchive]()
@@ -154,10 +155,10 @@ def open_restore_point(archive: Archive, plan: RestorePlan, moment: int = 0) -> 
 
 
 def _blocks(archive: Archive, plan: RestorePlan) -> Iterator[tuple[str, ArchiveBlock]]:
-    """Yield the blocks of changes from the base snapshot up to the plan's revision, plus one more block.
+    """Yield the blocks of the change files that lead from the snapshot ``plan.base`` to ``plan.revision``.
 
-    The backup learns about leases by polling, so a lease can be recorded later than the keys that use the lease. The
-    extra block can therefore contain the TTL of a lease that was granted just before the plan's revision.
+    Each block comes with the path of its file. The result continues for up to two blocks past ``plan.revision``, to
+    find the TTLs of the newest leases. Leases are found by polling, so a lease can be recorded later than its keys.
     """
     has_reached_revision = False
     for changes in plan.changes:

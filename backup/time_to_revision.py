@@ -125,11 +125,10 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
 def _history_at(archive: Archive, timestamp: int) -> _History:
     """Return the change files of the timeline that was being recorded at ``timestamp``.
 
-    A timeline is a separate sequence of revisions (see file_names.py). Normally, only one timeline covers a given time.
-    If the clock was set back, several timelines can cover the time, and the function chooses the newest.
+    A timeline is a separate sequence of revisions (see file_names.py). If the clock was set back, several timelines can
+    cover the same time. The function then chooses the newest of them, provided that the choice is unambiguous.
 
-    Raises NotRestorable if no timeline covers ``timestamp``. Also raises NotRestorable if the clock was set back and
-    ``timestamp`` could refer to two different moments.
+    Raises NotRestorable if no timeline covers ``timestamp``, or if the time is ambiguous.
     """
     catalog = archive.catalog
     groups = [list(files) for _, files in groupby(catalog.changes, key=lambda each: each.history)]

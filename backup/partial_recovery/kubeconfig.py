@@ -34,11 +34,14 @@ class KubeAccess(NamedTuple):
 
 
 def read_kubeconfig(path: Path, context_name: str = "") -> KubeAccess:
-    """Return the settings of the named context, or of the current context.
+    """Read a kubeconfig file, and return the connection settings of one context.
 
-    Raises BackupError if the file is invalid, lacks the context or uses an unsupported setting. Also raises BackupError
-    if a certificate is unusable or a credential plugin fails. Raises OSError if the kubeconfig file, or a file that it
-    refers to, cannot be read.
+    ``context_name`` defaults to the file's current context.
+
+    Raises:
+        BackupError: If the file is invalid, lacks the context or uses an unsupported setting. Also if a certificate is
+            unusable or a credential plugin fails.
+        OSError: If the kubeconfig file, or a file that it refers to, cannot be read.
     """
     try:
         config = yaml.safe_load(path.read_bytes())

@@ -88,19 +88,18 @@ class ChangeBuffer:
             self._earlier, self._has_all_recent = [], False
 
     def remember_earlier(self, events: Iterable[Event], last: int) -> None:
-        """Extend ``recent_changes`` with changes from a snapshot that were made before the buffer began.
+        """Add changes that were read from a snapshot to the result of ``recent_changes``.
 
-        The backup compares ``recent_changes`` with the source cluster's history to detect whether the cluster was
-        restored from an older backup. A new buffer has no changes of its own to compare, so the snapshot provides them.
-
-        The call has no effect if the buffer was created with archived changes (the argument ``recent``). The call also
-        has no effect if the buffer has already dropped recent changes to stay within RECENT_BYTES.
+        The backup process detects a restored cluster by comparing recent changes with the cluster's history. A new
+        buffer has not received any changes to compare, so a snapshot has to supply them.
 
         Args:
             events: The newest changes in the snapshot.
             last: The highest revision to take from ``events``. The value must not exceed the buffer's newest revision.
         """
         with self.changed:
+            # The snapshot's changes are not needed if the buffer was created with archived changes, or if the buffer
+            # has already received more than RECENT_BYTES of changes.
             if self._has_all_recent:
                 self._earlier = [each for each in events if each.kv.mod_revision <= last]
 
@@ -113,13 +112,10 @@ class ChangeBuffer:
         return [*(each for each in earlier if each.kv.mod_revision < first), *events][-RECENT_CHANGES:]
 
     def ends_with(self, events: Iterable[Any]) -> bool:
-        """Return whether ``events`` match the events of the last buffered revision.
+        """Return whether ``events`` agree with the buffered events of the newest revision, ``self.last``.
 
-        Each new watch starts at that revision. The caller passes in the events that the new watch delivers for the
-        revision, to check that the source's history is unchanged.
-
-        ``events`` may lack some of the buffered events, because a compaction at that revision can drop events at the
-        source.
+        A new watch delivers that revision a second time. If the events disagree, the source cluster's history has
+        changed. Missing events are allowed, because a compaction at that revision can remove events.
         """
         known = rpc.WatchResponse.FromString(self._recent[-1] if self._recent else b"").events
         buffered = [event for event in known if event.kv.mod_revision == self.last]
@@ -137,10 +133,12 @@ class ChangeBuffer:
             self._compacted = revision
 
     def leases(self, granted: dict[int, int], ended: Iterable[int], *, are_all: bool = False) -> None:
-        """Record the leases that were granted, and the IDs of the leases that have expired or were revoked.
+        """Record new leases and ended leases.
 
-        ``granted`` maps lease IDs to TTLs. If ``are_all`` is true, ``granted`` lists all existing leases instead of
-        only the new leases.
+        Args:
+            granted: The TTL of each new lease, by lease ID.
+            ended: The IDs of the leases that have expired or were revoked.
+            are_all: True if ``granted`` lists all existing leases instead of only the new leases.
         """
         with self.changed:
             self._leases |= granted
@@ -165,19 +163,17 @@ class ChangeBuffer:
 
     @property
     def safe_until(self) -> RevisionTimestamp:
-        """The latest restorable time and revision, assuming that this buffer is written to the archive.
-
-        The backup polls the source cluster for its current revision. The result is the newest poll for which all
-        changes up to the polled revision have arrived.
-        """
+        """The latest time and revision that will be restorable once the buffered data is in the archive."""
         with self.changed:
+            # Skip any mark whose revision is ahead of the changes that have arrived so far.
             return max((each for each in self._marks if each.revision <= self.last), default=self.opening)
 
     def cut(self, *, always: bool = False) -> tuple[ChangeFile, ArchiveBlock] | None:
-        """Empty the buffer, and return the description of the next change file and a block with the buffered data.
+        """Remove the buffered data, and return it for writing as the next change file.
 
-        If nothing has happened at the source since the previous call, the method returns None, unless ``always`` is
-        true.
+        The result is a pair. The ChangeFile provides the file's name, and the ArchiveBlock holds the file's contents.
+
+        If there is nothing to write, the result is None. Pass ``always=True`` to get a file even in that case.
         """
         with self.changed:
             marks = [self.opening, *(each for each in self._marks if each.revision <= self.last)]

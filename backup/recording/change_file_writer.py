@@ -42,8 +42,8 @@ class Writer:
     def write(self, buffer: ChangeBuffer, *, ends: bool = False) -> None:
         """Write all buffered data to the archive.
 
-        Set ``ends`` if the buffer is being written for the last time. The method then writes a change file even if
-        there are no changes. That file records how long the source cluster was idle after its last change.
+        Pass ``ends=True`` for the last write of a buffer. The method then writes a change file even if there are no
+        changes, to record how long the source cluster was idle.
 
         Raises OSError if a file cannot be written. The next call then writes the remaining data first.
         """

@@ -55,14 +55,15 @@ class SourceGuard:
             start = self._compare_changes(start, expected)
 
     def _compare_changes(self, start: int, expected: list[Event]) -> int:
-        """Check that the source cluster's history still contains the ``expected`` events, by watching from ``start``.
+        """Watch from revision ``start``, and check that the source cluster still has the events in ``expected``.
 
-        Raises TimelineChanged if the watch gets past the last expected revision without delivering every expected
-        event.
+        Returns:
+            The revision up to which no further check is needed. This is normally the revision of the last expected
+            event. If ``start`` is compacted, the result is the compact revision, and the caller can retry from there.
 
-        If the revision ``start`` is compacted, return the cluster's compact revision, so that the caller can try again
-        from that revision. Otherwise, return the last expected revision. A watch that is canceled or times out also has
-        that result, because such a watch is no evidence of a restore.
+        Raises:
+            TimelineChanged: If the watch skips an expected event. A canceled watch or a timeout does not raise this
+                error, because neither is evidence that the cluster was restored.
         """
         # Use a watch, because a Range request can crash etcd. The crash happens if one transaction deleted and
         # re-created the requested key, and the cluster was then compacted at the revision of that transaction.

@@ -14,10 +14,12 @@ FORWARD_HOLD_MILLISECONDS, BACKWARD_HOLD_MILLISECONDS = 60_000, 5000
 
 
 class RecordingClock:
-    """A callable clock that returns the Unix time in milliseconds. The time never decreases, except through ``reset``.
+    """A clock that ignores jumps of the system clock. Call the object to get the Unix time in milliseconds.
 
-    If the system clock jumps by more than TOLERANCE_MILLISECONDS, this clock ignores the jump and follows the monotonic
-    clock. ``on_jump`` is then called with the size of the jump, in milliseconds.
+    If the system clock jumps by more than TOLERANCE_MILLISECONDS, this clock keeps advancing at the normal rate from
+    the time before the jump. The callback ``on_jump`` receives the size of the jump in milliseconds.
+
+    Only ``reset`` can make the reported time decrease.
     """
 
     def __init__(self, on_jump: Callable[[int], object]) -> None:
@@ -33,10 +35,9 @@ class RecordingClock:
             self._jump_is_lasting_at: int | None = None
 
     def continue_from(self, timestamp: int) -> bool:
-        """Make ``timestamp`` the earliest time that this clock can report. Return whether the timestamp was accepted.
+        """Make sure that this clock never reports a time before ``timestamp``, and return True.
 
-        A timestamp that is more than TOLERANCE_MILLISECONDS ahead of this clock is rejected and has no effect. The
-        caller treats a rejection as a change of the system clock.
+        If ``timestamp`` is more than TOLERANCE_MILLISECONDS in the future, do nothing and return False.
         """
         if timestamp > self() + TOLERANCE_MILLISECONDS:
             return False

@@ -25,11 +25,13 @@ MAX_MERGED_BYTES = 12 << 20
 
 
 def merge_small_files(storage: Storage) -> None:
-    """Merge groups of small files. Raises BackupError or OSError, in which case no data is lost.
+    """Merge groups of small change files into larger files.
 
-    The original files are not deleted until the next call. A reader that listed the archive before the merge can
-    therefore still read the original files. A corrupt file is never merged. It is reported after the other files have
-    been merged.
+    The original files are not deleted until the next call, so that a reader that has already listed them can still read
+    them.
+
+    A group with a corrupt file is skipped. The function merges the other groups, and then raises CorruptArchive. Other
+    failures raise BackupError or OSError. No failure loses data.
     """
     archive, damage = Archive(storage), list[CorruptArchive]()
     catalog, sizes = archive.catalog, archive.sizes
@@ -53,15 +55,15 @@ def merge_small_files(storage: Storage) -> None:
 
 
 def _delete_originals(archive: Archive, merged: ChangeFile | None, parts: list[ChangeFile]) -> None:
-    """Delete the original files ``parts``, which the file ``merged`` replaces.
+    """Verify the merged file, and then delete the original files, which are listed in ``parts``.
 
-    Raises CorruptArchive if the merged file is corrupt. In that case, the original files are kept. The corrupt file is
-    deleted if the original files still hold every revision that the merged file should contain.
+    If the merged file is corrupt, the function keeps the original files and raises CorruptArchive.
     """
     if merged:
         try:
             archive.verify(merged)
         except CorruptArchive:
+            # Delete the corrupt file only if the original files still hold all of its revisions.
             if union(RevisionSpan(*each[:3]) for each in parts) == union([RevisionSpan(*merged[:3])]):
                 archive.storage.remove(merged.name)
             raise
@@ -73,14 +75,11 @@ def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[Chang
     """Yield groups of adjacent small change files that can be merged. A group can be empty.
 
     ``run`` is a sequence of change files without missing revisions, and ``sizes`` maps file names to sizes.
-
-    A merge replaces the original file names, but ``find_gaps`` needs two kinds of names. No group includes these files:
-
-    - The first file of ``run``. If a gap precedes this file, the times in its name show the cause and the end of the
-      gap.
-    - A file whose name starts with ``late_``. The name shows that the times of the file's changes are unknown.
     """
     group: list[ChangeFile] = []
+    # Two kinds of files are never merged, because ``find_gaps`` needs their names. The name of the first file shows the
+    # cause and the end of any preceding gap. A ``late_`` name, which ``_is_small`` rejects, shows that the times of the
+    # file's changes are unknown.
     for each in run[1:]:
         if is_small := _is_small(each, sizes[each.name]):
             group.append(each)

@@ -26,9 +26,12 @@ HASH_SECONDS = 15.0
 
 
 class SourcePoller:
-    """Polls the source cluster for its revision, compactions and leases, and records them in ``buffer``.
+    """Polls the source cluster for its revision, compactions and leases, and adds the results to a ChangeBuffer.
 
-    ``clock`` returns the current time. ``compacted`` and ``storage_version`` are the source's last known values.
+    Attributes:
+        clock: A function that returns the current time.
+        compacted: The cluster's last known compact revision.
+        storage_version: The cluster's storage version at the last poll, or None before the first poll.
     """
 
     def __init__(
@@ -59,11 +62,9 @@ class SourcePoller:
         self._has_all_leases = False
 
     def _mark(self, raft_index: int) -> None:
-        """Read the source cluster's revision, and record the revision in the buffer with the time of the request.
+        """Read the source cluster's revision, and add the revision and the current time to ``self.buffer``.
 
-        Nothing is added to the buffer if the response takes longer than FAST_RESPONSE_MILLISECONDS and reports a new
-        revision. Such a revision may have been written long after the request was sent, so it would be recorded with
-        too early a time.
+        Raises TimelineChanged if the revision has decreased.
         """
         timestamp, reached = self.clock(), self.buffer.last
         revision = self._revision()
@@ -72,6 +73,8 @@ class SourcePoller:
         if not self.guard.is_confirmed.is_set():  # The watch has ended, so the source may have been restored.
             return
         self.guard.record(raft_index, revision)
+        # Discard a new revision that came in a slow response. The revision may have been written long after
+        # ``timestamp``, so the recorded time would be too early.
         if revision == reached or self.clock() - timestamp <= FAST_RESPONSE_MILLISECONDS:
             self.buffer.mark(RevisionTimestamp(timestamp, revision))
 

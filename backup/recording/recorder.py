@@ -45,9 +45,9 @@ class Recorder:
         describe: A function that reads a snapshot file and returns its SnapshotInfo.
 
     Attributes:
-        gaps: The number of gaps (periods that cannot be restored), including the gaps that existed at startup.
-        safe_until: The latest time that can be restored from ``storage``, as Unix time in milliseconds.
-        is_readable: False while the archive cannot be opened, in which case no time can be restored.
+        gaps: The number of periods that cannot be restored. The count includes the gaps from before startup.
+        safe_until: The latest restorable time that has been written to ``storage``, as Unix time in milliseconds.
+        is_readable: False while the archive cannot be opened, in which case nothing can be restored.
     """
 
     def __init__(
@@ -121,11 +121,12 @@ class Recorder:
 
         Args:
             history: The number of the new timeline.
-            previous_end: If the source cluster was restored, the time at which the previous timeline ended. The new
-                timeline then starts at exactly that time, which tells ``find_gaps`` that the cause was a restore. With
-                the default of 0, the new timeline starts at the current time.
+            previous_end: The time at which the previous timeline ended. Pass this argument only if the source cluster
+                was restored.
         """
         mark = RevisionTimestamp(self.clock(), self._context.source.revision())
+        # After a restore, the new timeline starts exactly when the previous timeline ended. The matching times are how
+        # ``find_gaps`` tells a restore from a clock change.
         opening = RevisionTimestamp(previous_end, 0) if previous_end else mark
         return Session(self._context, ChangeBuffer(history, mark.revision, opening), None, SourcePosition())
 

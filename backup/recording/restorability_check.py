@@ -27,8 +27,11 @@ IDLE_FACTOR = 100
 class Auditor:
     """Checks in the background that the archive can still restore its newest revision.
 
-    One thread looks for missing files, and another thread verifies the checksums of the files that the newest revision
-    needs. ``storage`` is the archive itself, and ``spool`` holds the files that are not uploaded yet.
+    One thread looks for missing files. Another thread verifies the checksums of the files that the restore would read.
+
+    Args:
+        storage: The directory or bucket that holds the archive.
+        spool: The local queue of files that have not been uploaded yet, or None if the archive is a directory.
     """
 
     def __init__(self, storage: Storage, spool: Spool | None, recorder: Recorder) -> None:
@@ -120,10 +123,12 @@ class Auditor:
 
 
 def _can_restore(catalog: Catalog, base: BaseSnapshot, written: ChangeFile | None) -> bool:
-    """Return whether the newest data that this process saved can be restored from ``base`` or a newer snapshot.
+    """Return whether the archive can restore the newest revision that this process has saved.
 
-    The newest data is in the snapshot ``base`` or in ``written``, whichever has the higher revision. ``written`` is the
-    last change file that this process wrote, or None.
+    Args:
+        catalog: The catalog of the archive's files.
+        base: The current snapshot. The restore must start from this snapshot or a newer snapshot.
+        written: The last change file that this process wrote, or None.
     """
     revision = max(base.revision, written.last if written and written.history == base.history else 0)
     return any(

@@ -76,8 +76,7 @@ def resume_point(archive: Archive) -> tuple[ChangeBuffer, BaseSnapshot | None] |
 def _newest_changes(archive: Archive) -> list[bytes]:
     """Return the last archived changes as serialized WatchResponses.
 
-    The backup compares these changes with the source cluster's history to detect whether the cluster was restored from
-    an older backup.
+    If the source cluster's history no longer contains these changes, the cluster has been restored to an earlier state.
     """
     found: list[bytes] = []
     with suppress(CorruptArchive):

@@ -34,11 +34,8 @@ SPARE_BYTES = 64 << 10
 def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBase) -> None:
     """Build an additional snapshot from the archive's files if one is due, so that restores replay fewer changes.
 
-    A snapshot is due if it would be at least BASE_REVISIONS revisions ahead of the archive's newest snapshot.
-
-    No snapshot is built if the users and roles in the archive are outdated. Change files do not record users and roles,
-    so the new snapshot would copy them from an older snapshot. Restores would then prefer the new snapshot because of
-    its higher revision, and would get the outdated users and roles.
+    A snapshot is due if it would be at least BASE_REVISIONS revisions ahead of the archive's newest snapshot. No
+    snapshot is built unless the archive has the cluster's current users and roles.
 
     Args:
         storage: The archive's storage.
@@ -54,6 +51,8 @@ def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBas
     files = [
         file for file, following in pairwise(catalog.runs[-1] if catalog.runs else ()) if following.since <= before
     ]
+    # The new snapshot copies its users and roles from ``plan.base``, because change files do not record them. Restores
+    # prefer the snapshot with the highest revision, so the copied users and roles must be current.
     if files and (plan := _plan_for(catalog, files[-1])) and plan.base.auth == auth:
         newest = catalog.bases[-1]
         if plan.base.history == newest.history and plan.revision >= newest.revision + BASE_REVISIONS:
@@ -72,21 +71,20 @@ def apply_retention(
 ) -> None:
     """Delete expired files, so that the earliest restorable time moves forward to about ``oldest``.
 
-    Every restore needs a snapshot to start from. The function therefore normally stores a new snapshot that replaces
-    the expired files, and then deletes those files. If the disk is full, the function deletes the expired files first.
-    After an error, the next call resumes the cleanup.
+    Every restore starts from a snapshot, so the function normally builds a snapshot at the cutoff before it deletes
+    anything. After an error, the next call resumes the cleanup.
 
     Args:
         storage: The archive's storage.
         oldest: The earliest time that must stay restorable, as Unix time in milliseconds.
-        leeway: A margin in milliseconds. The cleanup runs only if the archive begins before ``oldest - leeway``.
+        leeway: How many milliseconds of expired data may accumulate before the function deletes anything.
         make_base: The function that builds the snapshot.
         manifest_updater: The object that removes the deleted files from the manifest. By default, a new object is
             created.
-        pause_writes: A context manager that pauses the backup's writes. It is used only on a full disk, so that the
-            backup does not fill the freed space before the snapshot is stored.
-        current_time: The current time. A file that is dated in the future was written with a wrong clock, so its date
-            is ignored. Such a file expires together with the files that follow it.
+        pause_writes: A context manager that pauses the backup's writes. On a full disk, the expired files are deleted
+            before the snapshot is stored, and the pause keeps the freed space available.
+        current_time: The current time, which is used to recognize files that a wrong clock dated in the future. Such a
+            file expires together with the files that follow it.
 
     Raises:
         BackupError: If the archive cannot be opened, if a required snapshot is corrupt or missing, or if ``make_base``
@@ -128,10 +126,9 @@ def _plan_for(catalog: Catalog, file: ChangeFile) -> RestorePlan | None:
 
 
 def _start_after(file: ChangeFile, plan: RestorePlan | None) -> BaseSnapshot:
-    """Return the metadata for a new snapshot that replaces the change file ``file`` and all earlier files.
+    """Return the metadata for a snapshot at the last revision and the end time of the change file ``file``.
 
-    The revision and the time come from the end of ``file``. The authentication state comes from the snapshot that
-    ``plan`` restores from. The function does not build the snapshot.
+    The authentication state is copied from the existing snapshot ``plan.base``, or is 0 if ``plan`` is None.
     """
     return BaseSnapshot(file.history, file.last, 0, plan.base.auth if plan else 0, file.until)
 
@@ -155,27 +152,30 @@ class _Cleanup:
         self._make_base = make_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
-        """Delete the files before a cutoff, without building a snapshot to replace them.
+        """Delete the files that are older than the revision and time in ``start``, without building a new snapshot.
 
-        ``start`` gives the revision and the time of the cutoff. The oldest remaining snapshot becomes the earliest
-        restorable point. For example, suppose that the cutoff is revision 100 and the next snapshot has revision 150.
-        The change files for revisions 101 to 150 stay in the archive, but no snapshot is left to apply them to.
+        Afterward, the oldest remaining snapshot is the earliest restorable point. Any change files between ``start``
+        and that snapshot are kept, but can no longer be restored.
 
-        Nothing is deleted if the deletion would remove the archive's last snapshot. If the oldest remaining snapshot is
-        corrupt, the method deletes nothing and raises CorruptArchive.
+        If no snapshot would remain, the method deletes nothing. If the oldest remaining snapshot is corrupt, the method
+        deletes nothing and raises CorruptArchive.
         """
         bases = self._archive.catalog.bases
         if remaining := [each for each in bases if not is_expired(each, start)]:
             self._archive.verify(remaining[0])
+        # An archive that already has no snapshot is cleaned up anyway.
         if remaining or not bases:
             self._delete_before(start)
 
     def replace_start(
         self, start: BaseSnapshot, plan: RestorePlan, pause_writes: AbstractContextManager[object]
     ) -> None:
-        """Build a new first snapshot for the archive, and then delete the files that are older than that snapshot.
+        """Build a new first snapshot for the archive, and then delete all older files.
 
-        The argument ``start`` holds the revision and the time of the new snapshot.
+        Args:
+            start: The revision and the time of the snapshot to build.
+            plan: The existing snapshot and change files from which that revision can be restored.
+            pause_writes: A context manager that pauses the backup's writes. It is used only if the disk is full.
         """
         for lost in self._archive.catalog.losses.snapshots:
             if lost.auth != plan.base.auth and is_expired(lost, start) and is_expired(plan.base, lost):
@@ -200,11 +200,12 @@ class _Cleanup:
     def _replace_start_on_full_disk(
         self, start: BaseSnapshot, pause_writes: AbstractContextManager[object], disk_full: OSError
     ) -> None:
-        """Add a snapshot to a full disk by first deleting the older files that the snapshot replaces.
+        """Store a new first snapshot on a full disk, by deleting the older files first.
 
-        ``start`` holds the revision and the time of the snapshot to build. The method builds the snapshot in a
-        temporary directory, deletes the older files, and then copies the snapshot into the archive. If deleting the
-        older files would not free enough space, the method re-raises the caller's error ``disk_full``.
+        Args:
+            start: The revision and the time of the snapshot to build.
+            pause_writes: A context manager that pauses the backup's writes, so that they do not use the freed space.
+            disk_full: The error to raise if deleting the older files would not free enough space.
         """
         storage = self._archive.storage
         with TemporaryDirectory(prefix="pyetcd-backup-") as directory:

@@ -10,9 +10,8 @@ class RetentionCutoff:
 
     ``retention`` is the retention period in milliseconds.
 
-    If the system clock jumped a year ahead, the entire archive would look expired. After a forward jump, the cutoff
-    therefore follows the monotonic clock. The cutoff follows the system clock again only after that clock has stayed
-    ahead for an entire retention period.
+    A forward jump of the system clock could make the entire archive look expired. The cutoff therefore ignores such a
+    jump until the clock has stayed ahead for a full retention period.
     """
 
     def __init__(self, retention: int) -> None:

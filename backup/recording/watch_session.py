@@ -55,10 +55,11 @@ class SnapshotInfo(Protocol):
 
 
 class SessionContext(NamedTuple):
-    """The objects that all sessions of one backup process share.
+    """The objects that every Session of one backup process shares.
 
-    ``describe`` is a function that returns the revisions, the storage version and the newest changes of a snapshot
-    file.
+    Attributes:
+        cluster: The source cluster's ID.
+        describe: A function that reads a snapshot file and returns its SnapshotInfo.
     """
 
     source: PinnedClient
@@ -81,17 +82,17 @@ class _Download(Progress):
 
 
 class Session:
-    """Records one gapless range of the source cluster's revisions into ``buffer``.
+    """Records the source cluster's changes in a ChangeBuffer, for as long as no revision is missed.
 
-    The session runs until ``stop`` is called, or until the session cannot continue without a gap. In the second case,
-    the property ``ending`` returns the cause.
+    The session runs until ``stop`` is called, or until continuing would leave a gap. In the second case, the property
+    ``ending`` returns the cause.
 
     Attributes:
         base: The snapshot that the recorded changes can be applied to, or None until a snapshot has been downloaded.
-        settled_auth: The source cluster's authentication state (see ``BaseSnapshot.auth``), if ``base`` is known to
-            have the cluster's current users and roles. Otherwise, None.
-        restorable_until: The latest time that a damaged archive can still restore. ``replace_base`` sets this
-            attribute, and the download of a new snapshot resets it. The value is None while the archive is intact.
+        settled_auth: The authentication state of that snapshot (see ``BaseSnapshot.auth``). The value is None until the
+            snapshot is known to have the cluster's current users and roles.
+        restorable_until: None while the archive is intact. After damage is found, the value is the latest time that can
+            still be restored. Downloading a new snapshot resets the value to None.
     """
 
     def __init__(
@@ -143,13 +144,10 @@ class Session:
         self.base = self.settled_auth = None
 
     def _step(self, action: Callable[[], object]) -> None:
-        """Call ``action`` only while the session may accept data from the source cluster.
+        """Call ``action``, unless the session has ended or the source cluster may have been restored from a backup.
 
-        ``action`` is skipped if the session has ended. ``action`` is also skipped if ``guard`` does not confirm within
-        POLL_SECONDS that the cluster has not been restored from an older backup.
-
-        The cluster can still be restored after that confirmation. If ``action`` detects a restore and raises
-        TimelineChanged, the session ends.
+        The method waits up to POLL_SECONDS for ``self.guard`` to rule out a restore. If ``action`` itself detects a
+        restore and raises TimelineChanged, the session ends.
         """
         if self.guard.is_confirmed.wait(POLL_SECONDS) and not self.ending:
             try:

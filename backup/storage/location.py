@@ -92,10 +92,12 @@ class ArchiveLocation:
     def writable(
         self, cluster: int, limit: int, errors: ErrorTracker, on_lock_lost: Callable[[], object]
     ) -> Iterator[Writable]:
-        """Lock the archive for writing. Raises the same errors as ``lock_archive``.
+        """Lock the archive for the duration of a ``with`` block, and yield the storage objects to write to.
 
         ``limit`` is the size limit of the local upload queue in bytes. ``on_lock_lost`` is called if this process loses
         the lock on a bucket.
+
+        Raises ArchiveInUse if another process holds the lock. Also raises the same errors as ``check_matches``.
         """
         with self._lock_archive(cluster):
             archive = self.readable()

@@ -14,10 +14,15 @@ from .storage import Storage, StorageWrapper
 
 
 class Spool(StorageWrapper):
-    """A queue of archive files that wait in the ``local`` directory until they are uploaded.
+    """A queue of archive files that wait in a local directory until they are uploaded.
 
-    The queued change files may take up ``limit`` bytes, and the queued snapshots another ``limit`` bytes.
-    ``safe_until`` is the latest time that can be restored from the files that have already been uploaded.
+    Args:
+        inner: The storage to which the files are uploaded.
+        local: The directory that holds the queue.
+        limit: The size in bytes at which the queue is full. Change files and snapshots are counted separately.
+
+    Attributes:
+        safe_until: The latest time that can be restored from the files that have already been uploaded.
     """
 
     def __init__(self, inner: Storage, local: SpoolDirectory, limit: int) -> None:

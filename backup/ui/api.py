@@ -1,7 +1,7 @@
 """The JSON API of the web UI. Keys are base64-encoded in both directions, because they can be binary.
 
 Revision numbers can repeat in an archive, so the API identifies a revision by a ``step`` number. That number combines
-the revision with the number of its timeline (see ``view.Step``).
+the revision with the number of its timeline (see ``archive_queries.Step``).
 """
 
 from __future__ import annotations
@@ -37,8 +37,9 @@ class ArchiveAPI:
 
     Each handler raises BackupError if it cannot serve a request, and ValueError for invalid parameters.
 
-    The web UI shows commands that the user can run on the archive. In those commands, ``name`` is the archive's
-    location. ``options`` holds the command-line options that are needed to open the archive.
+    Args:
+        name: The archive's location, for the example commands that the web UI shows.
+        options: The command-line options that those commands need to open the archive.
     """
 
     def __init__(self, name: str, options: str, view: ArchiveView, finder: ChangeFinder) -> None:
@@ -157,11 +158,15 @@ class ArchiveAPI:
         return {"step": found.number if found else 0}
 
     def deleted(self, params: Params) -> dict[str, Any]:
-        """Return a page of the key deletions up to the revision in the ``step`` parameter, newest first.
+        """Return a page of deleted keys, with the newest deletion first.
 
-        ``skip`` is the number of deletions to omit from the start. ``prefix`` and ``text`` filter the keys. The
-        ``before`` field of each result identifies the revision just before the deletion. Both ``step`` and ``before``
-        are encoded as in ``Step.number``.
+        The request has these parameters:
+
+        - ``step``: The last position to include, as one integer that combines a timeline number and a revision.
+        - ``skip``: The number of deletions to omit from the start.
+        - ``prefix`` and ``text``: Include only keys that start with this prefix and contain this text.
+
+        The ``before`` field of each result is the position just before the deletion, in the same format as ``step``.
         """
         step, skip = self._step(params["step"]), max(0, int(params.get("skip") or 0))
         text, prefix = params.get("text", "").encode(), _bytes(params.get("prefix", ""))

@@ -118,9 +118,9 @@ class ArchiveView:
     # -- steps and times ---------------------------------------------------------------------------------------------
 
     def restorable(self, step: Step) -> Step:
-        """Return the last revision at or before ``step`` that the archive can restore.
+        """Return the last restorable position (timeline and revision) at or before the position ``step``.
 
-        If there is no such revision, return the first revision that the archive can restore.
+        If there is no such position, return the first restorable position in the archive.
         """
         for each in reversed(self.ranges):
             if (each.history, each.first) <= step:
@@ -161,12 +161,12 @@ class ArchiveView:
         return span.first
 
     def moment_of(self, step: Step) -> tuple[int, bool]:
-        """Return the pair (time, is_exact) that dates the revision ``step``.
+        """Return the time of the change at the archive position ``step``, and whether that time is exact.
 
-        For a revision in a change file, the time is when the revision arrived at the backup, and ``is_exact`` is True.
+        If the change is in a change file, the time is exact, and is when the backup received the change.
 
-        Snapshots do not store arrival times. For a revision that is only in a snapshot, ``is_exact`` is False, and the
-        time is that of the snapshot. For the archive's first snapshot, the time is 0.
+        If the change is only in a snapshot, the result is the time of the snapshot, and is not exact. For the archive's
+        first snapshot, the time is 0.
         """
         file = self.segments_until(step)[-1].file
         if isinstance(file, BaseSnapshot):
@@ -207,15 +207,16 @@ class ArchiveView:
         return self._states[step]
 
     def _replay(self, plan: RestorePlan) -> State:
-        """Compute the keys that existed at ``plan.revision``, by applying the changes in the plan's files in order.
+        """Compute the keys that existed at ``plan.revision``.
 
-        The changes are read from the files' indexes, so no values are needed. If the keys at a revision between the
-        plan's snapshot and ``plan.revision`` are cached, the computation starts from that cached state.
+        The method starts from the snapshot ``plan.base``, and applies the change files in ``plan.changes``. It reads
+        the key indexes of those files, because it needs no values.
         """
         base, entries = plan.base, dict[bytes, tuple[int, int, int]]()
         usable = [
             each for each in self._states if (base.history, base.revision) <= each <= (base.history, plan.revision)
         ]
+        # Start from the closest cached revision instead of the snapshot, if possible.
         if usable:
             known, entries = max(usable).revision, self._states[max(usable)].entries.copy()
         else:

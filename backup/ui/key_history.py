@@ -39,13 +39,14 @@ class QueryTimeout(BackupError):
 
 
 class Version(NamedTuple):
-    """One version of a key, as found in the archive file ``file``.
+    """One version of a key in the archive.
 
     Attributes:
-        revision: The revision that wrote the value.
-        step: The first revision at which the archive can show the value, with its timeline number. ``step.revision``
-            normally equals ``revision``. If ``revision`` was already compacted in the snapshot that holds the value,
-            ``step.revision`` is the snapshot's oldest readable revision.
+        step: The first archive position (timeline and revision) at which this version can be viewed. The position is
+            normally at ``revision``. If the version comes from a snapshot that was compacted after ``revision``, the
+            position is the snapshot's oldest readable revision.
+        revision: The revision that wrote or deleted the key.
+        file: The snapshot or change file in which the version was found.
     """
 
     key: bytes
@@ -79,10 +80,9 @@ class ChangeFinder:
         self._verified: dict[Path, int] = {}
 
     def versions(self, key: bytes, step: Step) -> Iterator[Version]:
-        """Yield the changes to a key up to the revision ``step``, newest first.
+        """Yield the changes to ``key`` at or before the archive position ``step``, newest first.
 
-        The archive must be able to restore that revision. Raises QueryTimeout if the search takes longer than
-        QUERY_SECONDS.
+        The position must be restorable. Raises QueryTimeout if the search takes longer than QUERY_SECONDS.
         """
         current = self._view.state(step).entries.get(key)
         cache = self._versions[key] = self._versions.pop(key, {})
@@ -122,10 +122,10 @@ class ChangeFinder:
                 yield from ((key, ends[1]) for key in self._vanished[ends])
 
     def nearest(self, keys: KeySelector, step: Step, *, earlier: bool) -> Step | None:
-        """Return the revision of the first change to ``keys`` after the revision ``step``, or None if there is none.
+        """Find the first change to ``keys`` after the archive position ``step``, and return that change's position.
 
-        If ``earlier`` is true, return the last change before ``step`` instead. Raises QueryTimeout if the search takes
-        longer than QUERY_SECONDS.
+        If ``earlier`` is true, find the last change before the position instead. The result is None if there is no such
+        change. Raises QueryTimeout if the search takes longer than QUERY_SECONDS.
         """
         segments = self._view.segments_until(step)
         later = self._view.segments[max(len(segments) - 1, 0) :]
@@ -148,8 +148,8 @@ class ChangeFinder:
             segments: The files to search, oldest first, each with the range of revisions to search in that file.
             cache: The matches of earlier searches, by file name. The method adds the matches of each file that it
                 reads. Use a separate cache for each search condition.
-            select: The search condition, as a function that receives the list of a file's changes (a KeyIndex). For
-                each matching change, the returned dictionary maps the change's position in that list to its key.
+            select: A function that finds the matching changes in one file's KeyIndex. The function returns a dictionary
+                that maps each match's position in the index to its key.
         """
         for file, first, last in _within_time_limit(reversed(segments)):
             if file.name not in cache:

@@ -1,6 +1,6 @@
 """List the keys that existed at an archived revision, in pages and grouped into folders at each slash.
 
-Revisions are passed as Step objects, because a revision number alone can be ambiguous (see ``view.Step``).
+Revisions are passed as Step objects, because a revision number alone can be ambiguous (see ``archive_queries.Step``).
 """
 
 from __future__ import annotations

@@ -50,9 +50,11 @@ class Holder(NamedTuple):
 class BucketLock:
     """The lock that makes one backup process the only writer of an archive in a bucket.
 
-    ``writer`` is an ID that stays the same when the backup process restarts. A restarted process must acquire the lock
-    again, but does not have to wait until its old lock expires. ``notify`` is called with a message when ``acquire``
-    has to wait.
+    Args:
+        objects: The client for the bucket.
+        writer: An ID that stays the same when the backup process restarts. If the lock is held under this ID,
+            ``acquire`` takes the lock over without waiting for it to expire.
+        notify: A function that is called with a message when ``acquire`` has to wait.
     """
 
     def __init__(self, objects: Objects, writer: str, notify: Callable[[str], object]) -> None:
