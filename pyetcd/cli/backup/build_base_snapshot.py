@@ -45,10 +45,15 @@ class BaseMaker:
         self._process: subprocess.Popen[str] | None = None
 
     def __call__(self, base: BaseSnapshot, target: Path) -> int:
-        """Build the snapshot that ``base`` describes, and write it to ``target``.
+        """Build a snapshot file, and return its compact revision.
 
-        Return the revision at which the snapshot's history is compacted. Raises OSError if the disk is full or the
-        child process cannot be started. Raises BackupError if the child process fails for any other reason.
+        Args:
+            base: The timeline, the revision and the time of the snapshot to build.
+            target: The path of the file to write.
+
+        Raises:
+            OSError: If the disk is full, or if the child process cannot be started.
+            BackupError: If the child process fails for any other reason.
         """
         argv = [str(each) for each in (self.archive, base.history, base.revision, base.moment, target)]
         command = [*python_module(__name__), *argv]

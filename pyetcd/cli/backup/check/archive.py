@@ -80,9 +80,10 @@ def _check_indexes(archive: Archive) -> Iterator[str]:
 
 
 def is_comparable(archive: Archive, answer: SourceHash, history: int = 0) -> bool:
-    """Return whether the archive has all revisions from which the cluster computed the hash in ``answer``.
+    """Return whether a restore can reproduce a hash that the cluster reported.
 
-    A restore can reproduce the hash only if all of these revisions are present.
+    ``answer`` is the cluster's HashKV result. The hash covers a range of revisions, and the archive must have all of
+    them.
     """
     try:
         return archive.catalog.plan_restore(answer.revision, history).base.compacted <= answer.compacted
@@ -146,13 +147,17 @@ def _check_hashes(archive: Archive, hashes: list[RecordedHash]) -> Iterator[str]
 
 
 def restored_hash(archive: Archive, answer: SourceHash, history: int = 0) -> int:
-    """Restore the data at the revision of a recorded hash, and return the HashKV value of the restored data.
+    """Restore the data that one of the cluster's hashes covers, and return the HashKV value of the restored data.
 
-    ``answer`` is the hash that the cluster reported, and ``history`` is the number of the timeline that contains the
-    hashed revision.
+    Args:
+        archive: The archive to restore from.
+        answer: The cluster's HashKV result, which includes the revision and the compact revision.
+        history: The number of the timeline that contains the revision.
 
-    Raises BackupError if the revision is not in the archive, or if a required file is corrupt or missing. Raises
-    BrokenFile if the snapshot is not a valid bbolt database, and OSError if a file cannot be read.
+    Raises:
+        BackupError: If the revision is not in the archive, or if a required file is corrupt or missing.
+        BrokenFile: If the snapshot is not a valid bbolt database.
+        OSError: If a file cannot be read.
     """
     with open_restore_point(archive, archive.catalog.plan_restore(answer.revision, history)) as found:
         store = Store(in_memory(to_server_state(dataclasses.replace(found, compacted=answer.compacted))))
