@@ -47,10 +47,10 @@ class Checkpointer:
     """Flushes the database at intervals (checkpoints), so that old WAL segments can be removed.
 
     Args:
-        background: The worker that flushes the database. It is separate from the WAL's worker, because a flush takes
-            about 0.1 seconds and must not delay WAL writes.
-        failed: Receives the DiskFailure that aborted a checkpoint. The WAL still has all entries.
-        saved: Receives the index of each checkpoint that is on disk.
+        background: The worker thread that flushes the database. A flush takes about 0.1 seconds, so this must not be
+            the thread that writes the WAL.
+        failed: A function that is called with the error if a checkpoint fails. The WAL still has all entries.
+        saved: A function that is called with the log index of each checkpoint once the checkpoint is on disk.
     """
 
     def __init__(
@@ -93,10 +93,10 @@ class Checkpointer:
             self.start(SnapshotRecord(index, term, members()))
 
     def restart(self, index: int) -> None:
-        """Record that a snapshot has replaced the database. The snapshot's log index ``index`` counts as a checkpoint.
+        """Treat a snapshot that has just replaced the database as the latest checkpoint.
 
-        The interval until the next checkpoint starts again, and the WAL segments before ``index`` may be removed. The
-        WAL must already record that the new database is on disk up to the entry ``index``.
+        ``index`` is the snapshot's position in the Raft log. The caller must already have recorded the snapshot in the
+        WAL, because this method can remove the older WAL segments.
         """
         self.last_index = index
         self._bytes_at_last = self._wal.bytes_written
@@ -119,15 +119,13 @@ class Checkpointer:
         self._wal.save_snapshot(snapshot, None, lambda e: self._recorded(snapshot, e))
 
     def _save(self, snapshot: SnapshotRecord) -> None:
-        """Flush the database and write the .snap file. This method runs on the background thread.
-
-        The .snap file is not written as part of a WAL write, because the file is on the database's disk, and the WAL
-        may be on a different disk. A WAL write must not fail just because the database's disk is full.
-        """
+        """Flush the database and write the .snap file. This method runs on the background thread."""
         self._state.flush()
         start_time = perf_counter()
         file = encode_snap(snapshot)
         self.encoding_timings.add(perf_counter() - start_time)
+        # Write the file here and not as part of a WAL write. With --wal-dir, the WAL can be on another disk, and WAL
+        # writes must keep working if only the database's disk is full.
         write_encoded(self._directory, snapshot, self._files, file)
         self.saving_timings.add(perf_counter() - start_time)
 

@@ -30,19 +30,21 @@ class DirectoryInUse(Exception):
 
 
 class DataDirectory:
-    """A data directory that this process has opened and locked. The constructor creates a missing directory.
+    """A data directory that this process has opened and locked.
 
-    Raises DirectoryInUse, or OSError if the directory cannot be created. The paths ``member``, ``wal``, ``snap`` and
-    ``state`` stay valid even if the directory is renamed, because on Linux they have the form ``/proc/self/fd/N/name``.
-    directory_handle.readable() converts these paths to human-readable paths.
+    The constructor creates the directory if necessary. It raises DirectoryInUse if another process holds the lock, and
+    OSError if the directory cannot be created.
+
+    The attributes ``member``, ``wal``, ``snap`` and ``state`` are the paths of subdirectories. On Linux, these paths
+    start with ``/proc/self/fd/N``, so they stay valid if the data directory is renamed. Use directory_handle.readable()
+    to convert such a path for display.
     """
 
     def __init__(self, path: str, wal_dir: str = "", member: str = "") -> None:
         """Open and lock the data directory ``path``.
 
-        The server's files are normally in the subdirectory member/ of ``path``. If the argument ``member`` is not
-        empty, it names a different directory for those files. server/datadir/import_etcd.py sets ``member`` for data
-        that is imported from etcd.
+        The argument ``member`` overrides the location of the server's files, which is normally ``PATH/member``. The
+        import of etcd data (server/datadir/import_etcd.py) uses this argument.
         """
         self.path = path
         self._name = member or os.path.join(path, "member")

@@ -25,8 +25,8 @@ class RocksEarlyBatch:
         prefix: The prefix of the RocksDB keys under which revisions are stored.
         get: A function that reads a value from the database.
         write: A function that writes rows to RocksDB. It returns False if the write must be retried later.
-        join: A function that adds the remaining rows to the commit. Its second argument is the number of bytes that the
-            whole batch adds to the estimated database size.
+        join: A function ``join(rows, size)`` that adds the unwritten rows to the commit. ``size`` is the number of
+            bytes that the whole batch adds to the estimated database size.
     """
 
     def __init__(

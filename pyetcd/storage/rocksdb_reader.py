@@ -28,12 +28,13 @@ Row = tuple[bytes, bytes]
 
 
 class RocksReader:
-    """Reads RocksDB tables. All methods and the iterators that they return raise DamagedState on corruption.
+    """Reads a RocksDB database. The methods and their iterators raise DamagedState if the data is corrupt.
 
     Args:
-        path: The directory of the tables.
-        damaged: Receives every raised error for logging.
-        opened: The path that was actually passed to RocksDB. Error messages show ``path`` instead.
+        db: The open database.
+        path: The database directory to show in error messages.
+        damaged: A function that is called with each DamagedState error, so that the error can be logged.
+        opened: The directory with which RocksDB was opened, which can differ from ``path``.
     """
 
     def __init__(self, db: Rdict, path: str, damaged: Callable[[DamagedState], object], opened: str) -> None:

@@ -59,10 +59,9 @@ class WriteAheadLog:
     """An open WAL. Create the WAL once with :func:`create_wal`, and then use :meth:`open`.
 
     Args:
-        worker: Runs the writes in order.
-        soon: Runs an action in a later event loop iteration. Every completion callback is scheduled through ``soon`` or
-            by the worker.
-        now: Returns the time in seconds, which is used to detect a slow disk.
+        worker: The thread that performs writes in the background, in order.
+        soon: A function like ``loop.call_soon``. It schedules the callback of a write that bypasses the worker.
+        now: A function that returns the time in seconds. It is used to detect a slow disk.
     """
 
     def __init__(
@@ -124,14 +123,14 @@ class WriteAheadLog:
     # -- writing --------------------------------------------------------------------------------------------------
 
     def save(self, ready: Ready, done: Done) -> bool:
-        """Write the entries and then the hard state of ``ready``, and return whether the caller can continue at once.
+        """Write the Raft entries in ``ready.entries``, followed by the hard state in ``ready.hard_state``.
 
         Returns:
-            True if the data is already synced, or if it was buffered because ``ready.must_sync`` is false. The callback
-                ``done`` is never called in this case.
+            True if the caller can continue at once. The data has then been synced, or has been buffered because
+            ``ready.must_sync`` is false. The callback ``done`` is not called.
 
-            False if the caller must wait for ``done``, which runs on the event loop after this method has returned.
-                ``done`` receives None on success, or a DiskFailure if the write has failed permanently.
+            False if the caller must wait. The event loop later calls ``done`` with None on success, or with a
+            DiskFailure if the write has failed permanently.
         """
         pending = self._pending
         if ready.entries:
@@ -153,11 +152,12 @@ class WriteAheadLog:
     def save_snapshot(self, snapshot: SnapshotRecord, before: Job | None, done: Done) -> None:
         """Write a snapshot record, which states that the data up to entry ``snapshot.index`` is on disk.
 
-        ``before`` is an optional job that writes the .snap file. The job runs before the record is written.
-
-        Code that reads the WAL ignores a snapshot record whose index is higher than the commit index in the WAL. This
-        method therefore also writes the current commit index if the WAL does not have it yet.
+        Args:
+            snapshot: The record to write.
+            before: An optional function to run before the record is written, such as one that writes the .snap file.
+            done: A function that is called with None on success, or with the error.
         """
+        # Readers ignore a snapshot record whose index is above the stored commit index, so update that index first.
         if self._commit_withheld:
             self._note_state(())
         self._pending.append(self._encoder.record(RecordType.SNAPSHOT, encode_snapshot_record(snapshot)))
@@ -180,7 +180,7 @@ class WriteAheadLog:
     def close(self) -> None:
         """Write all buffered records and close the files.
 
-        This method blocks. Call it only after every ``done`` callback has run.
+        This method blocks. Call it only after all earlier writes have completed and their callbacks have run.
         """
         data, self._pending = b"".join(self._pending), []
         try:
@@ -197,19 +197,19 @@ class WriteAheadLog:
     # -- internals ------------------------------------------------------------------------------------------------
 
     def _note_state(self, entries: Sequence[Entry]) -> None:
-        """Queue a Raft hard state record, to be written after ``entries`` in the same WAL write.
+        """Queue a record of the Raft hard state, to be written after ``entries`` in the same WAL write.
 
-        The record's commit index is lowered if necessary, so that the index covers none of ``entries``. For example, a
-        lagging follower receives entries 10 to 20 with the commit index 15. The record then stores the commit index 9.
-
-        The Raft engine does not report the commit index 15 again. The method therefore sets ``_commit_withheld``, which
-        makes the next synced write store the actual commit index.
+        The stored commit index must be lower than the indexes of those entries. For example, if a follower receives
+        entries 10 to 20 with the commit index 15, the record stores the commit index 9. The next synced write then
+        stores the actual commit index.
         """
         # Crash recovery treats a commit index in the WAL as proof that the entries up to that index were completely
         # written (recovery.check_nothing_committed_after). The proof holds only if the commit index is stored in a
         # later write than those entries. A commit index of 1 is exempt, and recovery ignores that value, because a
         # single-node cluster stores and commits its first entry in the same write.
         term, vote, commit = self._hard_state
+        # The Raft engine does not report the same commit index again, so remember that the index still has to be
+        # written.
         self._commit_withheld = bool(entries) and commit >= entries[0].index and commit > 1
         if self._commit_withheld:
             commit = entries[0].index - 1
@@ -235,7 +235,7 @@ class WriteAheadLog:
         return False
 
     def _cut(self) -> Job:
-        """Switch to the next segment, and return the job that creates its file.
+        """Switch to the next segment, and return a function that creates the segment's file when it is called.
 
         The new segment begins with the current checksum, the metadata and the hard state.
         """
@@ -342,9 +342,10 @@ def create_wal(
 
 
 def _clear_directory(directory: str) -> None:
-    """Delete the files in a WAL directory, if the WAL is incomplete or has no entries.
+    """Delete the leftover files of an unused WAL, so that a new WAL can be created in ``directory``.
 
-    Raises DiskFailure if the directory contains a WAL with entries or any unrelated file.
+    If the directory contains a WAL with entries or an unrelated file, the function deletes nothing and raises
+    DiskFailure. The initial entries of an interrupted first startup do not count as entries.
     """
     if not os.path.exists(directory):
         return

@@ -228,16 +228,14 @@ class RecordDecoder:
     def _is_torn(self, start: int, end: int) -> bool:
         """Return whether an unreadable record may be the result of an interrupted write (a torn record).
 
-        ``start`` is the offset just after the record's length field, and ``end`` is the offset of the record's end. The
-        record looks torn if any of these conditions holds. etcd uses only the first two conditions.
+        ``start`` is the offset just after the record's length field, and ``end`` is the offset of the record's end.
+
+        A torn record has at least one of these signs. etcd checks only the first two signs.
 
         - The record's bytes in one disk sector are all zero.
         - The file ends inside the record.
-        - The file has only zeros from the last byte of the record's protobuf message on. A complete message does not
-          end in a zero byte.
-
-        Unlike etcd, the method also looks for a well-formed record that begins inside the unreadable record, before any
-        all-zero sector. Such a record shows that the length field is corrupt, so the result is False.
+        - The last byte of the record's protobuf message and the rest of the file are all zero. A complete message never
+          ends in a zero byte.
         """
         data = self.data
         edges = [start, *range((start // _SECTOR + 1) * _SECTOR, min(end, len(data)), _SECTOR), min(end, len(data))]
@@ -250,6 +248,8 @@ class RecordDecoder:
             limit = len(data)
         else:
             return False
+        # If a well-formed record begins inside this record, before any all-zero sector, then the length field is
+        # corrupt and the record is not torn. etcd does not make this check.
         return not any(next(framed_records(data, start, limit, kind), None) for kind in RecordType)
 
 

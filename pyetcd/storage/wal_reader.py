@@ -82,10 +82,10 @@ class WalContents:
     """The Raft log that a WAL contains, and the position of the next write.
 
     Attributes:
-        base_index: The index that divides ``earlier`` from ``entries``, normally the last applied index.
-        entries: The consecutive entries after ``base_index``.
-        earlier: Consecutive entries up to and including ``base_index``. The list may not reach back to the start of the
-            log, because WAL segments that end at or before ``base_index`` are not read.
+        base_index: The log index after which the caller needs the entries, normally the last applied index.
+        entries: All entries after ``base_index``, in order.
+        earlier: The last entries up to and including ``base_index``, in order. The list holds at most EARLIER_ENTRIES
+            entries, and only entries from the WAL segments that were read.
     """
 
     segments: list[Segment]
@@ -154,11 +154,11 @@ def read_wal(directory: str, after: int = 0, applied: int = 0) -> WalContents:
     """Read the WAL, and return the Raft log entries with an index above ``after``, including uncommitted entries.
 
     Args:
+        directory: The WAL directory.
         after: The index after which the returned entries begin.
-        applied: The index of the last entry that was applied to the database. Pass this argument only if it is higher
-            than ``after``. For example, ``after=50, applied=80`` returns the entries from 51 on, although the database
-            already contains 51 to 80. If a snapshot from the leader has replaced some of those entries, the result
-            begins at entry 81 instead.
+        applied: The index of the last entry in the database, if that index is higher than ``after``. If a snapshot from
+            the leader has replaced entries between the two indexes, the returned entries begin after ``applied``
+            instead.
 
     Raises:
         CorruptWal: If a record is corrupt, or if a required segment or entry is missing.

@@ -109,7 +109,8 @@ class BboltReader:
     def _row_lists(self, name: bytes, backwards: bool = False, since: bytes = b"") -> Iterator[list[Row]]:
         """Yield the rows of a bucket, one leaf at a time.
 
-        In either direction, a leaf is skipped if all of its keys sort before the key ``since``.
+        If ``backwards`` is true, the rows come in descending order. Leaves that lie entirely before the key ``since``
+        are skipped.
         """
         bucket = self._buckets.get(name)
         if bucket is None:

@@ -108,10 +108,10 @@ class _Level:
         self._used = HEADER.size
 
     def add(self, child: Child) -> list[Child] | None:
-        """Add a child to this level. Return the children of a branch node that is ready to be written, or None.
+        """Add a child to this level. If a branch node is now ready to be written, return its children.
 
-        If the current node is full, the child starts a new node. A full node is not ready until the next node is also
-        full, because ``rest`` may have to rebalance the last two nodes.
+        A full node is held back until the next node is also full, because the last two nodes of a level may have to be
+        rebalanced.
         """
         need = ELEMENT_BYTES + len(child[0])
         finished = None

@@ -114,8 +114,8 @@ class _Walk:
 def small(rows: Iterable[Row]) -> tuple[bytes | None, Iterable[Row]]:
     """Encode a bucket for inline storage in its parent's page, if the bucket is small enough.
 
-    Return a pair of the encoded bucket and the rows that still have to be written. For a small bucket, no rows remain.
-    For a bucket that is too large, the encoded bucket is None and all rows remain.
+    Return ``(encoded_bucket, ())`` for a small bucket, and ``(None, all_rows)`` for a larger bucket. Use ``all_rows``
+    instead of the argument ``rows``, which may have been partly consumed.
     """
     source = iter(rows)
     head: list[Row] = []
