@@ -39,10 +39,10 @@ class ChangeSink(Protocol):
         """Append ``body``, an encoded WatchResponse, to the buffer. ``last`` is its newest revision."""
 
     def ends_with(self, events: Iterable[Any]) -> bool:
-        """Return whether ``events`` equal the events that this buffer received for its newest revision, ``self.last``.
+        """Return whether ``events`` agree with the buffered events of the newest revision, ``self.last``.
 
-        ChangeStream uses this method to detect that the history of the watched cluster has changed. A new watch
-        receives the newest revision again, and the events of that revision must be the same as before.
+        A new watch delivers that revision a second time. If the events disagree, the watched cluster's history has
+        changed.
         """
 
     def close(self) -> None:
@@ -52,8 +52,8 @@ class ChangeSink(Protocol):
 class RestoreGuard(Protocol):
     """The interface for detecting that a cluster was restored from an older backup.
 
-    ``is_confirmed`` is a threading.Event that is set when ``check`` finds no sign of a restore. The event is cleared
-    when the current watch on the cluster ends.
+    ChangeStream calls the method ``check`` before it opens each watch. If the check passes, ChangeStream sets the event
+    ``is_confirmed``. ChangeStream clears the event when the watch ends.
     """
 
     is_confirmed: threading.Event
@@ -176,11 +176,10 @@ class ChangeStream:
         return [event for event in events if event.kv.mod_revision < end]
 
     def _check_not_compacted(self, endpoint: str) -> None:
-        """Raise SourceLost if a compaction may have removed events from the latest watch response.
+        """Raise SourceLost if the newest revision in ``self.buffer`` has been compacted at ``endpoint``.
 
-        A lagging watch can lose events without an error. The loss happens if a member compacts up to the next revision
-        that the watch needs. To detect such a compaction, this method reads at the newest revision in the buffer. The
-        read fails if that revision has been compacted.
+        If a member compacts up to the next revision that a lagging watch needs, the watch can lose events without an
+        error. This check detects that case.
         """
         # After SourceLost, the stream opens a new watch at that revision, and the new watch fails as compacted.
         request = rpc.RangeRequest(key=b"\0", revision=self.buffer.last, count_only=True, serializable=True)
@@ -192,10 +191,11 @@ class ChangeStream:
             raise
 
     def _buffer_revisions(self, timestamp: int, events: Sequence[Any]) -> None:
-        """Add the events of several revisions to the buffer.
+        """Add the events of new revisions to ``self.buffer``.
 
-        Events of a revision that is already in the buffer are not added again, but are compared with the buffered
-        events. Raises TimelineChanged if they differ, and WatchCompacted if a revision is missing.
+        Raises:
+            TimelineChanged: If the watch repeats a buffered revision with different events.
+            WatchCompacted: If the watch skips a revision, which indicates that a compaction has removed the revision.
         """
         known, last, fresh = [], self.buffer.last, []
         for event in events:

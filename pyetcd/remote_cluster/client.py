@@ -176,11 +176,21 @@ class ClusterClient:
     def call(
         self, path: str, request: Any, answer: Callable[[bytes], T], *, endpoint: str = "", timeout: float = TIMEOUT
     ) -> T:
-        """Send the unary RPC ``path``, and return the response as decoded by the function ``answer``.
+        """Send a unary RPC, and return the decoded response.
 
-        The request goes to ``endpoint`` if one is given, and otherwise to any endpoint. The client's attribute
-        ``patience`` is the number of seconds for which a failed request is retried. Raises grpc.RpcError for an error
-        from the cluster, SourceLost if no endpoint responds, or WrongCluster.
+        After a temporary failure, the request is retried for up to ``self.patience`` seconds.
+
+        Args:
+            path: The path of the gRPC method.
+            request: The request message.
+            answer: A function that decodes the serialized response.
+            endpoint: The endpoint to use. By default, the client can use any of its endpoints.
+            timeout: The timeout of each attempt, in seconds.
+
+        Raises:
+            grpc.RpcError: If the cluster returns an error that a retry cannot fix.
+            SourceLost: If no attempt succeeds in time.
+            WrongCluster: If the endpoint belongs to a different cluster, or if its identity cannot be verified.
         """
         began = time.monotonic()
         while True:

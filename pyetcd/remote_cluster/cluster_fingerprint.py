@@ -19,14 +19,12 @@ LastChanges = dict[bytes, int]
 
 
 class KnownChanges:
-    """A fingerprint that identifies a cluster by a few of its changes.
-
-    A change is a key and a revision at which the key was modified. Both attributes map keys to such revisions.
+    """A fingerprint that identifies a cluster by a few facts such as "the key /a was modified at revision 12".
 
     Attributes:
-        standing: The changes whose revision is believed to still be the key's current mod revision.
-        past: The changes whose key may have been modified again or deleted since. These changes still identify the
-            cluster, because they remain part of the cluster's history.
+        standing: Maps keys to their current mod revisions, as far as this process knows.
+        past: Maps keys to earlier mod revisions. These keys may have been modified or deleted since, but the earlier
+            changes remain part of the cluster's history.
     """
 
     def __init__(self, standing: LastChanges) -> None:
@@ -50,11 +48,9 @@ class KnownChanges:
         return {**self.past, **self.standing}
 
     def add(self, key: bytes, revision: int, lease: int) -> None:
-        """Add to the fingerprint that ``key`` was modified at ``revision``. Pass a ``revision`` of 0 for a deletion.
-
-        A key with a lease disappears when the lease expires, so such a key is added only if ``standing`` is empty.
-        """
+        """Record that ``key`` was modified at ``revision``. For a deletion, pass a ``revision`` of 0."""
         self.retire(key)
+        # A key with a lease disappears when the lease expires, so use such a key only if there is no other key.
         if revision and not (lease and self.standing):
             self.standing[key] = revision
         if len(self.standing) > MAX_CHANGES:  # keep the oldest keys, which have been stable the longest
@@ -69,10 +65,9 @@ class KnownChanges:
                 del self.past[next(iter(self.past))]
 
     def replace(self, standing: LastChanges) -> None:
-        """Replace ``self.standing`` with keys and mod revisions that were just read from the cluster.
+        """Replace the current mod revisions with values that were just read from the cluster.
 
-        An old entry of ``self.standing`` moves to ``self.past`` if the argument ``standing`` lacks the entry's key, or
-        has a different revision for that key.
+        Any previous entry that is not among the new values moves to ``self.past``.
         """
         for key in [key for key, revision in self.standing.items() if standing.get(key) != revision]:
             self.retire(key)

@@ -50,9 +50,9 @@ class Journal(Protocol):
         """Return the value of ``name``, or the default."""
 
     def note(self, **values: Any) -> None:
-        """Save the keyword arguments in the state file. A value of None deletes that entry.
+        """Save each keyword argument on disk under its name. A value of None deletes the saved value.
 
-        Raises OSError if the state file cannot be written.
+        Raises OSError if the values cannot be written.
         """
 
 
@@ -61,10 +61,10 @@ class ClusterIdentity:
 
     Args:
         source: The client whose endpoints are verified.
-        journal: The state file.
-        name: The field of the state file that stores the identity of the expected cluster.
-        advice: A function that returns the remedy to append to error messages.
-        work: The name of the operation in error messages, such as "this migration".
+        journal: The file in which the expected cluster's identity is saved across restarts.
+        name: The name of the identity's entry in that file.
+        advice: A function that returns text to append to error messages. The text tells the user what to do next.
+        work: What error messages call the running operation, such as "this migration".
     """
 
     def __init__(
@@ -121,9 +121,10 @@ class ClusterIdentity:
             self._verified.clear()
 
     def condition(self) -> rpc.Compare:
-        """Return a transaction comparison that is true in the expected cluster, and almost certainly in no other.
+        """Return a comparison that makes a transaction fail if the transaction reaches the wrong cluster.
 
-        The comparison checks that one key still has the mod revision that is recorded in ``self.known``.
+        The comparison checks that one key still has its last known mod revision. Another cluster is very unlikely to
+        have the same key at the same mod revision.
         """
         # Use the newest change, because a cluster that was restored from a backup also has the older changes.
         with self._lock:
@@ -134,16 +135,14 @@ class ClusterIdentity:
         return change
 
     def refused(self) -> None:
-        """Handle a transaction that failed because the comparison from ``condition()`` was false.
+        """Handle a transaction that the cluster rejected because the identity comparison was false.
 
-        The comparison checks the mod revision of one key, so the failure has two possible causes:
-
-        - Another client has modified the key, and may keep doing so. The next comparison therefore uses a different
-          key.
-        - The endpoint now belongs to a different cluster. All endpoints must therefore be verified again.
+        The comparison, which ``condition`` builds, checks the mod revision of one key.
         """
+        # Another client may have modified the key and may keep doing so. Use a different key from now on.
         with self._lock:
             self.known.retire(self.known.newest()[0])
+        # The endpoint may instead belong to a different cluster now. Verify all endpoints again.
         self.doubt()
 
     def wrote(self, operations: Sequence[rpc.RequestOp], revision: int) -> None:
@@ -293,10 +292,7 @@ class ClusterIdentity:
         return header
 
     def _has_known_change(self, cluster: ClusterClient, endpoint: str, there: rpc.ResponseHeader) -> bool:
-        """Return whether ``cluster`` has the changes by which the expected cluster is recognized.
-
-        ``self.known`` lists a few keys, each with a revision at which the expected cluster modified the key. The method
-        looks up each of these changes in ``cluster``. A change whose revision is compacted cannot be looked up.
+        """Check the history of ``cluster`` against a few changes that the expected cluster is known to have made.
 
         Args:
             cluster: The client for the endpoint to check.
@@ -304,10 +300,11 @@ class ClusterIdentity:
             there: The endpoint's response header, for the error message.
 
         Returns:
-            True if at least one change was found, or False if no change could be looked up.
+            True if at least one of the changes was found. False if none could be checked, for example because their
+            revisions are compacted.
 
         Raises:
-            WrongCluster: If ``cluster`` did not modify a key at the listed revision.
+            WrongCluster: If the history of ``cluster`` contradicts one of the changes.
         """
         recognized = False
         for key, revision in self._latest_first():
@@ -324,7 +321,7 @@ class ClusterIdentity:
         return recognized
 
     def _is_empty(self, cluster: ClusterClient) -> bool:
-        """Return whether ``cluster`` has no keys and the fingerprint in ``self.known`` is empty too.
+        """Return whether ``cluster`` has no keys, and no keys of the expected cluster are known either.
 
         An empty cluster cannot be recognized by its keys. The identity check accepts such a cluster anyway, because the
         cluster has no data that a write could damage.
@@ -352,11 +349,12 @@ class ClusterIdentity:
     # -- the saved identity ------------------------------------------------------------------------------------------
 
     def remember(self, cluster: ClusterClient) -> None:
-        """Read the current mod revisions of a few keys, so that later checks can recognize the cluster by them.
+        """Update the fingerprint, which is the set of keys and mod revisions by which the cluster is recognized.
 
-        An unrelated cluster is very unlikely to have modified the same keys at the same revisions. The method reads the
-        first few keys in key order, and the keys that it remembered earlier. Raises SourceLost if the connection
-        switched to a different cluster during the update.
+        The method reads the mod revisions of the cluster's first few keys, and of the keys that are already in the
+        fingerprint. An unrelated cluster is very unlikely to have modified the same keys at the same revisions.
+
+        Raises SourceLost if the endpoint now belongs to a different cluster.
         """
         page = cluster.range(rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=MAX_CHANGES // 2, keys_only=True))
         first = {kv.key: kv.mod_revision for kv in sorted(page.kvs, key=lambda kv: not kv.lease)}
@@ -372,10 +370,10 @@ class ClusterIdentity:
             self.cluster_id, self.revision = page.header.cluster_id, max(page.header.revision, *written.values(), 0)
 
     def refresh(self) -> None:
-        """Reread the keys and mod revisions by which the cluster is recognized, and save them in the state file.
+        """Read the current mod revisions of the keys that identify the cluster, and save them on disk.
 
-        The saved mod revisions become useless over time. If a key is overwritten and its old revision is compacted, the
-        old revision can no longer be checked.
+        Call this method periodically. A saved mod revision can no longer be checked once its key has been overwritten
+        and the revision has been compacted.
         """
         self.remember(self.source.only(self.source.endpoint))
         self.journal.note(**self.record())

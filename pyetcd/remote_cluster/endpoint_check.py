@@ -52,9 +52,9 @@ class IdentityCheck(Protocol):
         """Record a transaction that this process has committed."""
 
     def on_foreign_overwrite(self, callback: Callable[[bytes, int], None]) -> None:
-        """Set the function that ``wrote`` calls for each key of another client that the transaction has changed.
+        """Register a function to call when this process overwrites or deletes a key that another client wrote.
 
-        The callback receives the key and the revision of the transaction.
+        The function receives the key, and the revision at which this process changed the key.
         """
 
     def is_foreign(self, kv: Any) -> bool:

@@ -27,12 +27,12 @@ class Progress:
             self.started = time.monotonic()
 
     def add(self, count: int, left_before: int) -> None:
-        """Record that ``count`` more units of work are complete, and sleep if the rate exceeds ``max_rate``.
+        """Record a completed batch of work, and sleep if the rate exceeds ``self.max_rate``.
 
         Args:
-            count: The number of units that were just completed.
-            left_before: The number of units that remained before this batch, including the batch itself. If that is
-                more work than expected, ``total`` is increased to match.
+            count: The number of units (bytes or keys) in the batch.
+            left_before: The number of units that remained when the batch started. If this number shows that there is
+                more work than expected, the method increases ``self.total``.
         """
         with self._lock:
             self.done += count

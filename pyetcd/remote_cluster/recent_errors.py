@@ -34,9 +34,14 @@ class Log(Protocol):
 class ErrorTracker:
     """Tracks the most recent errors and the components that are currently stalled.
 
-    ``count`` is the number of errors since the process started. ``work`` is the name of the running operation, such as
-    "mirror". Each log message starts with that name. ``identifiers`` maps a component's display name to a stable
-    identifier for machine-readable output. A component without an entry is identified by its display name.
+    Args:
+        log: The logger for the errors.
+        work: The name of the running operation, such as "mirror". Each log message starts with this name.
+        identifiers: Maps the display name of a component to a stable name for machine-readable output. If a component
+            is not listed, its display name is used.
+
+    Attributes:
+        count: The number of errors since the process started.
     """
 
     def __init__(self, log: Log, work: str = "mirror", identifiers: Mapping[str, str] | None = None) -> None:

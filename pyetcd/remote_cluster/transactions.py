@@ -20,8 +20,9 @@ class Transaction(NamedTuple):
 class Transactions:
     """Groups watch events into complete transactions.
 
-    ``last`` is the revision of the newest transaction that ``take`` has yielded. Events at or before that revision are
-    skipped. ``gapless`` is true if the cluster's revisions are consecutive, so that a missing revision is an error.
+    Attributes:
+        last: The revision of the newest transaction that has been processed. Events up to this revision are skipped.
+        gapless: Whether the cluster's revisions must be consecutive. If true, a missing revision is an error.
     """
 
     def __init__(self, last: int, gapless: bool) -> None:

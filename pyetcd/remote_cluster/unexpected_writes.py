@@ -24,10 +24,11 @@ MAX_KEYS = 1000
 
 
 class ForeignWrites:
-    """The keys that other clients have written to a replication target.
+    """Tracks the keys that other clients write to a cluster while this process replicates data to that cluster.
 
-    ``written`` is the revision at which the target cluster committed the latest replicated transaction. ``keys`` holds
-    the keys that other clients wrote and that replication has not overwritten since.
+    Attributes:
+        written: The revision of the last transaction that this process committed in the cluster.
+        keys: The keys that other clients have written. A key is removed when this process overwrites or deletes it.
     """
 
     def __init__(self, written: int = 0, keys: Iterable[bytes] = ()) -> None:
@@ -38,9 +39,9 @@ class ForeignWrites:
         return kv.mod_revision > self.written or kv.key in self.keys or len(self.keys) > MAX_KEYS
 
     def wrote(self, cluster: ClusterClient, operations: Iterable[rpc.RequestOp], revision: int) -> set[bytes]:
-        """Record that a replicated transaction was committed at ``revision``.
+        """Record that this process has committed a transaction with ``operations`` at ``revision``.
 
-        Return the keys that other clients had written and that the transaction overwrote or deleted.
+        If the transaction overwrote or deleted keys that other clients had written, return those keys.
         """
         if revision > self.written + 1:
             self.keys |= written_between(cluster, self.written + 1, revision)
@@ -51,11 +52,10 @@ class ForeignWrites:
 
 
 def written_between(cluster: ClusterClient, first: int, end: int) -> set[bytes]:
-    """Return the keys that were put at or after revision ``first`` and still existed just before revision ``end``.
+    """Return the keys that were put in the revision range ``[first, end)``, except those that ended up deleted.
 
-    The function replays the events with a watch, and stops at the first event of revision ``end``. The cluster must
-    therefore already have reached that revision. The result is empty if the revisions are compacted, and is incomplete
-    if the watch fails.
+    The cluster must already have reached revision ``end``, because the function watches until that revision arrives.
+    The result is empty if the revisions are compacted, and is incomplete if the watch fails.
     """
     keys: set[bytes] = set()
     finished = threading.Event()
