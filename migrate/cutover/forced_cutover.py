@@ -21,6 +21,7 @@ from ..mirror_interface import FencedMember
 from ..replication_direction import Replication
 from ..states import PRIMARY_STATES, State
 from ..ui.formatting import count, format_past
+from .in_process_lock import OperationLock
 from .preconditions import Condition
 
 LOST_SOURCE_SECONDS = 0.2  # The request timeout once the source is known to be lost, so that periodic tasks end soon.
@@ -36,15 +37,25 @@ OLD_CLUSTER = (
 )
 
 
-def promote(member: FencedMember, journal: Journal, report: dict[str, Any]) -> None:
+def promote(member: FencedMember, journal: Journal, report: dict[str, Any], lock: OperationLock | None = None) -> None:
     """Mark the migration as complete, and make the mirror (``member``) accept writes.
 
     Stop replication before you call this function. The function saves ``report`` in the state file as the result of the
     cutover.
+
+    The cutover cannot be undone after the state file is saved. A running migration therefore passes its ``lock``, which
+    retries in the background if the member then fails to start accepting writes.
     """
+
+    def accept_writes() -> None:
+        member.admit_others()
+        member.open({})
+
     journal.decide(State.DONE, cutover={**report, "at": time.time()}, next_ready=None)
-    member.admit_others()
-    member.open({})
+    if lock is None:
+        accept_writes()
+    else:
+        lock.finish(accept_writes)
 
 
 def state_condition(state: State, *, has_copy: bool) -> Condition:
@@ -152,7 +163,7 @@ def force(replication: Replication) -> dict[str, Any]:
             try:
                 replication.follower.stop()
                 report = current_loss(replication)
-                promote(replication.member, replication.journal, report)
+                promote(replication.member, replication.journal, report, replication.lock)
             except Exception:
                 if replication.journal.state is State.FOLLOWING:
                     replication.lock.finish(replication.follower.start)

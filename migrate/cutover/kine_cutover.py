@@ -43,8 +43,7 @@ def can_fence_kine(options: CutoverOptions, *, forwards: bool) -> bool:
 def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence: Fence | None) -> dict[str, Any]:
     """Move client writes from kine to the mirror, and return a report with the last revision and the pause duration.
 
-    Raises MigrateError if a step fails. Unless the state file already records the cutover, the function first undoes
-    the cutover, so kine stays the primary.
+    Raises MigrateError if a step fails. The function first undoes the cutover, so kine stays the primary.
     """
     try:
         if fence is None:
@@ -62,7 +61,7 @@ def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence:
             "pause_ms": round((time.monotonic() - began) * 1000),
             "old_cluster": OLD_CLUSTER,
         }
-        promote(replication.member, replication.journal, report)
+        promote(replication.member, replication.journal, report, replication.lock)
     except Exception as error:  # undo after any error, because clients may be waiting
         if replication.journal.state is State.FOLLOWING:
             replication.undo_cutover()

@@ -1,10 +1,12 @@
-"""A cutover from kine that times out says why. The tests use a stand-in for the replication."""
+"""Failures during a cutover from kine. The tests replace the replication with a mock."""
 
+from threading import Event
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 from pyetcd.migrate.background_task_names import MIRROR
+from pyetcd.migrate.cutover.in_process_lock import OperationLock
 from pyetcd.migrate.cutover.kine_cutover import cut_over_from_kine
 from pyetcd.migrate.errors import MigrateError
 from pyetcd.migrate.states import State
@@ -27,3 +29,20 @@ def test_cutover_that_times_out_is_undone_and_reports_the_cause(stall, advice):
     with pytest.raises(MigrateError, match=f"did not reach revision 9 in time.* {advice}"):
         cut_over_from_kine(replication, SimpleNamespace(max_pause=0.0), fence=Mock())
     replication.undo_cutover.assert_called_once_with()
+
+
+def test_member_that_fails_to_accept_writes_after_the_cutover_is_recorded_is_retried():
+    accepts_writes = Event()
+
+    def fail_once(remaining):
+        replication.member.open = lambda remaining: accepts_writes.set()
+        raise TimeoutError
+
+    replication = Mock(lock=OperationLock(ErrorTracker(Mock())))
+    replication.source.revision.return_value = replication.member.revision = 9
+    replication.member.leases.return_value = {}
+    replication.member.open = fail_once
+    report = cut_over_from_kine(replication, SimpleNamespace(max_pause=60.0, fence="command"), fence=Mock())
+    assert report["revision"] == 9
+    assert accepts_writes.wait(60)
+    replication.undo_cutover.assert_not_called()
