@@ -53,11 +53,13 @@ def _write_to_pipe(argv: Sequence[str]) -> int:
     content = os.fsencode("\0".join(argv))
     read_fd, write_fd = os.pipe()
     os.set_blocking(write_fd, False)
-    if os.write(write_fd, content) < len(content):
+    written = os.write(write_fd, content)
+    os.close(write_fd)
+    if written < len(content):
+        os.close(read_fd)
         raise OSError(
             "cannot hide secrets from the process list, because the arguments are too long; shorten the command line"
         )
-    os.close(write_fd)
     os.set_inheritable(read_fd, True)
     return read_fd
 
