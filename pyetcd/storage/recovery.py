@@ -52,8 +52,7 @@ def recover(
     if contents.last_index < applied:
         raise CorruptWal(
             f"{contents.segments[-1].path}: the WAL ends at entry {contents.last_index}, but the database is at entry "
-            f"{applied}. The WAL has lost entries. Replace this member, or restore a snapshot if this is the only "
-            "member"
+            f"{applied}. The WAL has lost entries"
         )
     _check_no_snapshot_is_missing(contents, applied)
     return contents
@@ -71,7 +70,7 @@ def _check_no_snapshot_is_missing(contents: WalContents, applied: int) -> None:
         ):
             raise CorruptWal(
                 f"{contents.segments[-1].path}: the WAL continues from a snapshot at entry {snapshot.index}, but the "
-                f"database is at entry {applied}. Remove this member from the cluster and add it again"
+                f"database is at entry {applied}"
             )
 
 
