@@ -60,6 +60,15 @@ def pause_exceeded(max_pause: float, stall_reason: str) -> MigrateError:
     return timeout_error(exceeded, stall_reason, "retry under less load, or raise --max-pause")
 
 
+def describe_different_hashes(revision: int) -> str:
+    """Return the message for hashes that differ after the cutover, when ``pyetcd migrate verify`` is not available."""
+    return (
+        f"the old cluster and the new member have different hashes at revision {revision}, so their data may differ. "
+        "Keep the old cluster, and do not complete the migration yet. To find the differences, compare the output of "
+        f"'etcdctl get \"\" --prefix --rev {revision}' for both clusters"
+    )
+
+
 class Cutover:
     """One attempt to make the mirror the primary. ``fence`` blocks writes to the source during the attempt."""
 
@@ -239,6 +248,10 @@ class Cutover:
             try:
                 after = compare_hashes(self.source, self.member, report["revision"])
                 report = {**report, "hash_after": after}
+                if after["equal"] is False:
+                    warning = describe_different_hashes(report["revision"])
+                    self.log.error(f"mirror: {warning}")
+                    report["warnings"] = [warning]
             except (MigrateError, EtcdError, grpc.RpcError, TimeoutError) as error:
                 self.log.warn(
                     "mirror: the cutover succeeded, but the hashes could not be compared afterward. This comparison "

@@ -16,7 +16,7 @@ from ..errors import MigrateError
 from ..replication_direction import Replication
 from ..reverse.reverse_replication import ReverseReplicator
 from ..states import State
-from .cutover import HASH_SECONDS, pause_exceeded
+from .cutover import HASH_SECONDS, describe_different_hashes, pause_exceeded
 
 POLL_SECONDS = 0.005
 ACCEPTABLE_LAG = 20  # an acceptable lag in revisions, which takes the old cluster a few syncs
@@ -118,7 +118,7 @@ class Rollback:
         self.reverse.follow_compaction()
         hashes = compare_hashes(self.replication.source, self.member, revision)
         if hashes["equal"] is False:
-            raise MigrateError(f"the old cluster and this member have different hashes at revision {revision}")
+            raise MigrateError(describe_different_hashes(revision))
         return hashes
 
     def _switch(self, last: int, early: dict[str, Any]) -> dict[str, Any]:

@@ -108,7 +108,9 @@ function drawSwitch(status, state, busy) {
   const hash = report.hash, lockstep = status.reverse ? status.reverse.lockstep : report.lockstep;
   list('report', [
     ['Revision', number(report.revision)],
-    ['Hashes', !hash || hash.equal === null ? 'not comparable' : `equal at revision ${number(hash.revision)}`],
+    report.hash_after && report.hash_after.equal === false
+      ? ['Hashes', `different at revision ${number(report.revision)}; keep the old cluster and see the log`, 'bad']
+      : ['Hashes', !hash || hash.equal === null ? 'not comparable' : `equal at revision ${number(hash.revision)}`],
     ...(report.fence ? [['Fence', report.fence]] : []),
     ...(lockstep === undefined ? [] : [['Old cluster', status.reverse && status.reverse.last_error ? 'replication is stalled' : lockstep ? 'has the same revision numbers' : 'has different revision numbers', lockstep ? '' : 'warn']]),
     ...(switched && status.old_cluster ? [['Old cluster access', status.old_cluster]] : []),

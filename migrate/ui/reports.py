@@ -86,7 +86,9 @@ def _reverse(reverse: Result) -> str:
 
 def _switch(report: Result) -> str:
     pause = f", writes paused for {report['pause_ms']} ms" if "pause_ms" in report else ""
-    return f"{'forced ' * ('forced' in report)}at revision {report['revision']}, {format_past(report['at'])}{pause}"
+    hashes = "; the hashes were DIFFERENT afterward" if report.get("hash_after", {}).get("equal") is False else ""
+    forced = "forced " if "forced" in report else ""
+    return f"{forced}at revision {report['revision']}, {format_past(report['at'])}{pause}{hashes}"
 
 
 def _stalls(stalls: list[Result]) -> str:

@@ -81,3 +81,9 @@ def test_last_line_of_a_dry_run_says_whether_the_cutover_can_proceed(
 ) -> None:
     plan = {"conditions": [{"met": not obstacles, "text": "space"}], "obstacles": obstacles, "warnings": warnings}
     assert reports.format_dry_run("cutover", plan).endswith(ending)
+
+
+@pytest.mark.parametrize("equal", [True, False, None])
+def test_status_reports_hashes_that_differed_after_the_cutover(equal):
+    status = RUNNING | {"cutover": RUNNING["cutover"] | {"hash_after": {"equal": equal}}}
+    assert ("DIFFERENT" in reports.format_status(status, terminal=True)) == (equal is False)

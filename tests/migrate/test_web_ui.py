@@ -73,6 +73,8 @@ def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Br
         assert command[:2] == ["pyetcd", f"--data-dir={mirror.data_dir}"]
         assert "--from" not in " ".join(command) and "--ui" not in " ".join(command)
         browser.save_screenshots("switched", tmp_path)
+        assert "equal at revision" in draw_cutover_report(browser, mirror.status(), equal_afterward=True)
+        assert "different at revision" in draw_cutover_report(browser, mirror.status(), equal_afterward=False)
         mirror.kill()
         browser.wait("document.getElementById('lost').innerText.startsWith('Connection lost')")
         browser.save_screenshots("lost", tmp_path)
@@ -85,6 +87,12 @@ def test_entire_migration_can_be_run_from_the_web_ui(source: Server, browser: Br
         assert browser.problems == []
     finally:
         mirror.kill()
+
+
+def draw_cutover_report(browser: Browser, status: dict, *, equal_afterward: bool) -> str:
+    """Return the text that the page shows for a cutover whose hashes were compared after the write pause."""
+    status["cutover"]["hash_after"] = {"equal": equal_afterward}
+    return browser.run(f"drawSwitch({json.dumps(status)}, 'reversing'), document.getElementById('report').innerText")
 
 
 def address(mirror: Mirror) -> str:

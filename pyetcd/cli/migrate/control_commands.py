@@ -95,7 +95,8 @@ def _cutover(given: argparse.Namespace, data_dir: Path) -> int:
         f"Otherwise, complete the migration: {command_for('stop --complete', data_dir)}"
     )
     can_roll_back = recorded_status(data_dir)["state"] == "reversing"
-    _print_switch(given, result, "The cutover has finished. The new member is the primary.", advice * can_roll_back)
+    advice = reports.format_warnings(result) or advice * can_roll_back
+    _print_switch(given, result, "The cutover has finished. The new member is the primary.", advice)
     return 0
 
 
