@@ -1,8 +1,8 @@
 """Find out which clients use the source cluster, by observing its metrics and its leases for a few seconds.
 
-etcd counts requests by the API version that the client declares in the ``client-api-version`` metadata. All requests
-from pyetcd's tools declare CLIENT_VERSION, including the requests that a mirror forwards. Any other version therefore
-indicates a client that is connected directly to the source.
+etcd counts requests by the API version that the client declares in the ``client-api-version`` metadata. pyetcd's tools
+declare the version "pyetcd" (CLIENT_VERSION), and so does a mirror when it forwards a request. Any other version
+therefore indicates a client that is connected directly to the source.
 """
 
 from __future__ import annotations
@@ -114,13 +114,13 @@ class SourceUsage:
         return [*found, ("direct clients", "; ".join(filter(None, (self._activity() or quiet, self._blind_spot()))))]
 
     def cutover_warnings(self, fence: str, *, auth_enabled: bool, forwards: bool) -> list[str]:
-        """Return warnings about the clients that still use the source. The warnings are shown before a cutover.
+        """Return the warnings to show before a cutover about clients that still use the source.
 
-        Clients are detected by their requests and by their lease renewals. ``forwards`` says whether the mirror
-        forwards writes to the source. Such a mirror also forwards renewals, so a renewed lease alone does not prove
-        that a client connects directly to the source.
+        ``forwards`` is true if the mirror forwards client writes to the source.
         """
         activity, blind_spot = self._activity(), self._blind_spot()
+        # A mirror that forwards writes also forwards lease renewals. In that case, a renewed lease does not prove that
+        # a client connects directly to the source.
         if not activity and (forwards or not self.renewed_leases):
             warning = f"Clients may go undetected, because {blind_spot}. Check that no client still uses the source"
             return [warning] if blind_spot else []
@@ -189,8 +189,8 @@ class RenewalDetector:
     def expects_renewal(self) -> bool:
         """Whether a longer observation could reveal another lease renewal.
 
-        Clients usually renew a lease each time a third of its TTL has passed. The result is True if some lease is not
-        due for renewal yet, and its usual renewal interval is shorter than MAX_SECONDS.
+        Clients usually renew a lease at intervals of a third of its TTL. The result is True if a lease has an interval
+        shorter than MAX_SECONDS, and its next renewal is still to come.
         """
         return any(_interval(ttl) < MAX_SECONDS for ttl in self.undecided.values())
 

@@ -8,8 +8,8 @@ The directory DATA_DIR/migrate/ contains:
 - ``next/``: the data directory that is being built from the snapshot.
 - ``log.jsonl``: the log, if the migration was started on a terminal.
 - ``verify.json``: the result or the progress of the last ``pyetcd migrate verify``.
-- ``replaced.jsonl``: a backup of keys that clients wrote directly to the old cluster after the cutover. The migration
-  saves each such key when it overwrites the key with the new member's data.
+- ``replaced.jsonl``: a backup of values that replication has overwritten in the old cluster. It holds only values that
+  clients wrote directly to the old cluster after the cutover.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ class Journal:
     """A migration's state file, which stores named values.
 
     The ``note`` method saves values, and returns only after they are on disk. The values in memory change only after
-    the file has been replaced. As a result, ``state`` is always the state that a restarted process would read, even if
-    a write fails.
+    the file has been replaced. Even after a failed write, this object therefore holds the same values that a restarted
+    process would read.
 
     The constructor raises MigrateError if the file does not contain a valid state.
     """
@@ -68,12 +68,12 @@ class Journal:
             self.note(state=state.value, **values)
 
     def decide(self, state: State, **values: Any) -> None:
-        """Commit a cutover or rollback by saving the migration's new ``state`` in the state file.
+        """Commit a cutover or rollback by saving the new ``state`` and any keyword arguments in the state file.
 
-        This method is like ``enter``, except that an OSError always means that nothing was committed. The caller can
-        then safely undo the cutover or rollback.
-
-        Raises OSError if the state file could not be replaced, and MigrateError for an invalid state transition.
+        Raises:
+            OSError: If the state file could not be replaced. Nothing was committed, so the caller can safely undo the
+                cutover or rollback. (The ``enter`` method does not guarantee this.)
+            MigrateError: If the state transition is invalid.
         """
         try:
             self.enter(state, **values)
@@ -105,8 +105,8 @@ class Journal:
     def _check_same_directory(self) -> None:
         """Raise OSError if the data directory has been moved or replaced.
 
-        Another server's data directory may now be at the same path. Saving the state could mark that directory as a
-        mirror, and the other server would then refuse to start.
+        This check protects another server whose data directory is now at the same path. Saving the state file there
+        could mark that directory as a mirror's, and the other server would then refuse to start.
         """
         if self._directory_fd is None:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)

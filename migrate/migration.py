@@ -82,8 +82,8 @@ class Migration:
         restart_needed: Whether the member was stopped in order to load a new copy of the source's data. The process
             then restarts itself, unless ``shutdown_requested`` is true.
         shutdown_requested: Whether a signal or ``pyetcd migrate stop`` has asked the process to exit.
-        abort_copy: A callback that terminates the process. The ``stop`` method calls it if the member is not serving
-            yet, for example during the initial copy. The command-line code sets this attribute.
+        abort_copy: A function that terminates the process, set by the command-line code. It handles a
+            ``pyetcd migrate stop`` that arrives before the member serves clients, such as during the initial copy.
     """
 
     def __init__(self, options: Options, journal: Journal, builder: Builder, log: Log) -> None:
@@ -134,7 +134,7 @@ class Migration:
 
         Raises MigrateError in these cases:
 
-        - Another process is already the primary, and runs on a copy of this data directory.
+        - The data directory was duplicated, and another process is already running as the primary on the duplicate.
         - The migration is already complete, or the directory has the data of a regular member.
         - An endpoint belongs to a cluster other than the source.
         - The initial copy fails.
@@ -247,7 +247,7 @@ class Migration:
                     self.journal.note(synced_at=health.synced_at)
 
     def _run_task(self, task: Callable[[], object], states: Container[State]) -> None:
-        """Run a periodic task if the migration is in one of ``states``, and never during a cutover or rollback."""
+        """Run ``task`` if the migration is in one of ``states``. Wait first for any cutover or rollback to finish."""
         with self._lock.mutex:
             if self.journal.state in states:
                 if states is WHILE_FOLLOWING:  # these tasks copy data from the source

@@ -1,7 +1,7 @@
 """The interfaces through which a migration controls the pyetcd member that mirrors the source cluster.
 
-pyetcd/server/mirror/migration_interface.py implements these protocols without importing this module. mypy detects a
-mismatch in the command-line code, which passes the server's objects to the migration.
+pyetcd/server/mirror/migration_interface.py implements these protocols without importing this module. mypy still checks
+that the implementation matches, because the command-line code passes the server's objects to the migration.
 
 ``pyetcd migrate export`` replicates between two remote clusters and has no member of its own. The export code
 implements only ``Replica`` and ``ReplicationSource``.
@@ -33,8 +33,8 @@ class Replica(Protocol):
     def mirror(self, requests: Sequence[bytes]) -> list[str]:
         """Apply serialized MirrorRequest messages in order. Each message holds changes from the source.
 
-        Return the hex-encoded keys for which applying a change gave a different result than at the source. The list is
-        empty unless this replica has diverged from the source.
+        Return the keys, in hex, that differ from the source after their change was applied. A nonempty list means that
+        this replica has diverged from the source.
         """
 
     def compact(self, revision: int) -> None:
@@ -67,10 +67,10 @@ class ReplicationSource(Protocol):
 
 
 class FencedMember(Replica, ReplicationSource, Protocol):
-    """The interface of a running pyetcd member. It lets the migration block writes from the member's clients.
+    """The interface through which a migration controls a running pyetcd member and blocks client writes to it.
 
-    All methods are synchronous and thread-safe. The methods raise the member's EtcdError, or TimeoutError if the member
-    does not respond.
+    All methods are synchronous and thread-safe. They raise EtcdError if the member reports an error, and TimeoutError
+    if the member does not respond.
     """
 
     @property
@@ -104,13 +104,13 @@ class FencedMember(Replica, ReplicationSource, Protocol):
         """Limit client writes to ``per_second`` writes per second, until ``open`` or ``close`` is called."""
 
     def forward_to(self, outbound: Forward) -> None:
-        """Set the object that sends client writes to the source while the member forwards writes."""
+        """Make the member use ``outbound`` whenever it forwards a client write to the source."""
 
     def forwarded(self) -> int:
-        """Return the number of client requests that were forwarded to the source and are still in flight.
+        """Return the number of requests that the member has forwarded to the source and that are still in flight.
 
-        The method first aborts the forwarded requests that can block until another client acts, such as Lock requests.
-        While writes are blocked, those requests would never finish, and the number would never reach 0.
+        As a side effect, the method first aborts forwarded requests that wait for another client, such as Lock
+        requests. They cannot finish while writes are blocked, so they would keep the number above 0.
         """
 
     def open(self, remaining: dict[int, float]) -> int:
@@ -120,9 +120,9 @@ class FencedMember(Replica, ReplicationSource, Protocol):
         """
 
     def close(self, state: str = "refuse") -> int:
-        """Stop accepting client writes, wait for the pending writes to be applied, and return the resulting revision.
+        """Stop accepting client writes, wait until the pending writes are applied, and return the member's revision.
 
-        ``state`` selects how the member handles new writes:
+        ``state`` selects what the member does with client writes from now on:
 
         - "refuse": Reject the writes.
         - "hold": Make the writes wait.
@@ -154,8 +154,8 @@ class Builder(Protocol):
     def from_snapshot(self, snapshot: Path, data_dir: Path) -> dict[bytes, int]:
         """Build a data directory from a snapshot. On failure, the directory is deleted.
 
-        Return the most recently changed keys as ``{key: mod revision}``, oldest change first. The migration uses these
-        keys as a fingerprint to recognize the source cluster later.
+        Return the most recently changed keys as ``{key: mod revision}``, oldest change first. The migration later looks
+        for these keys to check that an endpoint still belongs to the source cluster.
         """
 
     def from_keys(
@@ -167,8 +167,8 @@ class Builder(Protocol):
     ) -> dict[bytes, int]:
         """Build a data directory from individual keys, and mark the history before ``revision`` as compacted.
 
-        Calling ``rows()`` must yield one (main revision, sub revision, serialized KeyValue) tuple for each key, in
-        order.
+        ``rows`` is a function that returns an iterator over the keys, in order. Each item is a tuple (main revision,
+        sub revision, serialized KeyValue).
 
         Return the most recently changed keys as ``{key: mod revision}``, oldest change first.
         """

@@ -25,8 +25,8 @@ NO_PROGRESS_SECONDS = 20.0
 def verify_and_detach(migration: Migration) -> dict[str, Any]:
     """Finish a one-time copy by catching up with the source and verifying the copied data.
 
-    If the verification passes, the function marks the migration as complete. Return a summary of the copied data, whose
-    ``verify`` field holds the verification result.
+    If the verification passes, the function marks the migration as complete. Return a summary of the copied data in
+    either case. The summary's ``verify`` field holds the verification result.
 
     Raises MigrateError if replication has not started or the verification cannot finish. A failed request to the source
     raises MigrateError or grpc.RpcError.

@@ -202,7 +202,8 @@ def make_plan(
 def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:
     """Choose the source endpoint to use, and check the source's members.
 
-    Return the pair (check results, responding endpoints). If the source cannot be used, the second list is empty.
+    Return two lists: the check results, and the endpoints that responded. If the source cannot be used, the list of
+    endpoints is empty.
     """
     try:
         probes = probe_endpoints(source)
@@ -219,7 +220,7 @@ def _contact(source: ClusterClient) -> tuple[list[Finding], list[str]]:
 
 
 def _run(what: str, check: Callable[[], Iterable[Finding]]) -> list[Finding]:
-    """Run ``check`` and return its findings. If the check fails with an error, that error blocks the migration."""
+    """Run ``check`` and return its findings. If it raises RpcError or MigrateError, return the error as a blocker."""
     try:
         return list(check())
     except (grpc.RpcError, MigrateError) as error:

@@ -32,7 +32,7 @@ class PlanResult:
         return all(each.level != BLOCKER for each in self.findings)
 
     def verdict(self) -> dict[str, Any]:
-        """Return the JSON fields that say whether the migration is possible and list the findings."""
+        """Return the JSON fields ``possible`` (whether the migration can run) and ``findings`` (the check results)."""
         result = [{"what": each.what, "level": each.level, "text": each.text} for each in self.findings]
         return {"possible": self.possible, "findings": result}
 

@@ -43,7 +43,10 @@ class Replication:
         self.reverse: ReverseReplicator | None = None
 
     def fence_member(self) -> None:
-        """Make the member reject or forward client writes while it mirrors the source."""
+        """Keep the new member from applying client writes while it is a mirror.
+
+        The member forwards the writes to the source if write forwarding is enabled, and rejects them otherwise.
+        """
         self.member.fence("forward" if self.forwards else "refuse")
 
     def undo_cutover(self) -> None:

@@ -53,11 +53,13 @@ def _sums(page: bytes | None, metric: str, label: str) -> Counter[str]:
 
 
 class MemberMetrics:
-    """Reads the request counters of the source cluster from every reachable member.
+    """Reads the request counters of every reachable member of the source cluster.
 
-    All members must be read, because each member counts only the requests of its own clients. A member that is not
-    among the endpoints of ``source`` is read at its advertised client URLs. ``member_count`` is the size of the
-    cluster. The constructor raises SourceLost if the source does not respond.
+    Each member counts only its own clients' requests, so the endpoints of ``source`` may not be enough. The other
+    members are read at their advertised client URLs.
+
+    The attribute ``member_count`` is the size of the cluster. The constructor raises SourceLost if the source does not
+    respond.
     """
 
     def __init__(self, source: ClusterClient) -> None:

@@ -78,7 +78,7 @@ def recorded_status(data_dir: Path) -> dict[str, Any]:
 
 
 def without_passwords(record: dict[str, Any]) -> dict[str, Any]:
-    """Return a record with its passwords redacted, at any depth."""
+    """Return a copy of the dictionary ``record`` with all passwords redacted, including those in nested values."""
     return {name: _redact(name, value) for name, value in record.items()}
 
 

@@ -19,11 +19,12 @@ ADVICE = "Move these clients and their data to the v3 API first, or pass --accep
 
 
 def check_v2(source: ClusterClient, endpoints: Iterable[str], *, accept_loss: bool) -> Iterator[Finding]:
-    """Yield a finding that says whether the cluster has v2 keys or v2 clients, unless the v2 API is disabled.
+    """Check every endpoint for v2 keys and v2 clients, and yield at most one finding.
 
-    Any use of the v2 API is a blocker, or only a warning if ``accept_loss`` is true. Every endpoint is checked, because
-    the v2 API can be enabled on only some members.
+    Any use of the v2 API is a blocker. If ``accept_loss`` is true, it is only a warning. The function yields nothing if
+    no endpoint serves the v2 API.
     """
+    # Ask every endpoint, because some members may enable the v2 API while others do not.
     with ThreadPoolExecutor() as pool:
         found = [each for each in pool.map(partial(_signs_of_use, source), endpoints) if each is not None]
     signs = list(dict.fromkeys(sign for each in found for sign in each))
@@ -67,10 +68,10 @@ def _keys(listing: dict[str, object]) -> Iterator[str]:
 
 
 def _clients(metrics: bytes | None) -> Iterator[str]:
-    """Yield a description of each kind of v2 API client that a member's metrics reveal.
+    """Yield a description of each kind of v2 API client (writers and watchers) that a member's metrics reveal.
 
-    The function checks the numbers of v2 write requests and v2 watchers. Writes are counted even for hidden keys, which
-    the v2 API omits from key listings. Reads are ignored, because this module's own requests are v2 reads.
+    The metrics also reveal clients that write only hidden keys, which v2 key listings omit. Readers are not reported,
+    because this module's own requests count as v2 reads.
     """
     if any(each.value for each in samples(metrics, "etcd_http_received_total") if each.labels.get("method") in WRITES):
         yield "clients that have written through the v2 API"

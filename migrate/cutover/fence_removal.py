@@ -30,10 +30,11 @@ from .migration_lock import Claim
 class ActiveFence:
     """Unblocks writes to the source cluster and releases the migration lock after a cutover attempt.
 
-    The write block is called the fence. The state file records the fence and the lock, so this class can also remove
-    them after the migration process has restarted.
+    The state file records the write block (the fence) and the lock, so this class can remove both even after the
+    migration process has restarted.
 
-    The caller sets the ``shutdown`` event when the process begins to shut down.
+    ``shutdown`` is an event that the caller sets when the process begins to shut down. A user-supplied fence command
+    then gets less time to finish.
     """
 
     def __init__(
@@ -67,7 +68,10 @@ class ActiveFence:
         return {"closed": {"since": time.time(), "endpoints": list(self._options.endpoints), "access": access}}
 
     def try_lower(self) -> None:
-        """Try to unblock writes to the source. If this fails, a periodic task of the migration retries it."""
+        """Unblock writes to the source, unless the migration's state requires them to stay blocked.
+
+        The method records an error instead of raising it. The migration retries periodically.
+        """
         try:
             self.lower_unless_needed()
         except Exception as error:

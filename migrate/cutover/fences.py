@@ -41,8 +41,9 @@ PASSWORD = "old-cluster-root-password"
 class Fence(Protocol):
     """The interface of a fence, which blocks writes to the source cluster in a way that can be undone.
 
-    ``lasts`` is true if the fence stays in place after the cutover. A fence can stay only if it still lets the new
-    member replicate its writes back to the source. Any other fence is removed after the cutover.
+    Attributes:
+        lasts: Whether the fence stays in place after the cutover. This must be false if the fence would also stop the
+            new member from replicating its writes back to the source.
     """
 
     lasts: bool
@@ -57,8 +58,11 @@ class Fence(Protocol):
     def raise_(self) -> None:
         """Block writes to the source. The block is in effect when this method returns.
 
-        Raises MigrateError if the block cannot be confirmed. For example, the source does not respond, the user's fence
-        command fails, or a role changes while AuthFence revokes write permissions.
+        Raises MigrateError if the block cannot be confirmed. Possible causes include:
+
+        - The source does not respond.
+        - The user's ``--fence-command`` fails.
+        - Someone changes a role while AuthFence is revoking write permissions.
         """
 
     def lower(self) -> None:
@@ -300,12 +304,9 @@ class CommandFence:
             self._run(self.undo, UNDO_SECONDS, SHUTDOWN_UNDO_SECONDS)
 
     def _run(self, command: str, seconds: float, grace: float) -> None:
-        """Run a user-supplied command, unless the source's endpoint now belongs to a different cluster.
-
-        If the source is unreachable, its identity cannot be checked, but the command runs anyway. The user's
-        --fence-command may be what made the source unreachable, and the --unfence-command must still be able to undo
-        that.
-        """
+        """Run a user-supplied command, unless the source's endpoint now belongs to a different cluster."""
+        # Run the command even if the source is unreachable. The user's --fence-command may have cut off the source, and
+        # then only the --unfence-command can make the source reachable again.
         with suppress(SourceLost):
             self.source.identity.check_still_same()
         environment = {**os.environ, "PYETCD_SOURCE": ",".join(self.source.endpoints)}

@@ -40,11 +40,11 @@ OLD_CLUSTER = (
 def promote(member: FencedMember, journal: Journal, report: dict[str, Any], lock: OperationLock | None = None) -> None:
     """Mark the migration as complete, and make the mirror (``member``) accept writes.
 
-    Stop replication before you call this function. The function saves ``report`` in the state file as the result of the
-    cutover.
+    The caller must stop replication first. The function saves ``report`` in the state file, and from then on the
+    cutover cannot be undone.
 
-    The cutover cannot be undone after the state file is saved. A running migration therefore passes its ``lock``, which
-    retries in the background if the member then fails to start accepting writes.
+    If the member then fails to start accepting writes, the function raises the error. With a ``lock``, that last step
+    is retried in the background instead.
     """
 
     def accept_writes() -> None:
@@ -59,7 +59,7 @@ def promote(member: FencedMember, journal: Journal, report: dict[str, Any], lock
 
 
 def state_condition(state: State, *, has_copy: bool) -> Condition:
-    """Return a Condition that is met if the mirror has a complete copy of the source and is not yet the primary."""
+    """Check that the mirror has a complete copy of the source and is not yet the primary. Return the result."""
     if state is State.DONE:
         return Condition(False, "the migration is already complete, and this member is the primary")
     if state in PRIMARY_STATES:
@@ -73,9 +73,10 @@ def state_condition(state: State, *, has_copy: bool) -> Condition:
 
 
 def source_condition(source: ClusterClient, journal: Journal) -> Condition:
-    """Return a Condition that is met if the source cluster is unavailable.
+    """Check that the source cluster is unavailable, and return the result.
 
-    A forced cutover does not block writes to the source. If the source still worked, both clusters would accept writes.
+    A forced cutover requires this, because it does not block writes to the source. If the source still worked, both
+    clusters would accept writes.
     """
     with ThreadPoolExecutor() as pool:
         problems = list(pool.map(partial(_endpoint_problem, source, journal), source.endpoints))
@@ -110,8 +111,8 @@ def loss_report(journal: Journal, revision: int, source_revision: int = 0, synce
     """Build the report of a forced cutover. The report's ``warnings`` field says which writes the mirror may lack.
 
     Args:
-        journal: The state file. If the file has a newer source revision or sync time than the arguments, the report
-            uses the newer value.
+        journal: The state file, which may also record ``source_revision`` and ``synced_at``. For each of the two, the
+            report uses the larger of the recorded value and the argument.
         revision: The mirror's revision.
         source_revision: The source's last known revision.
         synced_at: The Unix time at which the mirror was last in sync with the source.

@@ -68,11 +68,11 @@ class Health:
             self.there = [f"does not respond: {error}"]
 
     def _track_sync(self, now: float, revision: int) -> None:
-        """Update ``synced_at``, given that the source was at ``revision`` at the Unix time ``now``.
+        """Record that the source was at ``revision`` at the Unix time ``now``, and update ``self.synced_at``.
 
-        The mirror has every write that the source accepted before the time ``synced_at``. That time also advances while
-        the mirror lags. For example, a poll at 12:00 finds the source at revision 100 and the mirror at 90. A poll at
-        12:01 finds the source at 120 and the mirror at 105, so ``synced_at`` becomes 12:00.
+        ``synced_at`` is a time up to which the mirror has all of the source's writes. For example, suppose that the
+        source was at revision 100 at 12:00. When the mirror reaches revision 100, ``synced_at`` becomes 12:00, even if
+        the source has moved on.
         """
         self.source_revision, unreached = revision, self._unreached
         if self.member.revision >= revision:

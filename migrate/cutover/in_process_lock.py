@@ -19,8 +19,8 @@ SHUTDOWN_TIMEOUT_SECONDS = 2.0
 class OperationLock:
     """A lock that allows only one cutover or rollback at a time.
 
-    If the last step of a cutover or rollback fails, ``finish`` retries the step in the background. The operation counts
-    as running until that step succeeds.
+    A cutover or rollback runs its last step through the ``finish`` method, which retries a failed step in the
+    background. No new cutover or rollback can start until that step succeeds.
 
     Attributes:
         mutex: The underlying lock. Hold ``mutex`` to keep any other task from overlapping with a cutover or rollback.
@@ -62,12 +62,13 @@ class OperationLock:
             cluster.patience = min(cluster.patience, SHUTDOWN_TIMEOUT_SECONDS)
 
     def end(self, cluster: ClusterClient, seconds: float) -> bool:
-        """Prepare for shutdown by rejecting new cutovers and rollbacks and aborting any running operation.
+        """Prepare for shutdown: abort the running cutover or rollback, if any, and reject new ones.
 
-        ``cluster`` is the client that the running operation uses. This method shortens that client's request timeout,
-        so that the operation ends sooner.
+        Wait up to ``seconds`` for the running operation to end. Return False if it is still running, and True
+        otherwise.
 
-        Return False if the operation is still running after ``seconds``, and True otherwise.
+        ``cluster`` is the client that the operation uses. The method shortens the client's request timeout, so that the
+        operation ends sooner.
         """
         self.ending.set()
         self.shorten_timeout(cluster)

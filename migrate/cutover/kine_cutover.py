@@ -1,8 +1,11 @@
 """The cutover for a source that runs kine, an etcd API layer on top of an SQL database.
 
-The usual ways to block writes rely on authentication or alarms, and kine supports neither. The cutover therefore checks
-that clients have stopped writing. kine also accepts only the transactions that Kubernetes sends, so the new member
-cannot replicate its writes back to kine. A rollback is therefore not possible, and the cutover completes the migration.
+This cutover differs from a normal cutover in two ways:
+
+- kine has no authentication or alarms with which to block writes. Unless the user selects another way to block them,
+  the cutover only checks that clients have stopped writing.
+- There is no rollback, so the cutover completes the migration. The new member cannot replicate its writes back to kine,
+  because kine accepts only the kinds of transactions that Kubernetes sends.
 """
 
 from __future__ import annotations
@@ -34,16 +37,17 @@ OLD_CLUSTER = "new writes are not replicated to kine, and writes to kine never r
 def can_fence_kine(options: CutoverOptions, *, forwards: bool) -> bool:
     """Return whether the selected ``--fence`` can block writes to kine, which has no users or alarms.
 
-    ``--fence command`` always works. ``--fence none`` works only if clients write to kine through the mirror
-    (``forwards`` is true), because the mirror can then pause those writes itself.
+    ``--fence command`` always can. ``--fence none`` can only if ``forwards`` is true, which means that clients send
+    their writes to kine through the mirror. The mirror can then pause those writes itself.
     """
     return options.fence == "command" or (options.fence == "none" and forwards)
 
 
 def cut_over_from_kine(replication: Replication, options: CutoverOptions, fence: Fence | None) -> dict[str, Any]:
-    """Move client writes from kine to the mirror, and return a report with the last revision and the pause duration.
+    """Cut over from kine to the mirror, and return a report.
 
-    Raises MigrateError if a step fails. The function first undoes the cutover, so kine stays the primary.
+    The report includes kine's last revision and the duration of the write pause. If a step fails, the function undoes
+    the cutover and raises MigrateError. kine then remains the primary.
     """
     try:
         if fence is None:

@@ -1,12 +1,12 @@
 """The migration lock, which prevents two migrations of the same source cluster from both cutting over.
 
-The lock is an ordinary key in the source cluster. The code and the state file call the lock ``claim``.
+The lock is an ordinary key in the source cluster. In the code and in the state file, the lock is named "claim".
 
 A cutover writes the key before it blocks writes to the source. The mirror replicates the key like any other key, so the
 two clusters keep the same hashes and revisions.
 
-The key's name contains the source's cluster ID. A copy of the key therefore does not lock a cluster that has a
-different ID.
+The key's name contains the source's cluster ID. If the key is copied to a cluster with a different ID, that cluster is
+not locked.
 
 The lock is released if the cutover is undone or rolled back. After a completed migration, the key stays in the source
 cluster.
@@ -38,8 +38,8 @@ IN_DOUBT_SECONDS = 8.0  # after this time, etcd has abandoned a request that got
 class Claim:
     """The migration lock: a key that this migration writes to the source, so that no other migration can cut over.
 
-    The lock is recorded in the state file before the key is written, and the record is kept until the key is known to
-    be deleted.
+    The migration records the lock in its state file before writing the key. The record stays until the deletion of the
+    key is confirmed.
     """
 
     def __init__(self, source: ClusterClient, journal: Journal, name: str, serves: Sequence[str]) -> None:
@@ -55,12 +55,9 @@ class Claim:
         return PREFIX + str(known.get("id", "")).encode()
 
     def generate(self) -> dict[str, Any]:
-        """Generate a new, unique value for the migration lock.
-
-        Each cutover attempt uses its own value. A user can copy the data directory, including the value in its state
-        file, and run a second migration on the copy. If attempts reused the value, both migrations would conclude that
-        they hold the lock.
-        """
+        """Return a new, unique value for the lock key. Call this method once for each cutover attempt."""
+        # Never reuse an ID from the state file. A user could copy the data directory and run a second migration on the
+        # copy. With the same ID, both migrations would believe that they hold the lock.
         self._own_ids.append(secrets.token_hex(8))
         return {"id": self._own_ids[-1], **self._holder, "since": round(time.time(), 3)}
 
@@ -120,8 +117,8 @@ class Claim:
     def is_held_at(self, cluster: ClusterClient) -> bool | None:
         """Return True if ``cluster`` has this migration's lock key, which proves that ``cluster`` is the source.
 
-        Otherwise, return None for "unknown". The result is never False, because the source also lacks the key before
-        the lock is acquired and after it is released.
+        If the key is missing, return None (unknown) instead of False. A missing key proves nothing, because the source
+        has the key only while the lock is held.
         """
         found = self._read_from(cluster)
         return True if found is not None and found.value == self._value() else None

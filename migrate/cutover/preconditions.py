@@ -119,7 +119,7 @@ def require_all(found: list[Condition]) -> None:
 
 
 def all_blockers_transient(found: Iterable[Condition]) -> bool:
-    """Return True if some preconditions failed, but all of the failures may be temporary."""
+    """Return True if at least one precondition is unmet, and waiting could resolve every unmet precondition."""
     unmet = [each for each in found if not each.met]
     return bool(unmet) and all(each.passing for each in unmet)
 
@@ -154,10 +154,10 @@ def _health_conditions(who: str, problems: list[str], if_unavailable: str = "") 
 
 
 def _stall_conditions(troubles: ErrorTracker) -> list[Condition]:
-    """Return an unmet precondition for each stalled component, such as replication or writing the state file.
+    """Check that no part of the migration, such as replication, is stalled by repeated errors.
 
-    A component is stalled if its work keeps failing. Such a component would also stall the cutover or rollback, and
-    clients would be unable to write in the meantime.
+    Return one unmet precondition for each stalled part, or a single met precondition if nothing is stalled. A stalled
+    part would hold up the cutover or rollback while clients cannot write.
     """
     stalled = [
         Condition(False, f"stalled: {each['name']}: {each['why']}", passing=True) for each in troubles.standing()

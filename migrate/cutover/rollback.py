@@ -76,10 +76,10 @@ class Rollback:
         self.replication.start_reverse()
 
     def _throttle_until_close(self) -> None:
-        """Throttle writes until the old cluster's lag is small, because the lag determines how long writes are paused.
+        """Throttle client writes until the old cluster has nearly caught up, to keep the coming write pause short.
 
-        Writes are limited to half of the measured replication rate. The wait ends after MAX_THROTTLE_SECONDS regardless
-        of the lag.
+        The write limit is half of the measured replication rate, but at least MIN_WRITE_RATE. The method returns after
+        MAX_THROTTLE_SECONDS even if the old cluster is still behind.
         """
         had, began = self.reverse.position, time.monotonic()
         while self.reverse.lag > ACCEPTABLE_LAG and time.monotonic() < began + MEASURE_SECONDS:
@@ -103,10 +103,10 @@ class Rollback:
         time.sleep(POLL_SECONDS)
 
     def _hash_early(self) -> dict[str, Any]:
-        """Compare the hashes of both clusters before writes are paused, and measure how long the comparison takes.
+        """Compare the hashes of both clusters while clients can still write. Return the result and its duration.
 
-        If the comparison is slow, the rollback reuses this result instead of hashing again while writes are paused. The
-        comparison is skipped if the revision numbers of the two clusters have diverged.
+        If hashing turns out to be slow, the rollback relies on this result and does not hash again during the write
+        pause. The result is empty if the revision numbers of the two clusters have diverged.
         """
         if not self.reverse.lockstep:
             return {}
@@ -145,7 +145,8 @@ class Rollback:
     def _follow_again(self) -> None:
         """Make this member a mirror of the old cluster again.
 
-        If the revision numbers of the two clusters have diverged, the old cluster's data must be copied again first.
+        If the revision numbers of the two clusters have diverged, the method starts a new copy of the old cluster's
+        data. Otherwise, the method only restarts replication.
         """
         replication = self.replication
         replication.reverse = None

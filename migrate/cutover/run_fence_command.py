@@ -1,4 +1,4 @@
-"""Run a user-supplied shell command with a timeout. The command is killed if the migration process shuts down."""
+"""Run a user-supplied shell command with a timeout. A shutdown of the migration process shortens the timeout."""
 
 from __future__ import annotations
 
@@ -20,11 +20,9 @@ POLL_SECONDS = 0.1
 def run_command(
     command: str, environment: Mapping[str, str], seconds: float, shutdown: Event | None = None, grace: float = 0.0
 ) -> None:
-    """Run a shell command.
+    """Run a shell command. Raises MigrateError unless the command succeeds within ``seconds``.
 
-    Raises MigrateError unless the command succeeds within ``seconds``. Once ``shutdown`` is set, the remaining time is
-    cut to at most ``grace`` seconds. The command is not killed immediately, because an interrupted command can be
-    harder to undo than a completed one.
+    If the event ``shutdown`` is set, the command has at most ``grace`` more seconds to finish before it is killed.
     """
     process = subprocess.Popen(
         command,
@@ -38,6 +36,7 @@ def run_command(
     deadline = time.monotonic() + seconds
     while (stderr := _poll_stderr(process)) is None:
         if shutdown is not None and shutdown.is_set():
+            # Do not kill the command immediately. An interrupted command can be harder to undo than a completed one.
             deadline, shutdown = min(deadline, time.monotonic() + grace), None
         if time.monotonic() > deadline:
             _kill(process)

@@ -1,4 +1,7 @@
-"""Replicate users and roles. Only a snapshot contains the password hashes, so each change requires a new snapshot."""
+"""Replicate the source's users and roles to the mirror.
+
+etcd exposes password hashes only in snapshots, so each change to users or roles requires downloading a snapshot.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +57,7 @@ class Users:
 
 
 def auth_by_api(source: ClusterClient) -> mirror.MirroredAuth:
-    """Return the users and roles that the Auth API exposes, which excludes passwords."""
+    """Read the source's users and roles through the Auth API. The result contains no password hashes."""
     enabled, revision = read_auth_status(source) or (False, 1)
     known = users_and_roles(source)
     users = [authpb.User(name=name.encode(), roles=roles) for name, roles in known["users"].items()]
@@ -92,7 +95,7 @@ def _permissions_of(source: ClusterClient, name: str) -> list[tuple[int, str, st
 
 
 def permissions(perms: Any) -> list[tuple[int, str, str]]:
-    """Return the sorted (type, key, range end) of each permission, with hex-encoded keys."""
+    """Convert permissions to a sorted list of (type, key in hex, range end in hex) tuples."""
     return sorted((int(p.permType), p.key.hex(), p.range_end.hex()) for p in perms)
 
 

@@ -1,4 +1,8 @@
-"""Replicate compactions, which a watch does not report. Hashes are comparable only at the same compact revision."""
+"""Replicate the source's compactions to the mirror.
+
+The mirror must compact at the same revision as the source, or their hashes cannot be compared. A watch does not report
+compactions, so this module polls for them.
+"""
 
 from __future__ import annotations
 

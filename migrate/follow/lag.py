@@ -44,10 +44,9 @@ class Lag:
             self.source = max(self.source, revision)
 
     def answered(self, revision: int) -> None:
-        """Record the source's response to a watch progress request.
+        """Record that the source responded to a watch progress request with ``revision``.
 
-        ``revision`` is the revision in the response. It is equal to or later than the revision that the source had when
-        the request was sent.
+        ``revision`` covers every write that the source had accepted when the request was sent.
         """
         with self._lock:
             self.source = max(self.source, revision)

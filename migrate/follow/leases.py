@@ -36,9 +36,9 @@ class Leases:
             return [mirror.MirroredLease(ID=each.ID, TTL=each.grantedTTL) for each in described]
 
     def reread(self) -> None:
-        """Reload the cached list of the mirror's leases (``self.known``).
+        """Reload ``self.known``, the cache of the mirror's leases.
 
-        If the mirror fails to store a lease, the cache may still list that lease. Reloading corrects the cache.
+        Call this method after a failed write to the mirror, because the cache may list a lease that was never stored.
         """
         with self._lock:
             self.known = self.member.leases()
@@ -46,7 +46,8 @@ class Leases:
     def source_ids(self) -> list[int]:
         """Return the IDs of the source's leases.
 
-        kine cannot list leases, so for kine the result has the lease IDs that the mirror has seen on replicated keys.
+        If the source is kine, which cannot list its leases, return the IDs of the mirror's leases instead. The mirror
+        learns these IDs from the replicated keys.
         """
         return list(self.member.leases()) if self.source.is_kine else lease_ids(self.source)
 

@@ -1,7 +1,7 @@
 """Keep the mirror (the new pyetcd server) in sync by watching one endpoint of the source cluster at a time.
 
-If the watch fails, replication opens a new watch at the next endpoint. The source is copied again if it has compacted
-revisions that the mirror needs, or if the mirror's history differs from the source's history.
+If the watch fails, replication opens a new watch at the next endpoint. If the source has compacted revisions that the
+mirror needs, or if their histories differ, the migration makes a new copy of the source's data.
 """
 
 from __future__ import annotations
@@ -31,9 +31,8 @@ class Follower:
 
     Attributes:
         lag: How far the mirror is behind the source. None until replication first starts.
-        diverged: Whether the mirror's history differs from the source's history. The check that the endpoints still
-            belong to the source cluster normally compares the two histories. That comparison is skipped while
-            ``diverged`` is true, because even the correct cluster would not match.
+        diverged: Whether the mirror's history differs from the source's history. While this is true, the migration
+            cannot recognize the source cluster by comparing histories, and skips that comparison.
     """
 
     def __init__(self, leases: Leases, users: Users, journal: Journal, renewal: Recopy, troubles: ErrorTracker) -> None:
@@ -102,9 +101,9 @@ class Follower:
         self.renewal.begin(problem)
 
     def _restart_if_disk_has_space(self, problem: DiskFailure) -> None:
-        """Restart the process after a failed WAL write, but only if the disk has free space again.
+        """Handle a failed WAL write: if the disk has free space again, restart the process.
 
-        The restart is necessary because a member accepts no further writes after a failed WAL write.
+        Only a restart makes the member accept writes again after such a failure.
         """
         if shutil.disk_usage(self.journal.data_dir).free > FREE_BYTES:
             self.troubles.record(

@@ -42,8 +42,8 @@ class FollowSession:
 
     The session applies the transactions to ``replica``, which is the mirror or the target cluster of an export.
 
-    A replicated key may be attached to a lease that ``replica`` does not have yet. The ``leases`` argument copies such
-    a lease from the source first. Pass None if ``replica`` creates missing leases itself.
+    A replicated key may be attached to a lease that ``replica`` does not have yet. The session then uses the ``leases``
+    object to copy that lease from the source first. Pass ``leases=None`` if ``replica`` creates missing leases itself.
     """
 
     def __init__(self, source: ClusterClient, replica: Replica, leases: Leases | None, lag: Lag, gapless: bool) -> None:
@@ -64,7 +64,7 @@ class FollowSession:
     def run(self, current: Callable[[], object]) -> None:
         """Apply transactions until ``stop`` is called.
 
-        ``current`` is a callback that runs whenever the mirror has applied everything that the source has sent.
+        The method calls ``current()`` each time the mirror has applied everything that the source has sent so far.
 
         Raises SourceLost if the watch fails, SourceCompacted if the source has compacted revisions that the mirror
         needs, or Diverged if the mirror's data differs from the source's data.

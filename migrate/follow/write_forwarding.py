@@ -56,10 +56,10 @@ class Forward:
             on_response(b"", UNAVAILABLE, describe_error(error))
 
     def latest(self, known: OnRevision) -> None:
-        """Query the source's revision.
+        """Query the source's current revision in the background, and pass the result to the callback ``known``.
 
-        The callback ``known`` runs on an arbitrary thread. It receives (revision, "") on success, or (0, error message)
-        on failure.
+        The callback runs on another thread. Its arguments are (revision, "") on success, or (0, error message) on
+        failure.
         """
         threading.Thread(target=self._query_revision, args=(known,), daemon=True).start()
 

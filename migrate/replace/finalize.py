@@ -13,12 +13,12 @@ from .membership_model import ClusterView, MemberPair
 
 
 def mark_for_completion(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Return the member pairs for completing the migration: copies of ``exchanges`` with ``completes`` set to True.
+    """Return copies of the member pairs in ``exchanges``, marked for the final stage of the migration.
 
-    For each such pair, ``pyetcd migrate replace`` restarts the pyetcd member without ``--compat-release``. The member
-    then reports version 3.7 instead of emulating an older etcd version.
+    In that stage, each pyetcd member restarts without ``--compat-release``. The member then reports version 3.7 instead
+    of emulating an older etcd version.
 
-    Raises MigrateError if etcd members remain or if a member does not respond.
+    Raises MigrateError if the cluster still has etcd members, or if a member does not respond.
     """
     new = {member.id for each in exchanges if (member := each.new_member(view))}
     etcd_members = [each.display_name for each in view.members if each.id not in new]

@@ -72,7 +72,10 @@ class Launcher:
         return any(arg in known for arg in words if arg.startswith("--data-dir="))
 
     def start_command_finished(self, place: MemberAddress) -> bool:
-        """Return whether the ``--run`` command succeeded long enough ago that the member should be running by now."""
+        """Return whether the member's ``--run`` command has succeeded and the member should be running by now.
+
+        A member has START_GRACE_SECONDS to start, counted from the launch of the command.
+        """
         process, since = self._started.get(place.name, (None, 0.0))
         succeeded = bool(self._run) and process is not None and process.poll() == 0
         return succeeded and time.monotonic() - since > START_GRACE_SECONDS
@@ -80,14 +83,14 @@ class Launcher:
     def describe_members(self, places: Sequence[MemberAddress]) -> str:
         """Return a message that says where the members' command lines and logs are stored.
 
-        The message also warns that no process supervisor will restart the members after a crash. The warning is omitted
-        for a ``--run`` template without ``{command}``, such as ``systemctl start {name}``.
+        Where it applies, the message also warns that nothing will restart the members after a crash.
         """
         lines = []
         for place in places:
             files = {"command line": self._directory / f"{place.name}.command", "log": self._log(place)}
             found = [f"{what} in {file}" for what, file in files.items() if file.exists()]
             lines.append(f"  {place.name}: {', '.join([*place.client_urls, *found])}")
+        # A template without {command}, such as "systemctl start {name}", presumably uses a process supervisor.
         if not self._run or "{command}" in self._run:
             lines.append(
                 "No process supervisor restarts these members after a crash or a reboot. Copy their command lines "
@@ -135,12 +138,13 @@ def _has_failed(process: subprocess.Popen[bytes], seconds: float) -> bool:
 
 
 def fill_template(run: str, place: MemberAddress, words: Sequence[str]) -> str:
-    """Replace ``{name}``, ``{host}`` and ``{command}`` in the ``--run`` template ``run``.
+    """Return the ``--run`` template ``run`` with its placeholders filled in and quoted for the shell.
 
-    The member's command line is quoted twice, because two shells parse it. The local shell passes the command line to a
-    program such as ssh as a single argument, and the remote shell splits it into words.
+    ``{name}`` and ``{host}`` come from the member address ``place``. ``{command}`` is the command line ``words``.
     """
     text = run.replace("{name}", shlex.quote(place.name)).replace("{host}", shlex.quote(peer_host(place)))
+    # Quote the command line twice, because two shells parse it. The local shell passes it to a program such as ssh as
+    # one argument, and the remote shell splits it into words.
     return text.replace("{command}", shlex.quote(quote_command(words)))
 
 

@@ -17,7 +17,8 @@ def with_addresses(
 ) -> list[MemberPair]:
     """Return a copy of each MemberPair in ``exchanges``, with the old member's listen URLs added where possible.
 
-    If an old member has already left, the URLs are read from the new member, which has inherited them.
+    The URLs come from the old member's command line. If the pair has no record of the old member, they come from the
+    new member's ``--inherited-client-urls`` flag.
     """
     return [replace(each, old=_old(each, view, command_of)) for each in exchanges]
 

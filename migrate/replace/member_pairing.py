@@ -60,8 +60,8 @@ def peer_host(place: MemberAddress) -> str:
 def pair_members(view: ClusterView, addresses: Sequence[MemberAddress]) -> list[MemberPair]:
     """Pair each old member with one of the new members in ``addresses``, preferably on the same host.
 
-    A member in ``addresses`` that has already joined the cluster is not treated as an old member. A replacement can
-    therefore resume even if its state file was lost.
+    The old members are all cluster members that are not in ``addresses``. Some of the new members may have joined
+    already, so a replacement can resume even if its state file was lost.
 
     Raises MigrateError if a member with another name already uses the peer URL of a new member. Also raises
     MigrateError if ``addresses`` has too few or too many new members to replace the old members one for one.
@@ -111,13 +111,11 @@ def _unresponsive_advice(view: ClusterView) -> str:
 
 
 def correct_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[MemberPair]:
-    """Update the (old member, new member) pairs in ``exchanges`` after manual membership changes, and return the pairs.
+    """Return the member pairs in ``exchanges``, updated for membership changes that the user made by hand.
 
-    The function handles two changes:
-
-    - The user added an old member back after its removal. That member now has a different ID, which the pair records.
-    - The user removed a new member that the pair expected to be in the cluster already. The pair now requires that
-      member to be added.
+    - If the user added a removed old member back, the pair gets that member's new ID.
+    - If a pair's new member was in the cluster from the start and the user removed it, the pair is changed so that the
+      member is added again.
     """
     return [_correct_pair(view, each) for each in exchanges]
 
@@ -139,8 +137,8 @@ def reverse_pairs(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[Me
     """Plan a rollback by swapping the old and the new member of each pair in ``exchanges``. Return the swapped pairs.
 
     A rollback can begin at any stage. Original members that have left will rejoin, and replacement members that have
-    joined will leave. The result also includes the pairs that need no work, because the user may resume the migration
-    later.
+    joined will leave. A pair that the migration had not reached needs no rollback, but stays in the result in case the
+    user resumes the migration.
 
     Raises MigrateError if the name of an original member is unknown. That happens if the state file was lost after the
     member had left the cluster.

@@ -126,9 +126,9 @@ class Membership:
         return check_v2(self._all_members, endpoints, accept_loss=accept_loss)
 
     def raft_members(self, view: ClusterView) -> frozenset[int]:
-        """Return the IDs of the members that take part in Raft, which can differ from the member list.
+        """Return the member IDs in the leader's Raft state. These IDs can differ from the IDs in the member list.
 
-        The result is empty if the leader does not report them.
+        The result is empty if the leader does not report its Raft state.
         """
         leader = view.by_id(view.leader)
         urls = leader.client_urls if leader else ()

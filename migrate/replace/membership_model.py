@@ -103,8 +103,8 @@ class MemberPair:
             set after the removal, so use ``has_left`` to check whether the old member is gone.
         old: The name and URLs of the old member, which a rollback needs in order to add that member back.
         joins: The name and URLs of the new member.
-        stays: Whether the new member was already a voter when the pair was created, and so does not have to be added.
-            For example, a rollback can begin before the etcd member was removed.
+        stays: True if the new member does not have to be added, because it was already a voter when the pair was
+            created. This happens in a rollback if the migration had not yet removed the etcd member.
         compared: Whether the new member's hash was verified to match the hashes of the other members.
         completes: Whether the user has asked to complete the migration. The new member must then be restarted, so that
             it stops emulating an older etcd version.
@@ -125,7 +125,7 @@ class MemberPair:
     def is_idle(self) -> bool:
         """Whether this pair needs no work, because no member has to join or leave.
 
-        This happens in a rollback, if the migration had not yet begun to replace the pair's etcd member.
+        For example, a rollback has nothing to undo for a pair that the migration had not reached.
         """
         return self.stays and not self.leaver
 

@@ -85,9 +85,9 @@ def remaining_steps(view: ClusterView, exchanges: Sequence[MemberPair]) -> list[
 
 
 def _is_idle(step: ReplaceStep, view: ClusterView, exchange: MemberPair) -> bool:
-    """Return whether the plan can omit ``step``, because the step will have nothing to do.
+    """Return whether ``step`` has nothing to do for this member pair, so that the plan can omit the step.
 
-    For example, the joining member may already be in the cluster, or the old member may not be the leader.
+    For example, there is no leadership to transfer if the old member is not the leader.
     """
     return (exchange.stays or step.act in (Action.HAND_OVER, Action.RESTART)) and step.is_done(view, exchange)
 

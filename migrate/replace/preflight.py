@@ -67,7 +67,7 @@ def _members(membership: Membership, view: ClusterView, exchanges: Sequence[Memb
 def _member(view: ClusterView, member: MemberView, there: Collection[int]) -> Finding:
     """Check that ``member`` is a running, reachable voter, and return the result.
 
-    ``there`` holds the member IDs that the leader's Raft state lists, or is empty if those IDs are unknown.
+    The argument ``there`` is the set of member IDs in the leader's Raft state. It is empty if the IDs are unknown.
     """
     level, id = BLOCKER, f"{member.id:x}"
     if not member.answers and there and member.id not in there and _has_release(view, LISTS_STALE_MEMBERS):

@@ -59,7 +59,7 @@ class Replacement:
         self._stopped = threading.Event()
 
     def stop(self) -> None:
-        """Stop the replacement after the current step. Running the same command again resumes with the next step."""
+        """Stop after the current step. The user can resume by running ``pyetcd migrate replace`` again."""
         self._stopped.set()
 
     def end(self, _: dict[str, Any]) -> dict[str, Any]:
@@ -138,9 +138,10 @@ class Replacement:
         return command_line(self._program, exchange, view, str(self.record.path.parent.resolve()))
 
     def _start(self, view: ClusterView, exchange: MemberPair) -> None:
-        """Start the new member of an (old member, new member) pair.
+        """Start the new member of the pair ``exchange``.
 
-        Raises MigrateError if the new member has run before, but its data directory is not managed by this command.
+        Raises MigrateError if that member has run before, but its data is not under the ``--data-dir`` of
+        ``pyetcd migrate replace``.
         """
         new, address, argv = exchange.new_member(view), exchange.joins, self._command_line(view, exchange)
         # Without the member's existing data directory, this command would start the member on an empty directory. The

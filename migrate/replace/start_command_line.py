@@ -55,7 +55,7 @@ def command_line(program: Program, exchange: MemberPair, view: ClusterView, fold
 
 
 def _pyetcd_flags(exchange: MemberPair, view: ClusterView) -> Iterator[str]:
-    """Yield the flags of a new member that exist only in pyetcd.
+    """Yield the pyetcd-specific flags for a new member's command line.
 
     - ``--compat-release`` makes the new member emulate the cluster's etcd version until the replacement is finalized.
     - ``--inherited-client-urls`` and ``--inherited-from`` make the new member listen on the old member's client URLs

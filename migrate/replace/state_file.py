@@ -36,7 +36,7 @@ class ReplaceRecord:
             rollback.
         endpoints: The cluster's last known client URLs.
         addresses: Every ``host:port`` at which the cluster has been seen.
-        settings: The program, flags and command that start the members, keyed by the value of ``towards``.
+        settings: How to start new members (the program, flags and command), for each of the two directions.
     """
 
     path: Path
@@ -64,10 +64,10 @@ class ReplaceRecord:
         }
 
     def record_addresses(self, view: ClusterView, named: Iterable[str] = ()) -> bool:
-        """Update ``endpoints``, ``addresses`` and ``cluster_id`` from the cluster's current state (``view``).
+        """Update this record's cluster ID, endpoints and known addresses from ``view``, the cluster's current state.
 
-        The ``named`` argument lists the endpoints that the user specified. The method adds them to ``addresses`` too.
-        Return whether ``endpoints`` or ``addresses`` has changed.
+        ``named`` is the list of endpoints that the user specified, which also become known addresses. Return whether
+        the endpoints or the known addresses have changed.
         """
         before = self.endpoints, self.addresses
         self.endpoints = sorted(url for each in view.members if _serves(each) for url in each.client_urls) or before[0]
@@ -77,14 +77,14 @@ class ReplaceRecord:
         return before != (self.endpoints, self.addresses)
 
     def resolve_endpoints(self, named: Sequence[str]) -> list[str]:
-        """Return the endpoints in the state file, or the user's endpoints (``named``) if the state file has none.
+        """Return the endpoints in the state file. If the file has none, return ``named``, the user's endpoints.
 
-        Raises MigrateError if the state file has endpoints and ``named`` contains an address that is not recorded for
-        the cluster. This check prevents the command from modifying a copy of the cluster by mistake, because a copy has
-        the same cluster ID and member list.
+        Raises MigrateError if the file has endpoints, and ``named`` contains an address that the file does not know.
         """
         if not self.endpoints:
             return list(named)
+        # An unknown address could belong to a clone of the cluster, which must not be modified by mistake. Only the
+        # address reveals a clone, because a clone has the same cluster ID and member list.
         if unknown := [each for each in named if normalize_endpoint(each) not in self.addresses]:
             raise MigrateError(
                 f"{unknown[0]} is not an address of the cluster that is being replaced ({', '.join(self.endpoints)}); "
@@ -93,7 +93,7 @@ class ReplaceRecord:
         return self.endpoints
 
     def begin(self, towards: str, exchanges: Sequence[MemberPair], settings: dict[str, Any]) -> None:
-        """Record the start of a replacement toward pyetcd or, for a rollback, toward etcd."""
+        """Save the start of a replacement. ``towards`` is "pyetcd" for a migration, or "official" for a rollback."""
         self.towards, self.exchanges, self.is_over = towards, list(exchanges), False
         self.settings[towards] = settings
         self.write()

@@ -42,7 +42,7 @@ def summary(record: ReplaceRecord, view: ClusterView | None) -> dict[str, Any]:
 
 
 def display_name(member: MemberView, record: ReplaceRecord, view: ClusterView) -> str:
-    """Return a member's name, or its future name if it has not started yet."""
+    """Return a member's name. A new member has no name until it starts, so its name comes from ``record``."""
     addresses = (each.joins for each in record.exchanges if each.new_member(view) == member)
     return next((address.name for address in addresses), member.display_name)
 
@@ -64,7 +64,7 @@ def member_role(member: MemberView, view: ClusterView) -> str:
 def action_names(state: str) -> list[str]:
     """Return the names of the steps that replace one member, in order.
 
-    New members are restarted only when the replacement is finalized. The restart step is therefore included only if
-    ``state`` is "completing" or "complete".
+    The step that restarts the new member is included only if ``state`` is "completing" or "complete", because that step
+    runs only when the user finalizes the replacement.
     """
     return [each.value for each in Action if state in ("completing", "complete") or each is not Action.RESTART]

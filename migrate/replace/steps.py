@@ -128,7 +128,7 @@ def _remove_blocker(view: ClusterView, exchange: MemberPair) -> str:
 
 
 def _restart_blocker(view: ClusterView, exchange: MemberPair) -> str:
-    """Return why the member cannot restart now, or "" if it can.
+    """Return why the new member of the pair ``exchange`` cannot restart now, or "" if it can.
 
     All other members must be running, so that the cluster stays available during the restart.
     """
@@ -148,10 +148,10 @@ def _unresponsive_names(view: ClusterView) -> str:
 
 
 def successor(view: ClusterView, exchange: MemberPair) -> MemberView | None:
-    """Choose the next leader for the case that the member being replaced is the current leader.
+    """Return the member that should take over leadership from the old member of the pair ``exchange``.
 
-    The function prefers the replacement member, if that member is a healthy voter. Otherwise, the function chooses the
-    healthy voter that has applied the most entries. Return None if no other voter is healthy.
+    The first choice is the pair's new member, if it is a healthy voter. The second choice is the healthy voter that has
+    applied the most entries. Return None if no voter other than the old member is healthy.
     """
     new = exchange.new_member(view)
     fit = [each for each in view.voters if each.answers and each.id != exchange.leaver]

@@ -17,7 +17,7 @@ WIDTH = 60
 
 
 class ReplacementRows:
-    """Renders a table of the members that leave and join, which shows the completed steps of each replacement."""
+    """Renders the status of a rolling member replacement, with a table of the completed steps for each member."""
 
     def render(self, status: dict[str, Any]) -> RenderableType:
         rows, now = grid(), state(status)

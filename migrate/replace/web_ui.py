@@ -31,10 +31,9 @@ def build_page_model(replacement: Replacement) -> PageModel:
 
 
 def build_view(replacement: Replacement, actions: Actions) -> dict[str, Any]:
-    """Return the view data of the web UI.
+    """Return all data that the web UI shows about a rolling member replacement.
 
-    The ``point`` field of the result is the newest chart point. That point has the time at which the cluster was last
-    polled, and the index of the last Raft entry that the leader has applied.
+    The ``point`` field is the newest point of the chart, as [time of the last poll, leader's applied Raft index].
     """
     is_last, status = replacement.has_ended, replacement.status()
     return {

@@ -63,8 +63,8 @@ class Export:
     """Continuously replicates a source cluster to a target cluster through the target's client API.
 
     ``position`` is the source revision up to which the target has all changes. The export saves ``position`` in the
-    state file. With a ``prefix``, only the keys with that prefix and their leases are replicated, and the rest of the
-    target is left alone.
+    state file. If ``prefix`` is set, the export replicates only the keys under that prefix and the leases that those
+    keys use. The rest of the target is left alone.
     """
 
     def __init__(
@@ -183,8 +183,9 @@ class Export:
     def _verify_clusters(self) -> None:
         """Check that the endpoints still belong to the source and target clusters that the state file records.
 
-        Call this method before writing to the target. If either cluster has changed, the method raises WrongCluster.
-        With ``--overwrite``, the export starts over instead.
+        Call this method before writing to the target. If an endpoint now belongs to another cluster, the method raises
+        WrongCluster. With ``--overwrite``, the method instead discards the saved progress, so that the export starts
+        over.
 
         Also raises WrongCluster if the source's endpoints belong to more than one cluster.
         """
@@ -319,9 +320,10 @@ class Export:
     # -- internals ---------------------------------------------------------------------------------------------------
 
     def _write_in_lockstep(self, changes: list[tuple[int, Changes]]) -> list[tuple[int, Changes]]:
-        """Write each source transaction as one target transaction, until the revision numbers diverge.
+        """Write each source transaction as one target transaction, so that it keeps its revision number.
 
-        Returns the changes that were not written.
+        Stop early if a transaction gets a different revision number in the target. Return the transactions in
+        ``changes`` that were not written.
         """
         for done, (revision, got) in enumerate(self._writer.write_all(changes), start=1):
             self.position = revision

@@ -33,7 +33,8 @@ class ReverseLeases:
     ``ensure_granted``.
 
     Args:
-        source: The client for the destination. The name refers to the old cluster, which was the migration's source.
+        source: The client for the destination cluster, despite the name. (The old cluster was the source before the
+            cutover.)
         original: The member or cluster from which the leases are copied.
         has: A function that takes a revision of ``original``, and returns whether the destination has caught up to that
             revision. This class revokes leases only when the destination has caught up.
@@ -103,10 +104,7 @@ class ReverseLeases:
             self.known = None
 
     def _sync_once(self) -> None:
-        """Replicate lease grants, renewals and revocations to the old cluster.
-
-        Renewals run before any slow step, so that a delay cannot make a lease expire in the old cluster.
-        """
+        """Replicate lease grants, renewals and revocations to the destination cluster."""
         local = self.original.leases()
         revision = self.original.revision  # covers every change that refers to a lease that has ended by now
         with self._lock:
@@ -114,6 +112,7 @@ class ReverseLeases:
             for lease in self._managed(local) - remote:
                 self._grant(lease, local[lease])
             remote = set(remote)
+        # Renew before revoking. Revoking can be slow, and the delay could let a lease expire in the destination.
         self._renew(local, remote)
         if self.has(revision):
             self._revoke_empty(sorted(remote - local.keys()))
@@ -135,10 +134,10 @@ class ReverseLeases:
         self.known.add(lease)
 
     def _revoke_empty(self, leases: list[int]) -> None:
-        """Revoke leases in the destination cluster that have ended in the original cluster.
+        """Revoke the leases with the IDs in ``leases`` in the destination cluster.
 
-        ``leases`` lists the IDs of those leases. The method skips any lease that still has keys in the destination,
-        because only replication may delete keys.
+        The caller passes leases that no longer exist in the original cluster. The method skips a lease that still has
+        keys in the destination, because revoking it would delete those keys. Only replication may delete keys.
         """
         empty = [each.ID for each in describe_leases(self.source, leases, keys=True) if not each.keys]
         with self._lock:
@@ -153,15 +152,14 @@ class ReverseLeases:
                 self._used.difference_update(empty)
 
     def _renew(self, here: dict[int, int], there: set[int]) -> None:
-        """Renew the leases in the destination cluster that are due for renewal.
-
-        The method also renews leases that have already ended in the cluster that is being replicated. If such a lease
-        expired in the destination, etcd would delete its keys, and only replication may delete keys.
+        """Renew the destination cluster's leases that are due for renewal.
 
         Args:
-            here: The TTL of each lease in the cluster that is being replicated, by lease ID.
+            here: The TTL of each lease in the original cluster, by lease ID.
             there: The IDs of the leases to keep alive in the destination.
         """
+        # Keep renewing a lease even if it no longer exists in the original cluster. If the lease expired in the
+        # destination, etcd would delete its keys, and only replication may delete keys.
         self._ttl = {lease: here.get(lease, self._ttl.get(lease, 1)) for lease in there}
         now = time.monotonic()
         due = [
@@ -174,10 +172,10 @@ class ReverseLeases:
 
 
 def primary_lease_id(claim: dict[str, Any] | None) -> int:
-    """Return the ID of the lease that shows that the new member is running as the primary.
+    """Return the ID of the lease that the new member keeps renewing in the old cluster while it is the primary.
 
-    The new member keeps renewing this lease in the old cluster (see cutover/copied_data_dir_check.py). The ID is
-    derived from ``claim``, which is the value of the migration lock. If ``claim`` is None, the result is 0.
+    The ID is derived from ``claim``, the value of the migration lock. If ``claim`` is None, the result is 0. See
+    cutover/copied_data_dir_check.py for the purpose of the lease.
     """
     return int(claim["id"], 16) >> 1 if claim else 0
 

@@ -60,7 +60,7 @@ def _differences(
     Args:
         there: The KeyValues that the destination has in the range.
         here: The KeyValues that the destination should have in the range.
-        leases: The object through which this function grants missing leases in the destination.
+        leases: The destination's lease manager. The function uses it to grant any missing lease of a key in ``here``.
         spared: A callback that returns True for a destination key that must stay unchanged.
     """
     wanted = {kv.key: (kv.value, kv.lease) for kv in here}

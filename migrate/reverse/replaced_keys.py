@@ -1,7 +1,7 @@
-"""Back up values in the old cluster that replication overwrites or deletes.
+"""Back up values that clients wrote directly to the old cluster after the cutover.
 
-After a cutover, a client may still write directly to the old cluster. Replication from the new member can then
-overwrite that write. The old cluster has acknowledged the write, so the value must not disappear silently.
+Replication from the new member can overwrite or delete such a value. The old cluster has acknowledged the client's
+write, so the value must not disappear silently.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ FILE_NAME = "replaced.jsonl"
 
 
 class ReplacedKeys:
-    """Appends one JSON line for each replaced value to the file ``replaced.jsonl`` in ``directory``."""
+    """Backs up values in the old cluster that replication overwrites or deletes.
+
+    Each value is appended as one JSON line to the file ``replaced.jsonl`` in ``directory``.
+    """
 
     def __init__(self, old_cluster: ClusterClient, directory: Path, troubles: ErrorTracker) -> None:
         self._old_cluster = old_cluster
@@ -29,17 +32,21 @@ class ReplacedKeys:
         self._saved_in_advance: dict[bytes, int] = {}  # the mod revision of each saved key
 
     def save_before_overwrite(self, kv: Any) -> None:
-        """Save the KeyValue ``kv`` if another client wrote it. Raises OSError if the file cannot be written."""
+        """Back up the KeyValue ``kv`` if a client wrote it directly to the old cluster.
+
+        Raises OSError if the backup file cannot be written.
+        """
         if self._old_cluster.identity.is_foreign(kv):
             self._append(kv)
             self._saved_in_advance[kv.key] = kv.mod_revision
 
     def save_after_overwrite(self, key: bytes, revision: int) -> None:
-        """Back up the value that ``key`` had in the old cluster before replication overwrote the key at ``revision``.
+        """Back up a value of ``key`` that replication has already overwritten in the old cluster, at ``revision``.
 
-        Replication often notices another client's write only after overwriting the value. This method therefore reads
-        the value from the old cluster's history. If the backup fails, the method logs a warning with the key and the
-        revision, so that the user can recover the value.
+        The method reads the value from the old cluster's history. If the backup fails, the method logs a warning that
+        tells the user how to recover the value.
+
+        This method is needed because replication often notices a client's direct write only after overwriting it.
         """
         try:
             for kv in self._old_cluster.range(rpc.RangeRequest(key=key, revision=revision - 1)).kvs:

@@ -110,8 +110,8 @@ class ReverseReplicator:
     def _handle_failure(self, problem: Exception) -> float:
         """Prepare to retry after an error, and return the number of seconds to wait before the retry.
 
-        The retry starts by checking which changes the old cluster has, because a write may have been applied without a
-        response. If a write may still be in flight, the wait is long enough for that write to finish.
+        The old cluster may have applied a write whose response was lost, so the retry first checks which changes the
+        old cluster has. If a write may still be in flight, the wait is long enough for that write to finish.
         """
         self._has_begun = False
         self.source.identity.doubt()  # the error may have come from a different cluster, whose revision is irrelevant
@@ -121,13 +121,13 @@ class ReverseReplicator:
         return IN_DOUBT_SECONDS if may_arrive else RETRY_INTERVAL_SECONDS
 
     def _find_position(self) -> None:
-        """Set ``position`` to the last revision of this member that has been replicated to the old cluster.
+        """Set ``self.position`` to the last revision of this member that the old cluster has received.
 
-        If both clusters still use the same revision numbers (``lockstep``), the method checks the old cluster for
-        unexpected writes. If there are any, the method updates the old cluster's keys to match this member's keys.
+        If the two clusters still have the same revision numbers, the method also looks for writes that clients made
+        directly to the old cluster. If it finds any, it makes the old cluster's keys match this member's keys again.
 
-        If the revision numbers have diverged, that check is impossible. The method then keeps the saved position, so
-        some changes may be replicated twice.
+        If the revision numbers have diverged, the method keeps the saved position. Some changes may then be replicated
+        twice.
         """
         if self.unmended:
             self._reconcile(
@@ -203,8 +203,8 @@ class ReverseReplicator:
     def _falls_behind(self) -> bool:
         """Return whether the old cluster is far behind and is not catching up quickly enough.
 
-        The trend is measured over each TREND_SECONDS of active replication, so that an earlier outage does not affect
-        the result.
+        The method compares the lag with its value at the previous measurement, and returns False if that measurement is
+        less than TREND_SECONDS old. Measuring restarts when replication resumes, so an outage does not count.
         """
         now, lag, (since, before) = time.monotonic(), self.lag, self._trend
         if now - since < TREND_SECONDS:
@@ -241,7 +241,10 @@ class ReverseReplicator:
             self._save_position()
 
     def _reconcile_after(self, foreign: int) -> None:
-        """Compare and repair all keys of the old cluster, because another client has made an unknown change to it."""
+        """Make the old cluster's keys match this member's keys again, after a client wrote directly to the old cluster.
+
+        The method compares all keys, because it is unknown which keys the client changed.
+        """
         self._leave_lockstep(foreign)
         self._reconcile(FOREIGN)
 
@@ -261,7 +264,10 @@ class ReverseReplicator:
         self._save_position()
 
     def _save_foreign_key(self, kv: Any, _: bool) -> bool:
-        """Save ``kv`` if another client wrote it, and return False so that ``reconcile`` replaces the key."""
+        """Back up ``kv`` if a client wrote it directly to the old cluster.
+
+        This is the ``spared`` callback for ``reconcile``. It always returns False, so that no key is left unrepaired.
+        """
         self._replaced.save_before_overwrite(kv)
         return False
 

@@ -26,8 +26,8 @@ Changes = Sequence[tuple[bool, bytes]]
 def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
     """Apply ``operations`` to ``cluster`` in one or more transactions, and return the cluster's resulting revision.
 
-    A different cluster could be listening at the endpoint. If possible, each transaction therefore has a condition on
-    one key that is true only in the intended cluster.
+    If possible, each transaction has a condition that prevents a write to the wrong cluster. The condition checks that
+    one known key still has its expected mod revision.
 
     Raises:
         UnexpectedWrite: If that condition is false, for example because another client has modified the key. The failed
@@ -55,9 +55,9 @@ def write(cluster: ClusterClient, operations: list[rpc.RequestOp]) -> int:
 
 
 def identity_guards(cluster: ClusterClient) -> list[rpc.Compare]:
-    """Return the comparisons that make a transaction fail if it reaches a cluster other than the intended cluster.
+    """Return a list with a comparison that makes a transaction fail if it reaches the wrong cluster.
 
-    The list has one comparison, or is empty if no such comparison is available.
+    The list is empty if the client ``cluster`` does not check which cluster it is connected to.
     """
     condition = cluster.identity.condition()
     return [condition] if condition is not None else []
@@ -70,7 +70,8 @@ def write_merged(
 
     After each batch, yield the original revision of the last transaction in that batch.
 
-    Raises UnexpectedWrite or Unanswered in the same cases as ``write``.
+    Raises Unanswered if a write gets no response. Raises UnexpectedWrite if the endpoint belongs to the wrong cluster,
+    or if another client has changed the key that identifies the cluster.
     """
     for revision, each in merge_transactions(changes):
         operations, needed = as_operations(each)
@@ -80,9 +81,9 @@ def write_merged(
 
 
 def merge_transactions(changes: Sequence[tuple[int, Changes]]) -> Iterator[tuple[int, Changes]]:
-    """Merge whole transactions into batches that stay within etcd's limit on the operations per transaction.
+    """Merge consecutive transactions into batches of up to MAX_OPS changes. Yield (last revision, batch) pairs.
 
-    Yield each batch with its last revision.
+    The function never splits a transaction. A transaction with more than MAX_OPS changes forms a batch by itself.
     """
     batch: list[tuple[bool, bytes]] = []
     last = 0
@@ -97,7 +98,7 @@ def merge_transactions(changes: Sequence[tuple[int, Changes]]) -> Iterator[tuple
 
 
 def as_operations(changes: Changes) -> tuple[list[rpc.RequestOp], set[int]]:
-    """Return the operations of a transaction, and the leases that they need.
+    """Convert a transaction's changes to put and delete operations. Return (operations, lease IDs that the puts use).
 
     If a key changes twice, only its last change is kept, because etcd rejects a duplicate key in a client transaction.
     """
@@ -117,7 +118,7 @@ def as_operations(changes: Changes) -> tuple[list[rpc.RequestOp], set[int]]:
 
 
 def split_operations(operations: list[rpc.RequestOp]) -> Iterator[list[rpc.RequestOp]]:
-    """Split operations into as few transactions as the other cluster's limits allow."""
+    """Split ``operations`` into consecutive groups that each stay within MAX_OPS and MAX_BYTES, if possible."""
     part: list[rpc.RequestOp] = []
     size = 0
     for operation in operations:

@@ -6,9 +6,9 @@ transaction. This module therefore sends several transactions at once, so that t
 transactions is called a window.
 
 etcd can apply the transactions of a window out of order. Each transaction therefore has a guard, which is a comparison
-that passes only after the preceding transaction has been applied. For example, if transaction 7 puts the key "a",
-transaction 8 has the guard ``mod_revision("a") == 7``. If transaction 8 arrives first, its guard fails and nothing is
-written. Transaction 8 and the rest of the window are then sent again.
+that passes only after the preceding transaction has been applied. For example, if the transaction at revision 7 puts
+the key "a", the next transaction has the guard ``mod_revision("a") == 7``. If that next transaction arrives first, its
+guard fails and it writes nothing. It is then sent again, with the rest of the window.
 
 The window shrinks after a guard fails, and grows otherwise. If the client is connected to the destination's leader,
 most transactions stay in order. If the client is connected to a follower, only two or three transactions at a time stay
@@ -71,8 +71,8 @@ class LockstepWriter:
 
         Raises:
             Unanswered: If a write got no response, so its outcome is unknown.
-            UnexpectedWrite: If the check that the destination is the right cluster fails. The check tests one key, so
-                another client's write to that key also causes this error.
+            UnexpectedWrite: If the endpoint belongs to the wrong cluster, or if another client has changed the key that
+                identifies the cluster.
             SourceLost: If the destination is unreachable.
             grpc.RpcError: If the destination rejects a request.
         """
@@ -114,8 +114,8 @@ def next_window(waiting: Iterable[Step], most: int, left: Guards) -> list[tuple[
     Args:
         waiting: The unwritten transactions, in order. The function takes transactions from the front.
         most: The maximum number of transactions to return.
-        left: The guards for the first transaction. No other transaction is ahead of the first, so these guards only
-            check that the destination is the right cluster.
+        left: The guards to use for the first transaction. They only need to check that the destination is the right
+            cluster.
     """
     window: list[tuple[Step, Guards]] = []
     trail = PendingChanges(left)
@@ -137,7 +137,7 @@ class PendingChanges:
     cluster.
 
     Args:
-        left: The guards for the first transaction of the group. They check that the destination is the right cluster.
+        left: The guards of the group's first transaction, which check only that the destination is the right cluster.
     """
 
     def __init__(self, left: Guards) -> None:
@@ -146,10 +146,10 @@ class PendingChanges:
         self._touched: set[bytes] = set()
 
     def after(self, step: Step) -> Guards | None:
-        """Record the transaction ``step``, and return the comparisons (guards) to add to the next transaction.
+        """Add the transaction ``step`` to the group, and return the guards for the transaction that follows it.
 
-        The comparisons are true only in the destination cluster, and only after ``step`` has been applied. If no such
-        comparisons exist, return None.
+        The guards pass only if the intended cluster has already applied ``step``. Return None if no guard can check
+        that.
         """
         # If ``step`` only deletes keys, the guard checks that one of those keys is gone. Pick a key that no earlier
         # transaction in flight changes. For example, a key that is yet to be created would already look deleted.

@@ -19,7 +19,13 @@ CommandHandler = Callable[[dict[str, Any]], dict[str, Any]]
 
 
 class ActionSpec(NamedTuple):
-    """An action of the web UI: its control command, the arguments that the browser may set, and the fixed arguments."""
+    """An action that the web UI offers.
+
+    Attributes:
+        verb: The migration command to run, such as ``cutover``.
+        may: The arguments that the browser may set, with their types.
+        always: The arguments that have fixed values.
+    """
 
     verb: str
     may: Mapping[str, type] = {}
@@ -66,7 +72,11 @@ class Actions:
         threading.Thread(target=self._run, args=(name, request), name=f"ui {name}", daemon=True).start()
 
     def last(self) -> dict[str, Any]:
-        """Return the name and state of the last action, its start and end as Unix times, and its report or error."""
+        """Return the status of the most recent action, or an empty dictionary if no action has been started.
+
+        The status has the fields ``name``, ``running`` and ``began`` (a Unix time). A finished action also has
+        ``ended``, and either a report or an error.
+        """
         with self._lock:
             return dict(self._last)
 

@@ -76,5 +76,6 @@ def format_verification(verify: dict[str, float]) -> str:
 
 
 def stall_name(stall: Mapping[str, object]) -> str:
-    """Return the readable name of a stalled task. An older migration process reports only the task's identifier."""
+    """Return the readable name of a stalled task, or its identifier if the status has no such name."""
+    # A migration process of an older version reports only the identifier.
     return str(stall.get("name", stall["what"]))

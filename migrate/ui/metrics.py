@@ -1,6 +1,6 @@
 """The Prometheus metrics of a migration.
 
-They have their own port and registry, so that the member's /metrics has exactly the same metrics as etcd's.
+These metrics use a separate port and registry, so that the member's /metrics page lists the same metrics as etcd's.
 """
 
 from __future__ import annotations

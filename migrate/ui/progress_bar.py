@@ -1,4 +1,4 @@
-"""A progress bar on standard error, which is shown only on a terminal."""
+"""A progress bar. The bar is drawn on standard error, and only if standard error is a terminal."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """The human-readable output of the ``pyetcd migrate`` commands.
 
 On a terminal, the output is an aligned table. Otherwise, the output has one ``name: value`` line for each field, and
-the names are the same as in the JSON output. Both formats show nested values as sentences.
+the names are the same as in the JSON output. In both formats, a nested value is described in words instead of being
+printed as JSON.
 """
 
 from __future__ import annotations

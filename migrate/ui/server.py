@@ -50,9 +50,8 @@ class PageModel:
     Attributes:
         picture: Returns all data that the page shows, for JSON output. The server calls it twice a second.
         metrics: Returns the metrics in the Prometheus text format.
-        plan: Returns the dry run of a cutover. Its argument is a value of ``--fence``, which selects how writes to the
-            source are blocked. The function raises MigrateError if that fence cannot be used, or if the web UI belongs
-            to a rolling replacement, which has no dry run.
+        plan: Takes a ``--fence`` value, and returns the result of a cutover dry run with that option. Raises
+            MigrateError if the value cannot be used. For a rolling replacement, it always raises MigrateError.
     """
 
     page: Page

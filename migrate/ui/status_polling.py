@@ -21,9 +21,10 @@ MAX_POINTS = 600  # five minutes of points
 class Feed:
     """Publishes status updates to every browser tab that has the web UI open.
 
-    The callback ``poll`` returns all data that the web UI shows. The ``point`` field of that data is the newest chart
-    point, which is a list of a Unix time followed by the charted values. Updates are not queued, so a slow tab skips
-    some updates.
+    Updates are not queued, so a slow tab skips some updates.
+
+    The callback ``poll`` must return a dictionary with all data that the web UI shows. The dictionary's ``point`` entry
+    is the newest point of the chart, as [Unix time, value, ...].
     """
 
     def __init__(self, poll: Callable[[], dict[str, Any]], troubles: ErrorTracker) -> None:

@@ -74,7 +74,7 @@ def _print_changes(poll: StatusSource, rows: Rows, as_json: bool) -> None:
 
 
 def state(status: dict[str, Any]) -> str:
-    """Return the state to show, which is ``not running`` if the status comes only from the state file."""
+    """Return the state name in ``status``, or "not running" if the migration process is not running."""
     return "not running" if status.get("running") is False else str(status["state"])
 
 

@@ -22,7 +22,10 @@ if TYPE_CHECKING:
 
 
 def build_page_model(migration: Migration, handlers: Mapping[str, CommandHandler]) -> PageModel:
-    """Return the web UI's model of a migration. ``handlers`` maps control socket commands to their functions."""
+    """Return the data and the actions for a migration's web UI.
+
+    ``handlers`` maps the name of each command, such as ``cutover``, to the function that executes the command.
+    """
     actions = Actions(handlers, MIGRATION_ACTIONS)
     return PageModel(
         page=live_page("migration"),
