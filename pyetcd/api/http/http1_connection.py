@@ -101,9 +101,9 @@ class GatewayChannel(http.HTTPChannel):
             super().allContentReceived()  # type: ignore[no-untyped-call]
 
     def client_ended(self) -> bool:
-        """Record that the client has stopped sending. Return True if the server still has a request to respond to.
+        """Record that the client has stopped sending. Return True if a request still needs a response.
 
-        The client may have half-closed the connection or disconnected. The server cannot tell the two cases apart.
+        The server cannot tell a half-close from a disconnect, so this method handles both.
         """
         self._ended = True
         if self._upgraded is not None or not self._handlingRequest:

@@ -1,8 +1,8 @@
 """The HTTP handlers of the peer port (docs/protocol/peers.md#the-peer-port).
 
 A member that runs as a single node has no peers, so it rejects all Raft messages. If the sender belongs to another
-cluster, the error is ``cluster ID mismatch``. Otherwise, the error is ``incompatible version``, which etcd sends for a
-request without version headers.
+cluster, the error is ``cluster ID mismatch``. Otherwise, the error is ``incompatible version``. (etcd uses that error
+for a request that has no version headers.)
 """
 
 from __future__ import annotations
@@ -164,7 +164,7 @@ def _posted(kind: type[M], request: Request, done: Done) -> M | None:
 def _lease_error(code: int, error: EtcdError) -> Response:
     """Return the HTTP error response for a lease request that another member forwarded to this member.
 
-    The other member retries the request, regardless of which error it receives.
+    The exact error matters little, because the other member retries after any error.
     """
     if isinstance(error, ApplyWaitTimeout):
         return http_error(408, _APPLY_TIMEOUT)
@@ -241,10 +241,10 @@ class PeerHandlers:
             self._member.linearizable(partial(self._send_downgrade_status, done), WaitingRequest(done))
 
     def _send_downgrade_status(self, done: Done, error: EtcdError | None) -> None:
-        """Respond to a peer with whether a cluster downgrade is in progress.
+        """Send a peer the response "true" if a cluster downgrade is in progress, and "false" otherwise.
 
-        This method runs after a linearizable read, and ``error`` is set if that read failed. The read ensures that the
-        response is up to date, which matters because a joining member relies on the response.
+        The caller must first perform a linearizable read, because a joining member needs an up-to-date answer. If that
+        read failed, ``error`` is the reason, and the response is an HTTP error.
         """
         if error is not None:
             done(http_error(500, "failed linearized read: context deadline exceeded"))
@@ -357,7 +357,7 @@ class PeerHandlers:
             done(self._error_response(code, text, **{"X-Server-Version": self._version}))
 
     def _single_node_rejection(self, request: Request) -> Refusal:
-        """Return the reason for which a single node, which has no peers, rejects a Raft request."""
+        """Return the error that rejects a Raft request when this member is a single node without peers."""
         own = MemberIdentity(self._member.id, self._member.membership.cluster_id, self._version, ())
         with suppress(ValueError):  # an invalid version
             if own.check_request(request.headers) == OTHER_CLUSTER:

@@ -66,7 +66,7 @@ class RaftSnapshots:
     def __call__(self, request: Request, done: Done) -> None:
         """Reject a request that is not a POST or has a malformed version header.
 
-        Every request goes to the method ``upload`` first. Only the requests that ``upload`` declines arrive here.
+        Only such invalid requests reach this method. The server passes valid requests to the ``upload`` method.
         """
         self._transport.refused_snapshots += 1
         done(HANG_UP if request.method == "POST" else method_not_allowed("POST"))

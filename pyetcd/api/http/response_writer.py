@@ -59,9 +59,10 @@ class Request:
 class Response:
     """A complete HTTP response.
 
-    ``headers`` contains the headers that the handler sets. These headers are sent in sorted order. ``found_type`` is
-    the content type that Go's HTTP server would detect by inspecting the body. If ``found_type`` is not empty, it is
-    sent as a Content-Type header after the handler's headers.
+    Attributes:
+        headers: The headers that the handler sets. They are sent in sorted order.
+        found_type: The Content-Type that Go's HTTP server would guess from the body, or "". If set, this header is sent
+            after ``headers``.
     """
 
     code: int
@@ -84,10 +85,10 @@ attribute can read the body as a stream (BeginUpload).
 
 
 class WaitingRequest:
-    """An adapter that gives an HTTP request the interface of a pending RPC (WaitingCall).
+    """Wraps an HTTP request in the ``WaitingCall`` interface, so that the member can treat it like a pending RPC.
 
-    ``done`` is the callback that sends the HTTP response. If the member aborts the request because of an internal
-    error, the adapter closes the connection.
+    ``done`` is the callback that sends the HTTP response. After an internal error, the member calls ``abandon``, which
+    closes the HTTP connection.
     """
 
     open = True
@@ -102,7 +103,7 @@ class WaitingRequest:
 class ResponseWriter(Protocol):
     """Writes the response to a request, either as one Response or as headers followed by a streamed body.
 
-    Once ``lost`` is true, the client has disconnected and all calls are ignored.
+    The attribute ``lost`` becomes true when the client disconnects. From then on, the methods do nothing.
     """
 
     lost: bool

@@ -79,12 +79,13 @@ _NAME_IGNORED = "CommonName of client sending a request against gateway will be 
 class HTTPRouter:
     """Finds the handler for an HTTP request.
 
-    - ``prefixes`` maps a path prefix such as ``/v3/`` to the handler for everything under it.
-    - ``certificate_names_used`` is a function that returns whether the server identifies users by the common name in
-      their client certificates. If the function returns True, the router rejects JSON gateway requests whose client
-      certificate has a common name, because the gateway cannot identify users by certificate.
-    - If ``controlled`` is false, the router does not check the Host header, does not add CORS headers, and passes
-      OPTIONS requests to the handlers. The metrics port and the peer port use this mode.
+    Args:
+        prefixes: Maps a path prefix such as ``/v3/`` to the handler for all paths under that prefix.
+        certificate_names_used: A function that returns whether the server identifies users by the common name in their
+            client certificates. The JSON gateway cannot do that. If the function returns True, the router therefore
+            rejects a gateway request whose certificate has a common name.
+        controlled: Whether the router checks the Host header, adds CORS headers and responds to OPTIONS requests
+            itself. This is false for the metrics port and the peer port.
     """
 
     def __init__(
@@ -120,9 +121,9 @@ class HTTPRouter:
         return 0 if tree is None else tree.body_limit(method, url_paths.unescape(written))
 
     def upload(self, target: str) -> BeginUpload | None:
-        """Return the function that begins a streamed upload to the path ``target``.
+        """Return the ``upload`` method of the handler for the path ``target``, or None if there is no such method.
 
-        Return None if the path has no handler that receives request bodies as a stream.
+        A handler has that method if it receives the request body in chunks instead of all at once.
         """
         begin: BeginUpload | None = getattr(self._exact.get(url_paths.segments(target)), "upload", None)
         return begin
@@ -143,11 +144,11 @@ class HTTPRouter:
         self._dispatch(method, target, headers, writer, body)
 
     def _rejection(self, target: str, headers: dict[str, str], peer: str) -> Response | None:
-        """Return the error response if a request must be rejected for security reasons, or None otherwise.
+        """Return an error response if the request must be rejected for security reasons, or None otherwise.
 
-        Without TLS, a request is rejected if its Host header is not an allowed host. With TLS, a request to the JSON
-        gateway is rejected if certificate authentication is in use and the client's certificate has a common name,
-        because the gateway cannot authenticate a client by that name.
+        - Without TLS, the Host header must name an allowed host.
+        - With TLS and certificate authentication, a JSON gateway request must not use a client certificate that has a
+          common name. The gateway cannot authenticate a client by that name.
         """
         if isinstance(peer, SecurePeer):
             named = peer.common_name and self._certificate_names_used()

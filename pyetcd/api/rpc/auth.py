@@ -146,9 +146,9 @@ class AuthService:
 
 
 class Login:
-    """Handles one Authenticate request, by checking the password against the user's stored hash.
+    """Handles one Authenticate request by comparing the password with the user's stored hash.
 
-    If users or roles change during the request, the check is repeated.
+    If users or roles change during the request, this class compares the password again.
     """
 
     __slots__ = ("_name", "_password", "_revision", "_service", "call")

@@ -43,8 +43,8 @@ def caller_with(token: bytes, auth: AuthStore) -> Caller:
 class Guard:
     """Authenticates and authorizes requests: determines which user sent a request, and checks that user's permissions.
 
-    The function ``common_name`` returns the name in the client's verified certificate, or None if there is no
-    certificate. The server provides this function only if it runs with --client-cert-auth.
+    The optional argument ``common_name`` is a function that returns the common name in a client's verified certificate,
+    or None if there is no certificate. The server passes this argument only with --client-cert-auth.
     """
 
     def __init__(self, member: Member, common_name: CommonName | None = None) -> None:
@@ -123,10 +123,10 @@ class Guard:
     # -- reading ----------------------------------------------------------------------------------------------------
 
     def reader(self, call: Call, check: Callable[[Caller, Any], None], r: Any) -> Caller:
-        """Authorize the read request ``r`` by calling the function ``check``, and return the caller's identity.
+        """Authorize the read request ``r`` by calling ``check(identity, r)``, and return the client's identity.
 
-        After the read, pass the returned identity to ``Guard.check_still``. That method raises an error if users or
-        roles changed during the read.
+        After the read, the service must pass that identity to ``check_still``, which raises an error if users or roles
+        have changed in the meantime.
         """
         caller = self.caller(call) or ANONYMOUS
         check(caller, r)
@@ -147,7 +147,10 @@ class Guard:
             self.auth.check_read(self.caller(call) or ANONYMOUS, key, range_end)
 
     def watch_denial_reason(self, call: Call, key: bytes, range_end: bytes) -> str | None:
-        """Return the cancel reason for a watch response if the caller may not watch this range, and None otherwise."""
+        """Return why the client may not watch this key range, or None if the client may watch it.
+
+        The text is meant for the ``cancel_reason`` field of a WatchResponse.
+        """
         try:
             self.check_read(call, key, range_end)
         except EtcdError as error:
@@ -178,9 +181,9 @@ class Guard:
     # -- writing ----------------------------------------------------------------------------------------------------
 
     def propose(self, call: Call, field: str, request: bytes, message: Any, done: Done) -> None:
-        """Propose a request with the identity of the caller of ``call``.
+        """Propose a request to the Raft log on behalf of the user who sent ``call``.
 
-        Permissions are checked when the entry is applied.
+        This method does not check the user's permissions. The member checks them when it applies the log entry.
         """
         caller = None
         if self.auth.enabled:

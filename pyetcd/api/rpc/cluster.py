@@ -1,7 +1,7 @@
 """etcdserverpb.Cluster: lists and changes the members (docs/protocol/membership.md).
 
-A multi-node cluster requires the Raft extension, which is an optional native module. A member that lacks the extension
-cannot commit any entry that needs a second vote. Such a member therefore rejects a request to add a second voter.
+A multi-node cluster requires the Raft extension, which is an optional native module. Without the extension, a member
+cannot replicate its log, so it rejects a request to add a second voter.
 """
 
 from __future__ import annotations
@@ -103,9 +103,10 @@ class ClusterService:
     def _propose_addition(self, call: Call, new: MemberInfo) -> None:
         """Propose adding the member ``new`` to the cluster.
 
-        The request is rejected immediately if it would put the quorum at risk, or if it adds a second voter and the
-        Raft extension (the native module that multi-node clusters need) is missing. As in etcd, other invalid additions
-        are proposed and then rejected when they are applied.
+        The request fails without being proposed in two cases:
+
+        - The addition would put the quorum at risk.
+        - ``new`` would be a second voter, and the native Raft extension that multi-node clusters need is missing.
         """
         change = membership_changes.addition(new)
         try:
@@ -117,6 +118,7 @@ class ClusterService:
             fail(call, error)
             return
         except EtcdError:
+            # As in etcd, any other invalid addition is proposed, and fails when it is applied.
             pass
         self._propose(call, change, partial(self._answer_add, call, new))
 

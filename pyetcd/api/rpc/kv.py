@@ -44,8 +44,8 @@ _COUNT_ONE: Final = b"\x20\x01"
 class KVService:
     """The KV service, which serves reads from the member's store and proposes writes to the Raft log.
 
-    The attribute ``observer`` is notified of reads, so that slow reads can be reported. The attribute is None if
-    nothing observes the reads.
+    The attribute ``observer`` is an optional ``CallObserver``. The service passes it the duration and the key count of
+    reads, so that it can report slow reads.
     """
 
     def __init__(
@@ -292,10 +292,10 @@ class KVService:
         self.guard.propose(call, "compaction", body, r, answer)
 
     def _answer_after_physical_compaction(self, call: Call, result: Result) -> None:
-        """Respond to a Compact request that has the ``physical`` option, once the old revisions have been removed.
+        """Respond to a Compact request that has the ``physical`` option.
 
-        If the request failed because the revision was already compacted, the error response is also delayed until the
-        old revisions have been removed. Any other error is sent immediately.
+        The response waits until the old revisions have been removed. So does the error for a revision that was already
+        compacted. Any other error is sent immediately.
         """
         if isinstance(result, EtcdError) and not isinstance(result, Compacted):
             fail(call, result)

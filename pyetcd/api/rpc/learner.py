@@ -18,7 +18,9 @@ RANGE: Final = b"/etcdserverpb.KV/Range"
 
 
 def learner_interceptor(member: Member, method: Method, start: Start) -> Start:
-    """Wrap the handler ``start`` so that requests to ``method`` are rejected while this member is a learner.
+    """Return a handler for the gRPC method ``method`` that rejects requests while this member is a learner.
+
+    ``start`` is the method's normal handler, which receives the requests that are not rejected.
 
     A learner serves only Status, Snapshot and serializable Range requests.
 

@@ -39,8 +39,8 @@ _parse_keep_alive: Final = rpc.LeaseKeepAliveRequest.FromString
 class LeaseService:
     """The Lease service.
 
-    Grants and revocations go through the Raft log, and the lessor (the component that tracks leases) handles renewals
-    and queries.
+    Grants and revocations go through the Raft log. Renewals and queries go directly to the lessor, the component that
+    tracks leases.
     """
 
     def __init__(self, member: Member, guard: Guard | None = None) -> None:
@@ -116,11 +116,11 @@ class LeaseService:
             self.guard.check_lease_keys_readable(call, [r.ID])
 
     def _read_time_to_live(self, call: Call, r: rpc.LeaseTimeToLiveRequest, error: EtcdError | None) -> None:
-        """Respond to a LeaseTimeToLive request from this member's own lease table.
+        """Look up a lease in this member's own lease table, and respond to the LeaseTimeToLive request ``r``.
 
-        The caller must first wait, if necessary, until this member has applied all committed log entries. If that wait
-        failed, ``error`` is the reason, and the request fails. If this member is no longer the leader, the request is
-        forwarded to the leader.
+        This member must first have applied all committed log entries. If waiting for those entries failed, ``error`` is
+        the reason, and the request fails. If this member is no longer the leader, the request is forwarded to the
+        leader.
         """
         member = self.member
         try:
@@ -174,8 +174,8 @@ class LeaseService:
     def learn(self, body: bytes) -> tuple[int, bytes]:
         """Decode a keep-alive request, and cache the result so that the same request need not be decoded again.
 
-        Return the lease ID and the encoded ID field for the response. Raises DecodeError if ``body`` is not a valid
-        LeaseKeepAliveRequest, or contains a varint that exceeds 64 bits.
+        Return the lease ID in two forms: as an integer, and encoded as the ``ID`` field of the response. Raises
+        DecodeError if ``body`` is not a valid LeaseKeepAliveRequest, or contains a varint that exceeds 64 bits.
         """
         id = _parse_keep_alive(body).ID
         if overflows(body, rpc.LeaseKeepAliveRequest):
@@ -243,9 +243,8 @@ class KeepAliveSession:
 
         ``head`` contains the encoded response fields that precede the TTL.
 
-        Returns:
-            True if the request is finished, because the response was sent or the stream failed. False if the renewal
-            has to wait or was forwarded to the leader. The response is then sent later.
+        Return False if the response will be sent later, because the renewal has to wait or was forwarded to the leader.
+        Return True if the response was sent or the stream failed.
         """
         member = self._member
         try:

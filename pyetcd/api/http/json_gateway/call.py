@@ -18,7 +18,7 @@ class Responder(Protocol):
     def pending(self) -> int: ...
 
     def headers(self) -> None:
-        """Notify the responder that the service handler has sent its response headers before its first message."""
+        """Called if the service handler sends its response headers early, without waiting for its first message."""
 
     def message(self, size: int, pieces: Iterable[bytes]) -> None: ...
 
@@ -187,7 +187,8 @@ class GatewayCall(Call):
     def client_ended(self) -> None:
         """Handle a half-close, which means that the client has stopped sending.
 
-        A streaming call is canceled. A unary call is canceled only if it waits for other clients, as the Lock RPC does.
+        The method cancels a streaming call. It also cancels a unary call that can block until another client acts, such
+        as a Lock request. Other unary calls continue.
         """
         if self.method.kind is not Kind.UNARY or self.method.path in WAITS_FOR_OTHERS:
             self.abandon(Code.CANCELLED, "context canceled")

@@ -99,8 +99,8 @@ def _element(tokens: TokenReader, message: _Message) -> Field | None:
 def _field(tokens: TokenReader, name: Token, message: _Message) -> Field | None:
     """Read the value of the JSON field ``name`` into ``message``.
 
-    If the value is a nested message, consume only its opening brace and return the field, so that the caller decodes
-    the nested message next.
+    Normally return None. If the value is a nested message, read only its opening brace, and return the ``Field`` that
+    describes it. The caller must then decode the nested message.
     """
     field = message.schema.by_name.get(name.text)
     if field is None:
@@ -212,7 +212,7 @@ def _varint_or_none(value: int | None) -> bytes | None:
 def _base64(text: str) -> bytes | None:
     """Decode standard or URL-safe base64, ignoring newlines. Return None if the text is invalid.
 
-    Padding with ``=`` is accepted only if the length of the text is a multiple of four.
+    Padding is optional. If the text is padded with ``=``, its length must be a multiple of four.
     """
     padded = len(text.encode()) % 4 == 0
     if "-" in text or "_" in text:

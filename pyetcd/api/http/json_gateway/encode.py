@@ -1,8 +1,10 @@
 """Converts protobuf messages to JSON, with the .proto field names, 64-bit integers as strings, and no unset fields.
 
-Like etcd's gateway, the encoder has two styles. A unary response is formatted as by protojson, with a space after each
-comma. (Whether protojson writes these spaces varies between builds. The etcd release binary writes them.) A stream
-message is compacted as by encoding/json, without spaces and with HTML special characters escaped.
+Like etcd's gateway, the encoder has two styles:
+
+- A unary response has a space after each comma, like the output of protojson in the etcd release binary. (Other builds
+  of protojson may omit these spaces.)
+- A stream message has no spaces and escapes HTML special characters, like the output of Go's encoding/json.
 """
 
 from __future__ import annotations

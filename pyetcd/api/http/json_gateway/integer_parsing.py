@@ -73,7 +73,7 @@ def integer_text(text: str, kind: str) -> int | None:
 def _number_token(raw: bytes) -> bytes | None:
     """Return the number at the start of ``raw``, or None if ``raw`` does not start with a valid number.
 
-    The function follows protojson's tokenizer, which can accept an exponent that has no digits.
+    To match protojson, the function accepts an exponent without digits in some cases.
     """
     raw = raw.lstrip(_JSON_SPACE)
     found = _MANTISSA.match(raw)

@@ -42,7 +42,7 @@ class RequestBody:
 
     @property
     def open(self) -> bool:
-        """True while the call accepts messages."""
+        """True while the gRPC call that this body belongs to still accepts request messages."""
         return self.call.open
 
     @property

@@ -30,7 +30,7 @@ def send_error(
 ) -> None:
     """Send the gRPC status ``code`` and the message ``text`` as a complete HTTP error response.
 
-    The response ends with an HTTP trailer if both of these arguments are true:
+    The response ends with an HTTP trailer only if ``trailers`` and ``by_service`` are both true.
 
     Args:
         trailers: Whether the client accepts trailers, according to its TE header. Such a client always receives a
@@ -94,7 +94,7 @@ class UnaryResponder:
 
 
 class Pump:
-    """Writes a large response in chunks, only as fast as the client reads it. Other work can run between the chunks."""
+    """Writes a large response in chunks, only as fast as the client reads it, without blocking the event loop."""
 
     def __init__(self, writer: ResponseWriter, pieces: Iterator[bytes], soon: Soon) -> None:
         self._writer = writer

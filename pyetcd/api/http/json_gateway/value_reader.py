@@ -24,8 +24,10 @@ Submit = Callable[[Callable[[], object], Callable[[BaseException | None], object
 class ValueReader:
     """Converts JSON values to encoded protobuf messages.
 
-    ``max_receive`` is the message size limit in bytes. The function ``submit(job, done)`` must run ``job`` on another
-    thread. When the job has finished, the function must call ``done(error)`` on the thread that submitted the job.
+    Args:
+        max_receive: The message size limit in bytes.
+        submit: A function ``submit(job, done)`` that runs ``job()`` on a worker thread. Afterward, it must call
+            ``done(error)`` on the original thread.
     """
 
     def __init__(self, max_receive: int, submit: Submit) -> None:
@@ -33,9 +35,10 @@ class ValueReader:
         self._submit = submit
 
     def read(self, value: bytes, schema: MessageSchema, later: Callable[[Outcome], None]) -> Outcome | None:
-        """Convert a JSON value, and return the encoded message or an error.
+        """Convert a JSON value, and return the encoded message. A conversion error is returned, not raised.
 
-        Return None if the conversion runs on a thread, in which case the callback ``later`` receives the result.
+        A very complex value is converted on a worker thread. The method then returns None, and passes the message or
+        the error to the callback ``later``.
         """
         if len(value) < _LONG or value.count(b",") + value.count(b":") < _MANY_PARTS:
             return self._read(value, schema)

@@ -3,9 +3,8 @@
 The incoming WebSocket messages are treated as the body of a POST request. Each line of the response is sent as one
 WebSocket message.
 
-WebSockets are useful only for the Watch and LeaseKeepAlive methods, which respond before the request body has ended. As
-in etcd, every other method waits for the end of the body. The body ends only when the connection closes, which is too
-late to send a response.
+As in etcd, only the Watch and LeaseKeepAlive methods work over a WebSocket. Every other method waits for the end of the
+request body before it responds. On a WebSocket, the body does not end until the connection closes.
 """
 
 from __future__ import annotations

@@ -59,8 +59,8 @@ def unmask(body: bytes, key: bytes) -> bytes:
 class FrameReader:
     """Parses the WebSocket frames from a client.
 
-    Pass bytes to ``feed``. ``next`` then returns (kind, body) for each complete message and for each control frame,
-    including those between the fragments of a message.
+    Pass bytes to ``feed``. Each call to ``next`` then returns one complete message or one control frame, as (kind,
+    body). A control frame may arrive between the fragments of a message.
     """
 
     def __init__(self, limit: int) -> None:

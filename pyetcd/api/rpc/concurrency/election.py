@@ -106,10 +106,11 @@ class ElectionService:
     def _with_leader(
         self, call: Call, r: election.ProclaimRequest | election.ResignRequest, then: Callable[[], object]
     ) -> None:
-        """Ensure that the Proclaim or Resign request ``r`` has a lease ID, and then call the callback ``then``.
+        """Prepare the Proclaim or Resign request ``r``, and then call ``then()``.
 
-        If ``r.leader`` has no lease ID, a new lease is granted first, as etcd's client does for a new session. If
-        ``r.leader`` is missing, the request fails.
+        If the field ``r.leader`` is missing, the request fails instead. If ``r.leader`` has no lease ID, the method
+        grants a lease and stores its ID in ``r.leader``. etcd also grants a lease in that case, because it opens a
+        client session.
         """
         if not r.HasField("leader"):
             fail_request(call, MISSING_LEADER)

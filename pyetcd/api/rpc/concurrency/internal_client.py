@@ -63,9 +63,10 @@ def queue_range(prefix: bytes, order: rpc.RangeRequest.SortOrder, newest: int = 
 
 
 def holder_range(prefix: bytes) -> rpc.RangeRequest:
-    """Return the Range request for the oldest key under ``prefix``, which is the queue of a lock or an election.
+    """Return a Range request for the oldest key under ``prefix``.
 
-    The client that owns the oldest key holds the lock or has won the election.
+    The keys under ``prefix`` form the queue of a lock or an election. The owner of the oldest key holds the lock or has
+    won the election.
     """
     return queue_range(prefix, rpc.RangeRequest.ASCEND)
 
@@ -153,7 +154,10 @@ class InternalClient:
     def read(
         self, call: Call, r: rpc.RangeRequest, then: Callable[[RangeResult], object], failed: Failed | None = None
     ) -> None:
-        """Run a linearizable range read. No callback is called if the caller has disconnected."""
+        """Run the Range request ``r`` as a linearizable read, and pass the result to the callback ``then``.
+
+        An error goes to the callback ``failed``. If the client of ``call`` has disconnected, neither callback runs.
+        """
 
         def confirmed(error: EtcdError | None) -> None:
             try:

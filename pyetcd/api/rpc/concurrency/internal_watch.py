@@ -12,14 +12,15 @@ from pyetcd.transport.http2.call_interface import Call
 
 
 class InternalWatch:
-    """A watcher that runs inside the server on behalf of the request ``call``.
+    """A watcher that runs inside the server on behalf of a gRPC request.
 
-    The callback ``deliver`` receives each watch response that has events. If a compaction cancels the watcher,
-    ``deliver`` also receives the cancel response. Responses are delivered in a separate event loop iteration, so
-    ``deliver`` may read keys, propose writes and start other watchers. If the watch fails, ``call`` also fails.
-
-    Set ``is_paced`` if ``deliver`` sends the events to the client of ``call``. The watcher then pauses while the send
-    buffer of ``call`` is full, as an ordinary watcher does for a slow client.
+    Args:
+        call: The gRPC request. If the watch fails, this request also fails.
+        deliver: A callback that receives each watch response with events. It also receives the cancel response if a
+            compaction cancels the watcher. The callback runs in its own event loop iteration, so it may read keys,
+            propose writes and start other watchers.
+        is_paced: Whether to pause while the send buffer of ``call`` is full. Set this option if ``deliver`` sends the
+            events to the client, which may be slow.
     """
 
     __slots__ = ("_call", "_deliver", "_inbox", "_is_paced", "_member", "_open", "_stream")

@@ -86,9 +86,9 @@ class Locking:
             QueueWait(self._client, self.call, self._prefix, revision, self._first, self._leave).start()
 
     def _first(self) -> None:
-        """Check that the caller's key still exists, now that no other key is ahead of it in the lock's queue.
+        """Check that the caller's key still exists, now that the caller is first in the lock's queue.
 
-        The key is gone if its lease expired while the caller was waiting.
+        The caller's lease may have expired during the wait, which deletes the key.
         """
         self.call.on_cancel = self._leave
         self._client.read(self.call, rpc.RangeRequest(key=self._key), self._check, self._lost)

@@ -27,7 +27,7 @@ def leader_response(header: bytes, kv: Any) -> bytes:
 class LeaderObserver:
     """Handles one Observe request by watching the leader's key, or all candidate keys while there is no leader.
 
-    As in etcd, the stream ends with status OK if the election can no longer be read or watched.
+    If reading or watching these keys fails, the stream ends with status OK, as in etcd.
     """
 
     __slots__ = ("_client", "_header", "_prefix", "_watch", "call")
