@@ -28,13 +28,14 @@ CHUNK_BYTES = 1 << 20
 class Archive:
     """A read-only view of the files that an archive had when this object was created.
 
-    ``problems`` describes any damage to the manifest or to the idle marker. The manifest lists the files that the
-    archive must contain. The idle marker records the latest time at which the source still had no new changes. A
-    restore does not need these two files.
+    Attributes:
+        problems: Messages about damage to ``manifest.json`` or ``latest.json``. A restore works without these two
+            files.
 
-    The constructor raises ArchiveMismatch if ``storage`` holds no archive, or if the archive has an unsupported format.
-    It raises CorruptArchive if ``archive.json`` is corrupt or is missing from an existing archive. It raises OSError if
-    the storage cannot be read.
+    Raises:
+        ArchiveMismatch: If ``storage`` holds no archive, or if the archive has an unsupported format.
+        CorruptArchive: If ``archive.json`` is corrupt or is missing from an existing archive.
+        OSError: If the storage cannot be read.
     """
 
     def __init__(self, storage: Storage) -> None:
@@ -45,15 +46,10 @@ class Archive:
             self._list()
 
     def _list(self) -> None:
-        """List the archive's files, and read the manifest and the idle marker.
-
-        The idle marker (``latest.json``) records the last time at which the source cluster had no new changes.
-
-        The manifest and the idle marker must be read before the files are listed, because a running backup can add
-        files at any time. In the opposite order, they could refer to a file that was added after the listing, and that
-        file would appear to be missing.
-        """
+        """Read ``latest.json`` and the manifest, list the archive's files, and build ``self.catalog``."""
         self.problems: list[str] = []
+        # Read these two files before listing the archive. Otherwise, a running backup could update them to refer to a
+        # file that is newer than the listing, and that file would appear to be missing.
         idle_marker, has_manifest = self._read_idle_marker()
         manifest = self._read_manifest(has_manifest)
         self.sizes = self.storage.sizes()
@@ -64,10 +60,8 @@ class Archive:
     def _read_idle_marker(self) -> tuple[IdleMarker | None, bool]:
         """Read ``latest.json``, which records the latest time at which the source cluster still had no new changes.
 
-        Returns a pair:
-
-        - The contents of the file, or None if the file is missing or corrupt.
-        - Whether the file was written by a pyetcd version that also writes a manifest.
+        Return ``(marker, has_manifest)``. ``marker`` is None if the file is missing or corrupt. ``has_manifest`` is
+        true if the file's format shows that the archive must also have a manifest.
         """
         try:
             fields = decode_json(self.storage.read(LATEST), self.path_of(LATEST), set(IdleMarker._fields))

@@ -44,12 +44,13 @@ def join(files: Iterable[bytes]) -> bytes:
 
 
 def iter_frames(data: bytes, header: bytes, name: str, start: int = 0) -> Iterator[tuple[int, bytes]]:
-    """Yield the end offset and the compressed data of each block.
-
-    ``start`` is the offset of ``data`` in the file.
+    """Check the blocks that follow ``header`` in ``data``, and yield ``(end_offset, compressed_bytes)`` for each block.
 
     Raises CorruptArchive if ``data`` does not begin with ``header``, or if a block is truncated or has a wrong
-    checksum. The error message identifies the file as ``name``.
+    checksum.
+
+    ``name`` and ``start`` are used only in error messages. They are the file's name and the offset of ``data`` in the
+    file.
     """
     if not data.startswith(header):
         raise CorruptArchive(
@@ -105,7 +106,7 @@ def _parse_block(packed: bytes, name: str, offset: int) -> ArchiveBlock:
 
 
 def timestamped_changes(block: ArchiveBlock, name: str) -> Iterator[tuple[int, int, list[Event]]]:
-    """Yield each revision of a block with the time at which the backup received it, and with its events.
+    """Yield ``(revision, time, events)`` for each revision in a block. The time is when the backup received the events.
 
     Raises CorruptArchive if the events do not cover exactly the revisions ``block.first`` to ``block.last``, in order.
     """

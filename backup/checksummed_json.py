@@ -1,4 +1,4 @@
-"""The archive's JSON files, each of which has a checksum of its other fields."""
+"""Encode and decode the archive's JSON files. Each file has a ``checksum`` field that covers all other fields."""
 
 from __future__ import annotations
 

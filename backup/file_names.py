@@ -121,10 +121,7 @@ def read_names(names: Iterable[str]) -> tuple[list[BaseSnapshot], list[ChangeFil
 
 
 def _drop_merged(changes: list[ChangeFile]) -> list[ChangeFile]:
-    """Sort change files by revision and then by time, and leave out the redundant files.
-
-    A file is redundant if the file before it in that order already contains all of its changes.
-    """
+    """Return the change files sorted by revision and time, omitting each file whose changes are all in another file."""
     kept: list[ChangeFile] = []
     for each in sorted(changes, key=lambda c: (c.history, c.first, c.since, -c.last, -c.until)):
         if not (kept and _contains(kept[-1], each)):

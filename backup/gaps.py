@@ -95,13 +95,13 @@ def find_gaps(catalog: Catalog) -> list[Gap]:
 
 
 def _next_mark(run: list[ChangeFile], start: int) -> int:
-    """Return the time at which the backup caught up with the source cluster after falling behind.
+    """Return the end time of a gap in which the backup lagged behind the source cluster.
 
-    If the backup has not caught up yet, return the time at which the backup fell behind.
+    If the backup has not caught up yet, return the start time of the gap.
 
     Args:
         run: A list of consecutive change files.
-        start: The index in ``run`` of the first file that was written after the backup fell behind.
+        start: The index in ``run`` of the first file that was written during the gap.
     """
     # The times in the file names do not advance until the backup has caught up.
     since = run[start].since
@@ -142,10 +142,9 @@ def _between(catalog: Catalog, breaks: list[Gap], before: RestorableRange, after
 
 
 def _at_the_ends(catalog: Catalog, breaks: list[Gap], ranges: list[RestorableRange]) -> Iterator[Gap]:
-    """Yield the gaps at the start and at the end of each timeline (sequence of revisions).
+    """Yield the gaps that lie before the first restorable revision of a timeline, or after the last.
 
-    Such a gap holds revisions that the backup recorded but cannot restore, because a required snapshot or change file
-    is missing.
+    The backup recorded the revisions in these gaps, but a snapshot or change file that they need is missing.
     """
     spans = [*catalog.stored_revisions, *catalog.losses.revisions]
     for history in sorted({each.history for each in spans}):
@@ -163,19 +162,12 @@ def _at_the_ends(catalog: Catalog, breaks: list[Gap], ranges: list[RestorableRan
 
 
 def _damage(catalog: Catalog, breaks: list[Gap], history: int, first: int, last: int) -> GapKind | None:
-    """Check whether a missing file explains why the revisions ``first`` to ``last`` cannot be restored.
+    """Return which kind of missing file held any of the revisions ``first`` to ``last``.
 
-    Args:
-        catalog: The catalog of all files in the archive.
-        breaks: The gaps between change files.
-        history: The number of the timeline that the revisions belong to (see file_names.py).
-        first: The first revision to check.
-        last: The last revision to check.
+    The result is MISSING_CHANGES for a change file, MISSING_SNAPSHOT for a snapshot, or None if no such file is
+    missing. If both kinds are missing, the result is MISSING_CHANGES.
 
-    Returns:
-        MISSING_CHANGES if at least one of these revisions was in a change file that is now missing.
-        Otherwise, MISSING_SNAPSHOT if at least one of these revisions was in a snapshot that is now missing.
-        Otherwise, None.
+    ``history`` is the timeline number of the revisions. ``breaks`` lists the known gaps between change files.
     """
     missing = [(each.history, each.first, each.last) for each in breaks if each.is_damage]
     if any(own == history and low <= last and high >= first for own, low, high in missing + catalog.losses.revisions):

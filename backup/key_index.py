@@ -151,7 +151,10 @@ def read_index(archive: Archive, file: BaseSnapshot | ChangeFile) -> KeyIndex | 
 
 
 def build_index(archive: Archive, file: BaseSnapshot | ChangeFile, rows: Rows) -> KeyIndex:
-    """Read an entire file and return its index. Raises the same errors as ``Archive.blocks``."""
+    """Read an entire snapshot or change file, and return its index.
+
+    ``rows`` is a function that reads the changes in a snapshot file. Raises the same errors as ``Archive.blocks``.
+    """
     path, entries, blocks = archive.path_of(file.name), list[Entry](), list[tuple[int, int]]()
     if isinstance(file, BaseSnapshot):
         with archive.snapshot(file) as snapshot:

@@ -111,8 +111,8 @@ class WriteCounter:
     def _run(self) -> None:
         """Watch all keys and count their changes. This method runs on the background thread.
 
-        If no endpoint accepts the watch on the first attempt, the method returns, and ``wait`` reports the error. If a
-        watch was established and is then lost, the method keeps reconnecting indefinitely.
+        The method tries each endpoint once, and returns if none accepts the watch. Once a watch has been established,
+        the method reconnects whenever the watch is lost.
         """
         for _ in self.source.endpoints:
             self._watch_until_lost()

@@ -59,14 +59,13 @@ class Losses(NamedTuple):
 class Catalog:
     """Determines from the names of an archive's files which revisions and times can be restored.
 
-    An archive can hold several timelines, each of which is a separate sequence of revisions (see file_names.py).
-    Attributes and parameters named ``history`` identify a timeline by its number.
+    An archive can hold several numbered timelines, each of which is a separate sequence of revisions (see
+    file_names.py). A parameter or attribute named ``history`` is a timeline number.
 
     Attributes:
-        idle_marker: A record of how long the source cluster stayed unchanged after the newest change file, or None.
-            That idle period is also restorable.
-        runs: The change files, grouped into sequences of consecutive revisions. A new sequence starts wherever
-            revisions are missing or a new timeline begins.
+        idle_marker: If the source cluster was idle after the newest change file, the end of that idle period.
+            Otherwise, None. Times in the idle period are restorable too.
+        runs: The change files, split into lists. Each list covers consecutive revisions of one timeline.
     """
 
     def __init__(
@@ -141,13 +140,13 @@ class Catalog:
     def losses(self) -> Losses:
         """The revisions and files that the manifest lists but that have been lost from the archive.
 
-        A copy of an archive can lack the newest files if the copy was made while the backup was running. Therefore,
-        unless the manifest records a clean shutdown, these files do not count as lost:
+        If the manifest does not record a clean shutdown, the archive may be a copy that was made during a running
+        backup. Such a copy can lack recent files, so these files do not count as lost:
 
-        - Files that are newer than the last change file in the archive.
+        - Files that are newer than the archive's last change file.
         - Snapshots that can be rebuilt from an older snapshot and change files.
 
-        If the archive has no change files at all, everything that is absent counts as lost.
+        These exceptions do not apply to an archive that has no change files.
         """
         absent, last = self.absent, self.last
         if self.manifest.is_stopped or last is None:
@@ -200,8 +199,8 @@ class Catalog:
         Args:
             revision: The revision to restore.
             history: The number of the revision's timeline. The default is the newest timeline that has the revision.
-            moment: The requested time, if any. Snapshots that were taken by that time are preferred, so that the
-                restore does not get later users and roles.
+            moment: The time that the user asked to restore to, or 0. Snapshots from before that time are preferred,
+                because a later snapshot may have different users and roles.
 
         Raises:
             NotRestorable: If the archive lacks a snapshot or a change file that the revision needs.
@@ -212,10 +211,12 @@ class Catalog:
         raise NotRestorable(f"revision {revision} is not in the archive: {self._describe_nearest(revision, history)}")
 
     def plans(self, revision: int, history: int, moment: int = 0) -> Iterator[RestorePlan]:
-        """Yield each combination of a snapshot and change files that can restore ``revision``, best first.
+        """Yield every RestorePlan that can restore ``revision``, in order of preference.
 
-        Snapshots at or before the revision come first. They are followed by later snapshots in which the revision has
-        not been compacted. The arguments are the same as for ``plan_restore``, but ``history`` is required.
+        The first plans apply change files to a snapshot at or before ``revision``. The remaining plans read
+        ``revision`` directly from a later snapshot that has not compacted it.
+
+        The arguments are the same as for ``plan_restore``, but ``history`` is required.
         """
         bases = [base for base in self.bases if base.history == history]
         before = [base for base in bases if base.revision <= revision]
@@ -226,18 +227,17 @@ class Catalog:
         yield from (RestorePlan(base, [], revision) for base in bases if base.oldest <= revision < base.revision)
 
     def _changes_between(self, base: BaseSnapshot, revision: int) -> list[ChangeFile] | None:
-        """Return the change files that lead from the snapshot ``base`` to ``revision``, plus one following file.
+        """Return the change files that lead from the snapshot ``base`` to ``revision``.
 
-        The backup learns about leases by polling, so the TTL of a lease that was granted just before ``revision`` may
-        have been recorded only in the following file.
-
-        Return None if a revision in between is missing.
+        The list also includes the next few files after ``revision``, because they may hold lease TTLs that the restore
+        needs. Return None if a revision in between is missing.
         """
         for run in self.runs:
             if run[0].history == base.history and run[0].first - 1 <= base.revision <= run[-1].last:
                 if revision > run[-1].last:
                     return None
                 begin = bisect_left(run, base.revision, key=lambda each: each.last)
+                # The backup learns about leases by polling, so a lease can be recorded in a later file than its keys.
                 end = bisect_left(run, revision + 2, key=lambda each: each.first)
                 return run[begin : end + 1]
         return [] if revision == base.revision else None
@@ -293,12 +293,10 @@ class Catalog:
 
 
 def _runs(changes: list[ChangeFile]) -> list[list[ChangeFile]]:
-    """Split change files into sequences without missing revisions.
-
-    Files can overlap if a backup process finished an upload after another process had taken over the archive.
-    """
+    """Split change files into lists that each cover consecutive revisions of one timeline."""
     runs: list[list[ChangeFile]] = []
     for each in changes:
+        # Files can overlap if a backup process finished an upload after another process had taken over the archive.
         if runs and each.history == runs[-1][-1].history and each.first <= runs[-1][-1].last + 1:
             runs[-1].append(each)
         else:

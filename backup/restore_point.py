@@ -22,14 +22,13 @@ from .time_to_revision import ResolvedRevision
 class Leases:
     """Tracks which leases exist at a restore point, based on the change files that follow the base snapshot.
 
-    A change file lists either all existing leases, or only the leases that were granted or have ended.
+    Most change files record only which leases were granted and which ended. Some record a full list of the leases.
 
     Attributes:
-        seconds: The granted TTL of each lease in the change files, by lease ID. Leases that have ended are included.
+        seconds: The granted TTL of every lease in the change files, by lease ID, including leases that have ended.
         living: The IDs of the leases in the change files that have not ended.
-        ended: The IDs of the leases that have ended, which means that they expired or were revoked.
-        are_all: Whether a change file has listed all existing leases, so that ``living`` is complete. If false,
-            ``live_leases`` adds the leases of the base snapshot that have not ended.
+        ended: The IDs of the leases that expired or were revoked.
+        are_all: Whether a full list has been read. If not, ``living`` may lack leases from the base snapshot.
     """
 
     seconds: dict[int, int] = field(default_factory=dict)
@@ -57,9 +56,11 @@ class Leases:
 
 @dataclass(frozen=True)
 class RestorePoint:
-    """Everything that is needed to restore the data at one revision to a file, or to serve that data to clients.
+    """The archived data at one revision, opened so that it can be written to a file or served to clients.
 
-    ``base`` is the path of a local snapshot file. ``compacted`` is the source's compact revision at that point.
+    Attributes:
+        base: The local path of the snapshot that the restore starts from.
+        compacted: The compact revision that the source cluster had at this restore point.
     """
 
     archive: Archive
@@ -93,9 +94,10 @@ class RestorePoint:
 def open_with_fallback(
     archive: Archive, wanted: ResolvedRevision, warn: Callable[[str], object]
 ) -> Iterator[RestorePoint]:
-    """Open the data at the revision ``wanted``, using the best snapshot and change files that are intact.
+    """Open the archived data at the revision ``wanted``, and yield it as a RestorePoint.
 
-    If a corrupt or missing file forces the use of another snapshot, ``warn`` is called with a message.
+    If a required file is corrupt or missing, the restore falls back to another snapshot, and calls the function
+    ``warn`` with a message for the user.
 
     Raises NotRestorable if the revision is not in the archive. Also raises the same errors as ``open_restore_point``.
     """
@@ -155,10 +157,10 @@ def open_restore_point(archive: Archive, plan: RestorePlan, moment: int = 0) -> 
 
 
 def _blocks(archive: Archive, plan: RestorePlan) -> Iterator[tuple[str, ArchiveBlock]]:
-    """Yield the blocks of the change files that lead from the snapshot ``plan.base`` to ``plan.revision``.
+    """Yield ``(path, block)`` for the blocks of changes from the snapshot ``plan.base`` up to ``plan.revision``.
 
-    Each block comes with the path of its file. The result continues for up to two blocks past ``plan.revision``, to
-    find the TTLs of the newest leases. Leases are found by polling, so a lease can be recorded later than its keys.
+    Up to two later blocks are yielded too, because the TTL of a lease can be recorded after the keys that use the
+    lease.
     """
     has_reached_revision = False
     for changes in plan.changes:

@@ -31,10 +31,9 @@ MAX_ARRIVAL_DELAY_MILLISECONDS = 10_000
 
 
 class RevisionTimestamp(NamedTuple):
-    """A time (``moment``), and a revision that the source cluster had reached by that time.
+    """A record that the source cluster was at ``revision`` or higher at the time ``moment``.
 
-    The revision is a lower bound. For example, by the time a change arrives at the backup, the cluster may already have
-    committed later changes.
+    The actual revision can be higher, because the cluster may commit more changes while a response is in transit.
     """
 
     moment: int
@@ -59,9 +58,10 @@ class ResolvedRevision(NamedTuple):
 class TimeIndex:
     """An index that maps times to revisions for a few change files.
 
-    ``marks`` lists the results of polling the source cluster, each as a time and a revision. ``arrivals`` lists the
-    time at which the backup received each change. If the files follow a gap, ``lost`` is the last revision that is
-    missing from the archive. Otherwise, ``lost`` is 0.
+    Args:
+        marks: The time and the revision of each poll of the source cluster.
+        arrivals: The time at which the backup received each revision.
+        lost: If revisions are missing just before these files, the last missing revision. Otherwise, 0.
     """
 
     def __init__(self, marks: list[RevisionTimestamp], arrivals: list[RevisionTimestamp], lost: int) -> None:
@@ -125,10 +125,11 @@ def revision_at(archive: Archive, timestamp: int) -> ResolvedRevision:
 def _history_at(archive: Archive, timestamp: int) -> _History:
     """Return the change files of the timeline that was being recorded at ``timestamp``.
 
-    A timeline is a separate sequence of revisions (see file_names.py). If the clock was set back, several timelines can
-    cover the same time. The function then chooses the newest of them, provided that the choice is unambiguous.
+    A timeline is a separate sequence of revisions (see file_names.py). If several timelines cover ``timestamp``, the
+    newest is chosen.
 
-    Raises NotRestorable if no timeline covers ``timestamp``, or if the time is ambiguous.
+    Raises NotRestorable if no timeline covers ``timestamp``, or if the time is ambiguous because the clock was set
+    back.
     """
     catalog = archive.catalog
     groups = [list(files) for _, files in groupby(catalog.changes, key=lambda each: each.history)]
@@ -165,11 +166,9 @@ def _is_observed(archive: Archive, history: _History, timestamp: int) -> bool:
 
 
 def _blocks_around(archive: Archive, files: list[ChangeFile], timestamp: int) -> list[ArchiveBlock]:
-    """Return the timing data that is needed to find the revision at ``timestamp``.
+    """Return the blocks of the change file that covers ``timestamp``, and the blocks of its neighboring files.
 
-    A change file consists of blocks, each of which holds a batch of changes and their times. The function reads the
-    change file that covers ``timestamp`` and the neighboring files. It returns their blocks with only the times and
-    revisions, without the keys and values.
+    The returned blocks contain only times and revisions, without keys and values.
     """
     at = bisect_right(files, timestamp, key=lambda each: each.since) - 1
     begin = bisect_left(files, files[at].since, key=lambda each: each.since) - 1
@@ -225,10 +224,10 @@ def read_arrivals(blocks: Iterable[ArchiveBlock]) -> list[RevisionTimestamp]:
 
 
 def is_late(block: ArchiveBlock) -> bool:
-    """Return whether a block of a change file holds a change that arrived too late to be dated accurately.
+    """Return whether a block holds a change that reached the backup too late to tell when the change was written.
 
-    Each write happened between two times: the last poll of the source cluster before the write, and the arrival of the
-    change. A change is late if these two times are more than MAX_ARRIVAL_DELAY_MILLISECONDS apart.
+    The backup knows only that the change was written after the preceding poll of the source cluster and before the
+    change arrived. The change is late if that interval is longer than MAX_ARRIVAL_DELAY_MILLISECONDS.
     """
     marks, known, newest = read_marks([block]), block.first - 1, 0
     for timestamp, revision in read_arrivals([block]):

@@ -43,7 +43,10 @@ def read_encryption_keys(path: Path) -> EncryptionKeys:
 
 
 def decrypt(key: bytes, value: bytes, encryption_keys: EncryptionKeys) -> bytes:
-    """Return the plaintext of the value of an etcd key. Raises ValueError with advice for the user."""
+    """Decrypt the value that is stored under the etcd key ``key``. An unencrypted value is returned unchanged.
+
+    Raises ValueError if the encryption provider is unsupported, or if none of ``encryption_keys`` decrypts the value.
+    """
     if not value.startswith(ENCRYPTED):
         return value
     provider = value[len(ENCRYPTED) :].partition(b":")[0][:20].decode(errors="replace")

@@ -46,9 +46,10 @@ class DecodedObject(NamedTuple):
 
 
 def decode_object(value: bytes, *, keep_unknown: bool = False) -> DecodedObject:
-    """Decode a value that begins with MAGIC. Raises ValueError if the value is not a valid object.
+    """Decode an etcd value that holds a Kubernetes object in protobuf format.
 
-    With ``keep_unknown``, a field that the schemas do not describe appears under a name such as ``field 37``.
+    If ``keep_unknown`` is true, fields that are missing from ``schemas.json`` are kept under names such as ``field
+    37``. Raises ValueError if the value is not a valid object.
     """
     try:
         envelope = dict(_wire_fields(value.removeprefix(MAGIC)))

@@ -93,10 +93,10 @@ def _access(cluster: Section, user: Section, directory: Path) -> KubeAccess:
 
 
 def _pem(section: Section, name: str, directory: Path) -> bytes:
-    """Return the certificate or key that the kubeconfig setting ``name`` specifies, in PEM format.
+    """Return a certificate or key from a kubeconfig section in PEM format, or ``b""`` if the section has none.
 
-    The data comes from the field ``NAME-data``, or else from the file whose path is in the field ``NAME``. A relative
-    path is resolved against ``directory``, which is the directory of the kubeconfig file.
+    For example, if ``name`` is "client-key", the function decodes the field ``client-key-data``. If that field is not
+    set, it reads the file named in ``client-key``. A relative path is resolved against ``directory``.
     """
     if section.get(f"{name}-data"):
         return b64decode(section[f"{name}-data"])
@@ -104,7 +104,7 @@ def _pem(section: Section, name: str, directory: Path) -> bytes:
 
 
 def _run_plugin(plugin: Section, cluster: Section, directory: Path) -> Section:
-    """Run a credential plugin as kubectl does, and return the status of its ExecCredential."""
+    """Run a credential plugin as kubectl does, and return the credentials (the ``status`` field of its output)."""
     command = str(directory.absolute() / plugin["command"]) if os.sep in plugin["command"] else plugin["command"]
     spec: Section = {"interactive": plugin.get("interactiveMode") != "Never" and os.isatty(0)}
     if plugin.get("provideClusterInfo"):

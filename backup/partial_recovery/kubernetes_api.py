@@ -48,7 +48,10 @@ class ObjectID(NamedTuple):
 
 
 class KubernetesAPI:
-    """Sends requests to one API server. Each method raises RequestRefused, or BackupError if the connection fails."""
+    """A client for one Kubernetes API server.
+
+    A request raises RequestRefused if the server rejects it, and BackupError if the connection fails.
+    """
 
     def __init__(self, access: KubeAccess) -> None:
         self._access = access

@@ -1,4 +1,4 @@
-"""Turn an archived Kubernetes object into a manifest that an API server accepts, or decide to skip the object.
+"""Prepare archived Kubernetes objects for re-creation through an API server, and decide which objects to skip.
 
 This module does no I/O.
 """
@@ -45,8 +45,7 @@ def group_kind(archived: ArchivedObject) -> tuple[str, str]:
 def in_creation_order(objects: list[ArchivedObject]) -> list[ArchivedObject]:
     """Return the Kubernetes objects in the order in which the recovery must create them.
 
-    Prerequisites, such as Namespaces, come first. An owned object comes before its owner. Otherwise, the owner's
-    controller could find the object missing and create a different one, such as a Secret with a new password.
+    Prerequisites, such as Namespaces, come first. An owned object comes before its owner.
     """
     by_uid = {each.uid: each for each in objects}
 
@@ -57,6 +56,8 @@ def in_creation_order(objects: list[ArchivedObject]) -> list[ArchivedObject]:
     def position(each: ArchivedObject) -> tuple[int, int, str]:
         kind = group_kind(each)
         rank = FIRST.index(kind) if kind in FIRST else len(FIRST) + (kind == LAST)
+        # If an owner were created first, its controller could find an owned object missing and create a different one,
+        # such as a Secret with a new password.
         return rank, -depth(each, ()), str(each.id)
 
     return sorted(objects, key=position)
@@ -124,11 +125,9 @@ def without_allocations(service: Object) -> Object:
 
 
 def with_generation(status: Any, old: int, new: int) -> Any:
-    """Return a copy of an object's status with each ``observedGeneration`` field updated for the re-created object.
+    """Return a copy of an archived status, with each ``observedGeneration`` adjusted for the re-created object.
 
-    ``old`` is the generation of the archived object, and ``new`` is the generation of the re-created object. An
-    ``observedGeneration`` that equals ``old`` was up to date, so it is set to ``new``. An ``observedGeneration`` with
-    any other value was outdated, so it is set to ``new - 1``.
+    ``old`` is the generation of the archived object, and ``new`` is the generation of the re-created object.
     """
     if isinstance(status, list):
         return [with_generation(each, old, new) for each in status]
@@ -136,6 +135,7 @@ def with_generation(status: Any, old: int, new: int) -> Any:
         return status
     result = {name: with_generation(value, old, new) for name, value in status.items()}
     if isinstance(status.get("observedGeneration"), int):
+        # A status that was up to date stays up to date, and an outdated status stays outdated.
         result["observedGeneration"] = new if status["observedGeneration"] == old else new - 1
     return result
 

@@ -44,7 +44,10 @@ class ObjectQuery(NamedTuple):
         return ObjectQuery(self.name) if self.name and self.kind.lower() in ("namespace", "namespaces") else self
 
     def may_need(self, key: bytes) -> bool:
-        """Return whether an etcd key can hold a selected object or a prerequisite of one, such as its Namespace."""
+        """Return whether an etcd key might hold an object that this query needs.
+
+        The query needs the matching objects and their prerequisites, such as their Namespace.
+        """
         if not self.namespace or f"/{self.namespace}/".encode() in key:
             return True
         suffixes = (NAMESPACES + self.namespace.encode(), SYSTEM_NAMESPACE)
@@ -89,10 +92,10 @@ class ObjectSelector:
     """
 
     def __init__(self, values: Mapping[bytes, bytes], etcd_prefix: str, encryption_keys: EncryptionKeys) -> None:
-        """Create the selector.
+        """Create a selector for ``values``, which maps archived etcd keys to their values.
 
-        If ``etcd_prefix`` is empty, the API server's prefix is detected from the keys in ``values``. Raises BackupError
-        if the detection fails.
+        ``etcd_prefix`` is the API server's key prefix, such as ``/registry``. If it is empty, the prefix is detected
+        from the keys, and BackupError is raised if the detection fails.
         """
         self._prefix = f"/{etcd_prefix.strip('/')}".rstrip("/").encode() if etcd_prefix else _detect_prefix(values)
         paths = ((key[len(self._prefix) :], value) for key, value in values.items() if key.startswith(self._prefix))
@@ -175,9 +178,9 @@ class ObjectSelector:
 
     @cached_property
     def _definition_paths(self) -> dict[tuple[str, str], bytes]:
-        """A map from the group and kind of each custom resource to the etcd key of its CustomResourceDefinition.
+        """The etcd key of each CustomResourceDefinition, by the ``(group, kind)`` that it defines.
 
-        The map holds each etcd key without the API server's key prefix.
+        The API server's key prefix is removed from each key.
         """
         paths = (path for path in self._values if path.startswith(DEFINITIONS))
         specs = ((path, each.fields["spec"]) for path in paths if (each := self._decode(path, is_required=False)))

@@ -22,9 +22,9 @@ KEY_ERRORS = (grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMEN
 
 @dataclass
 class KeyRecovery:
-    """Recovers keys one at a time. No key is ever deleted.
+    """Writes archived keys to a running cluster, one at a time. No key is ever deleted.
 
-    Each write succeeds only if the key has not changed since it was read, so a concurrent write is never lost.
+    A key is not written if another client changes it between the recovery's read and write.
 
     Attributes:
         target: The running cluster.
@@ -102,7 +102,10 @@ class KeyRecovery:
         return bool(lease) and self.target.call(TIME_TO_LIVE, request, rpc.LeaseTimeToLiveResponse.FromString).TTL > 0
 
     def _put(self, kv: KeyValue, lease: int, mod_revision: int) -> bool:
-        """Write the key if it is still at ``mod_revision``, and return whether the key now has the archived value."""
+        """Write ``kv`` to the cluster, unless the key has changed since revision ``mod_revision``.
+
+        Return whether the key now has the value ``kv.value``.
+        """
         request = rpc.TxnRequest(
             compare=[rpc.Compare(key=kv.key, target=rpc.Compare.MOD, mod_revision=mod_revision)],
             success=[rpc.RequestOp(request_put=rpc.PutRequest(key=kv.key, value=kv.value, lease=lease))],

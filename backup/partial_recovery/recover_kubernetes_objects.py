@@ -150,9 +150,10 @@ class ObjectRecovery:
         return Action.CREATE, "; ".join(filter(None, notes))
 
     def _post(self, manifest: Object) -> str:
-        """Create an object from ``manifest``.
+        """Create an object from ``manifest``, and return a note for the user or "".
 
-        Return a note for the user if the created object differs from ``manifest``.
+        If the API server rejects a Service as invalid, the method retries without the Service's cluster IPs and node
+        ports. The note then reports that the Service has new addresses.
         """
         try:
             self._api.create(manifest)
@@ -207,7 +208,12 @@ class ObjectRecovery:
     # -- Volumes -----------------------------------------------------------------------------------------------------
 
     def _recover_volume(self, archived: ArchivedObject, current: Object | None) -> Result:
-        """Make a PersistentVolume available to the PersistentVolumeClaim that is about to be created."""
+        """Prepare a PersistentVolume so that its recovered PersistentVolumeClaim can bind to it.
+
+        ``current`` is the volume in the running cluster, or None if the volume is missing. A missing volume is
+        re-created, unless its storage was deleted too. For an existing volume, the UID of the old claim is removed from
+        ``claimRef``.
+        """
         claim = archived.fields["spec"].get("claimRef") or {}
         claim_id = ObjectID("v1", CLAIM[1], claim.get("namespace", ""), claim.get("name", ""))
         if not self._is_recovered(claim_id) or self._api.get(claim_id) is not None:

@@ -23,9 +23,10 @@ SETTLED_MILLISECONDS = 60_000
 def create_maintenance_thread(
     storage: Storage, retention: int, make_base: MakeBase, rows: Rows, recorder: Recorder
 ) -> Supervised:
-    """Return the maintenance thread without starting it.
+    """Return an unstarted thread that merges small files, adds snapshots and indexes, and deletes expired data.
 
-    ``retention`` is the retention period in milliseconds, or 0 to keep everything.
+    ``retention`` is the retention period in milliseconds, or 0 to keep everything. ``make_base`` is a function that
+    builds a snapshot file, and ``rows`` is a function that reads the changes in a snapshot file.
     """
     leeway, cutoff, errors = retention // SLACK_DIVISOR, RetentionCutoff(retention), recorder.errors
 

@@ -27,17 +27,16 @@ RECENT_BYTES, RECENT_CHANGES = 1 << 18, 32
 class ChangeBuffer:
     """A thread-safe buffer for the data that was received from the source cluster but is not yet in the archive.
 
-    The buffer holds changes, leases and marks. A mark is a pair of a time and the cluster's revision at that time. The
-    buffer never holds only a part of a revision's events.
+    The buffer holds changes, leases and marks. A mark is a time and the cluster's revision at that time. The events of
+    one revision are always added and removed together.
 
-    The buffer also keeps a copy of the most recent changes after they are written. The backup compares that copy with
-    the cluster's history to detect whether the cluster was restored from an older backup.
+    The most recent changes remain available from ``recent_changes`` after they are written to the archive.
 
     Args:
         history: The number of the timeline (see file_names.py) that the revisions belong to.
-        last: The revision after which the buffer begins. When a backup resumes, this is the last archived revision.
-        opening: The mark at which the next change file starts. When a backup resumes, this is the newest archived mark.
-        recent: The most recent archived changes, as serialized WatchResponses. Given only when a backup resumes.
+        last: The last revision that is already archived. The buffer starts with the next revision.
+        opening: The mark at which the next change file starts.
+        recent: If a backup is resuming, the most recent archived changes as serialized WatchResponses.
     """
 
     def __init__(self, history: int, last: int, opening: RevisionTimestamp, recent: Iterable[bytes] = ()) -> None:
@@ -67,7 +66,10 @@ class ChangeBuffer:
     # -- input -------------------------------------------------------------------------------------------------------
 
     def add(self, timestamp: int, last: int, body: bytes) -> None:
-        """Add a WatchResponse with all revisions up to ``last``. Blocks while the buffer is full."""
+        """Add the serialized WatchResponse ``body``, blocking while the buffer is full.
+
+        ``timestamp`` is the time at which the response arrived, and ``last`` is the highest revision in the response.
+        """
         with self.changed:
             self.changed.wait_for(lambda: self.bytes < 2 * FULL_BYTES or self.closed)
             if self.closed:
@@ -88,14 +90,11 @@ class ChangeBuffer:
             self._earlier, self._has_all_recent = [], False
 
     def remember_earlier(self, events: Iterable[Event], last: int) -> None:
-        """Add changes that were read from a snapshot to the result of ``recent_changes``.
-
-        The backup process detects a restored cluster by comparing recent changes with the cluster's history. A new
-        buffer has not received any changes to compare, so a snapshot has to supply them.
+        """Make ``recent_changes`` include changes from a snapshot, because a new buffer has no changes of its own yet.
 
         Args:
             events: The newest changes in the snapshot.
-            last: The highest revision to take from ``events``. The value must not exceed the buffer's newest revision.
+            last: Events after this revision are ignored. The value must not exceed ``self.last``.
         """
         with self.changed:
             # The snapshot's changes are not needed if the buffer was created with archived changes, or if the buffer
@@ -104,7 +103,10 @@ class ChangeBuffer:
                 self._earlier = [each for each in events if each.kv.mod_revision <= last]
 
     def recent_changes(self) -> list[Event]:
-        """Return the most recent changes that were received or read from a snapshot, oldest first."""
+        """Return the most recent changes, oldest first, including any that were passed to ``remember_earlier``.
+
+        The backup compares these changes with the cluster's history to detect that the cluster was restored.
+        """
         with self.changed:
             earlier, bodies = self._earlier, b"".join(self._recent)
         events = list(rpc.WatchResponse.FromString(bodies).events[-RECENT_CHANGES:])
@@ -112,10 +114,10 @@ class ChangeBuffer:
         return [*(each for each in earlier if each.kv.mod_revision < first), *events][-RECENT_CHANGES:]
 
     def ends_with(self, events: Iterable[Any]) -> bool:
-        """Return whether ``events`` agree with the buffered events of the newest revision, ``self.last``.
+        """Return whether ``events`` match the events that the buffer already has for its newest revision.
 
-        A new watch delivers that revision a second time. If the events disagree, the source cluster's history has
-        changed. Missing events are allowed, because a compaction at that revision can remove events.
+        A new watch delivers that revision again, so a mismatch means that the cluster's history has changed. ``events``
+        may lack some of the buffered events, because a compaction can remove events.
         """
         known = rpc.WatchResponse.FromString(self._recent[-1] if self._recent else b"").events
         buffered = [event for event in known if event.kv.mod_revision == self.last]
@@ -169,11 +171,9 @@ class ChangeBuffer:
             return max((each for each in self._marks if each.revision <= self.last), default=self.opening)
 
     def cut(self, *, always: bool = False) -> tuple[ChangeFile, ArchiveBlock] | None:
-        """Remove the buffered data, and return it for writing as the next change file.
+        """Remove the buffered data, and return ``(file, block)``: the name and the contents of the next change file.
 
-        The result is a pair. The ChangeFile provides the file's name, and the ArchiveBlock holds the file's contents.
-
-        If there is nothing to write, the result is None. Pass ``always=True`` to get a file even in that case.
+        If there is nothing to write, return None, unless ``always`` is true.
         """
         with self.changed:
             marks = [self.opening, *(each for each in self._marks if each.revision <= self.last)]

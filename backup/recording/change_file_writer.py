@@ -19,8 +19,8 @@ class Writer:
 
     Args:
         storage: The archive's storage, which the caller must have locked for writing.
-        on_late: A function that is called for each written file that has late changes. A change is late if the backup
-            received it too long after the write to know the time of the write (see ``is_late``).
+        on_late: Called after a file is written whose changes reached the backup after a long delay. The times at which
+            the cluster made those changes are unknown.
 
     Attributes:
         bytes: The total size of the change files written since startup.

@@ -19,16 +19,13 @@ WATCH_SECONDS = 30.0
 class SourceGuard:
     """Detects whether the source cluster was restored from an older backup.
 
-    A restored cluster reuses revision numbers for different changes. The backup must not append those changes to the
-    changes that it has already collected in ``buffer``.
-
-    Every restore interrupts the backup's watch. The backup therefore calls ``check`` before it opens each new watch.
+    A restored cluster reuses revision numbers for different changes, so those changes must not be added to ``buffer``.
+    A restore always interrupts a watch, so the caller must call ``check`` before opening each watch.
 
     Attributes:
-        is_confirmed: A threading.Event that the caller sets after ``check`` succeeds, and clears when the watch ends.
-            The backup accepts new data only while the event is set.
-        position: An earlier Raft index and revision of the cluster, which ``check_position`` compares with the current
-            values.
+        is_confirmed: A threading.Event that is set while a restore is ruled out. The caller sets it after ``check``
+            succeeds, and clears it when the watch ends. The backup accepts new data only while it is set.
+        position: A Raft index and a revision that the cluster reported earlier, for comparison with current values.
     """
 
     def __init__(self, source: ClusterClient, buffer: ChangeBuffer, position: SourcePosition) -> None:
@@ -39,9 +36,9 @@ class SourceGuard:
         self._buffer = buffer
 
     def record(self, raft_index: int, revision: int) -> None:
-        """Remember the source cluster's Raft index and revision, for later use by ``check_position``.
+        """Save the source cluster's Raft index and revision, which ``check_position`` later compares with new values.
 
-        ``revision`` must come from a linearizable read that was sent after the cluster reported ``raft_index``.
+        The caller must get ``raft_index`` first, and then get ``revision`` from a linearizable read.
         """
         if not self.position.raft_index or raft_index - revision >= self.position.raft_index - self.position.revision:
             self.position = self.position._replace(raft_index=raft_index, revision=revision)
@@ -55,15 +52,13 @@ class SourceGuard:
             start = self._compare_changes(start, expected)
 
     def _compare_changes(self, start: int, expected: list[Event]) -> int:
-        """Watch from revision ``start``, and check that the source cluster still has the events in ``expected``.
+        """Check that a watch from revision ``start`` delivers all events in ``expected``.
 
-        Returns:
-            The revision up to which no further check is needed. This is normally the revision of the last expected
-            event. If ``start`` is compacted, the result is the compact revision, and the caller can retry from there.
+        Return the revision of the last expected event. If ``start`` has been compacted, return the compact revision
+        instead, so that the caller can retry from that revision.
 
-        Raises:
-            TimelineChanged: If the watch skips an expected event. A canceled watch or a timeout does not raise this
-                error, because neither is evidence that the cluster was restored.
+        Raises TimelineChanged if the watch skips an expected event. A canceled watch or a timeout is not an error,
+        because neither shows that the cluster was restored.
         """
         # Use a watch, because a Range request can crash etcd. The crash happens if one transaction deleted and
         # re-created the requested key, and the cluster was then compacted at the revision of that transaction.
@@ -90,11 +85,10 @@ class SourceGuard:
         return last
 
     def check_position(self) -> None:
-        """Raise TimelineChanged if the source's revision has decreased, or has advanced faster than its Raft index.
+        """Raise TimelineChanged if the source cluster's revision and Raft index show that the cluster was restored.
 
-        Normally, each new revision needs a Raft log entry. A restore breaks this rule, because the restore starts a new
-        log and ``--bump-revision`` adds revisions without log entries. The check reads no past changes. It therefore
-        works even if the restored cluster has compacted its history and has a higher revision than before the restore.
+        The two signs are a revision that has decreased, and a revision that has grown more than the Raft index. The
+        check reads no past changes, so it also works if the restored cluster has been compacted.
         """
         known, last = self.position, self._buffer.last
         header = self._source.range(rpc.RangeRequest(key=b"\0", count_only=True)).header
@@ -102,5 +96,7 @@ class SourceGuard:
             raise TimelineChanged
         status = self._source.status()
         is_comparable = status.raftIndex and status.header.member_id == header.member_id  # Another member may lag.
+        # Normally, each new revision needs a Raft log entry. A restore breaks this rule, because it starts a new log
+        # and ``--bump-revision`` adds revisions without log entries.
         if is_comparable and status.raftIndex - known.raft_index < header.revision - known.revision:
             raise TimelineChanged

@@ -20,7 +20,10 @@ ROUND_SECONDS = 20.0
 
 
 def add_indexes(storage: Storage, rows: Rows) -> None:
-    """Index the newest files that have no index, and delete unused indexes.
+    """Build the missing key indexes of an archive, and delete the indexes of files that no longer exist.
+
+    No new index is started after ROUND_SECONDS, so a large backlog takes several calls. ``rows`` is a function that
+    reads the changes in a snapshot file.
 
     Raises BackupError if the archive cannot be opened, if a listed file disappears, or if this process has lost the
     archive's lock. Raises OSError if a storage operation fails.

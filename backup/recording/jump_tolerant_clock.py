@@ -35,9 +35,10 @@ class RecordingClock:
             self._jump_is_lasting_at: int | None = None
 
     def continue_from(self, timestamp: int) -> bool:
-        """Make sure that this clock never reports a time before ``timestamp``, and return True.
+        """Keep this clock from reporting a time before ``timestamp``, unless ``timestamp`` is too far in the future.
 
-        If ``timestamp`` is more than TOLERANCE_MILLISECONDS in the future, do nothing and return False.
+        Return False if ``timestamp`` was ignored because it is more than TOLERANCE_MILLISECONDS ahead, and True
+        otherwise.
         """
         if timestamp > self() + TOLERANCE_MILLISECONDS:
             return False

@@ -44,7 +44,11 @@ class ManifestUpdater:
         )
 
     def refresh(self, source: SourcePosition | None = None, *, is_stopped: bool = False) -> dict[str, int]:
-        """List the archive, add the new files to the manifest, and return the size of each file by name."""
+        """List the archive, add any new files to the in-memory manifest, and return the size of each file by name.
+
+        ``source`` and ``is_stopped`` are stored in the Manifest fields of the same names. If ``source`` is None, that
+        field is unchanged.
+        """
         with self._lock:
             require_metadata(self._storage)
             sizes = self._storage.sizes()
@@ -61,10 +65,13 @@ class ManifestUpdater:
             return sizes
 
     def save(self) -> None:
-        """Write the manifest if it has changed, but limit how often routine changes are written.
+        """Write the manifest if it has changed. Most changes are written at most once every SAVE_SECONDS.
 
-        The manifest is written immediately if it is new, or if its snapshots, its ``is_stopped`` flag or its timeline
-        number have changed. It is also written immediately when the source cluster's Raft index first becomes known.
+        These changes are written immediately:
+
+        - The manifest is new.
+        - The set of snapshots, the ``is_stopped`` flag or the timeline number has changed.
+        - The source cluster's Raft index has become known.
         """
         with self._lock:
             saved = self._saved
@@ -114,10 +121,10 @@ def is_expired(file: BaseSnapshot | ChangeFile | None, start: BaseSnapshot) -> b
 
 
 def _names(catalog: Catalog, lost: list[BaseSnapshot | ChangeFile]) -> frozenset[str]:
-    """Return the file names for ``Manifest.files``: all snapshots, and the change files without revisions.
+    """Return the names that the manifest lists individually, because its revision ranges do not cover these files.
 
-    The manifest needs these names because its revision ranges cannot reveal the loss of such a file. The files in
-    ``lost`` are already missing, and are included so that their loss stays on record.
+    These are the snapshots and the change files that hold no revisions. The missing files in ``lost`` are included too,
+    so that the manifest keeps reporting their loss.
     """
     files = [*catalog.bases, *(each for each in catalog.changes if each.last < each.first), *lost]
     return frozenset(each.name for each in files)

@@ -72,9 +72,10 @@ def _delete_originals(archive: Archive, merged: ChangeFile | None, parts: list[C
 
 
 def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[ChangeFile]]:
-    """Yield groups of adjacent small change files that can be merged. A group can be empty.
+    """Split ``run`` into groups of adjacent small files to merge.
 
-    ``run`` is a sequence of change files without missing revisions, and ``sizes`` maps file names to sizes.
+    ``run`` is a list of change files without missing revisions, and ``sizes`` maps file names to sizes. Some of the
+    yielded groups may be empty.
     """
     group: list[ChangeFile] = []
     # Two kinds of files are never merged, because ``find_gaps`` needs their names. The name of the first file shows the
@@ -90,10 +91,9 @@ def _groups(run: list[ChangeFile], sizes: dict[str, int]) -> Iterator[list[Chang
 
 
 def is_unmerged(changes: ChangeFile, size: int) -> bool:
-    """Return whether a change file is still waiting to be merged.
+    """Return whether a change file is waiting to be merged, which means that it is small and covers only a few seconds.
 
-    A file counts as waiting if it is small and covers only a few seconds. A file whose changes arrived too late to be
-    dated (``changes.late``) is never merged.
+    The result is always False for a file whose name starts with ``late_``, because such files are never merged.
     """
     return changes.until - changes.since <= SECOND_MILLISECONDS and size <= SECOND_BYTES and not changes.late
 

@@ -47,10 +47,9 @@ class SourcePoller:
         self._has_all_leases = False
 
     def poll(self) -> None:
-        """Query the source's revision, compactions and leases once.
+        """Query the source's revision, compactions and leases once. No request adds an entry to the source's Raft log.
 
-        None of the requests adds an entry to the source's Raft log. Raises TimelineChanged, SourceError or
-        grpc.RpcError.
+        Raises TimelineChanged if the revision has decreased, and SourceError or grpc.RpcError if a request fails.
         """
         status = self.source.status()
         self._mark(status.raftIndex)
@@ -64,7 +63,8 @@ class SourcePoller:
     def _mark(self, raft_index: int) -> None:
         """Read the source cluster's revision, and add the revision and the current time to ``self.buffer``.
 
-        Raises TimelineChanged if the revision has decreased.
+        ``raft_index`` is the Raft index that the cluster reported just before this call. Raises TimelineChanged if the
+        revision has decreased.
         """
         timestamp, reached = self.clock(), self.buffer.last
         revision = self._revision()
@@ -79,11 +79,9 @@ class SourcePoller:
             self.buffer.mark(RevisionTimestamp(timestamp, revision))
 
     def _revision(self) -> int:
-        """Return the source's revision, and record any new compaction in the buffer.
-
-        The method reads at the last known compact revision. That read fails if the source has compacted again.
-        """
+        """Return the source's revision, and record any new compaction in the buffer."""
         try:
+            # Read at the last known compact revision, so that the read fails if the source has compacted again.
             header = self._header(max(self.compacted, 1))
         except grpc.RpcError as refusal:
             if is_compacted(refusal):

@@ -131,12 +131,16 @@ class Recorder:
         return Session(self._context, ChangeBuffer(history, mark.revision, opening), None, SourcePosition())
 
     def _start_next_session(self) -> None:
-        """Write the remaining data of the current Session, and replace it with a new Session.
+        """Stop the current Session, write its remaining data, and start a new Session.
 
-        A Session records one gapless range of revisions. A new Session is needed after the system clock is changed, the
-        source cluster is restored from an older backup, or a compaction cancels the backup's watch.
+        A Session records one gapless range of revisions. Call this method in any of these cases:
 
-        Raises OSError, SourceError or grpc.RpcError.
+        - The system clock was changed.
+        - The source cluster was restored from an older backup.
+        - A compaction canceled the backup's watch.
+
+        Raises OSError if the archive cannot be written, and SourceError or grpc.RpcError if a request to the cluster
+        fails.
         """
         ended, ending = self.session, self.session.ending
         ended.stop()

@@ -78,8 +78,8 @@ class Auditor:
     def verify_files(self) -> None:
         """Verify the checksums of the files that are needed to restore the newest revision.
 
-        A corrupt file raises no error here, and ``check_listing`` reports the file later. Raises BackupError if the
-        archive cannot be opened, and OSError if a file cannot be read.
+        Corrupt files are only remembered, and the next call to ``check_listing`` reports them. Raises BackupError if
+        the archive cannot be opened, and OSError if a file cannot be read.
         """
         archive = Archive(self._storage)
         history, revision = archive.catalog.newest
@@ -127,7 +127,7 @@ def _can_restore(catalog: Catalog, base: BaseSnapshot, written: ChangeFile | Non
 
     Args:
         catalog: The catalog of the archive's files.
-        base: The current snapshot. The restore must start from this snapshot or a newer snapshot.
+        base: The snapshot that the running backup builds on. A restore from an older snapshot does not count.
         written: The last change file that this process wrote, or None.
     """
     revision = max(base.revision, written.last if written and written.history == base.history else 0)
@@ -138,10 +138,10 @@ def _can_restore(catalog: Catalog, base: BaseSnapshot, written: ChangeFile | Non
 
 
 class _Paced(Supervised):
-    """A background thread that repeats a task. To limit CPU usage, it pauses longer if the task took longer.
+    """A background thread that repeats a task. To limit CPU usage, a longer run is followed by a longer pause.
 
-    After the task succeeds, the pause is at least ``least`` seconds and at most ``most`` seconds. After the task fails,
-    the thread retries within a few seconds.
+    ``least`` and ``most`` are the shortest and the longest pause in seconds. A failed task is retried within a few
+    seconds.
     """
 
     def __init__(self, name: str, step: Callable[[], object], recorder: Recorder, least: float, most: float) -> None:

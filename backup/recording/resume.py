@@ -17,9 +17,10 @@ RECENT_FILES = 16
 
 
 def repair_end(archive: Archive, report: Callable[[ChangeFile, CorruptArchive], object]) -> Archive:
-    """Cut off any corrupt data at the end of the archive. The backup then reads the removed changes from the source.
+    """Remove any corrupt data from the end of the archive, and return the reopened Archive.
 
-    ``report`` is called for each corrupt file. Returns an Archive that lists the files after the repair.
+    The resumed backup requests the removed changes from the source cluster again. The function ``report`` is called
+    with each corrupt file and its error.
 
     Raises BackupError if the archive cannot be opened or a listed file disappears. Raises OSError if a storage
     operation fails.
@@ -49,10 +50,10 @@ def _save_intact_blocks(archive: Archive, file: ChangeFile) -> ChangeFile | None
 
 
 def resume_point(archive: Archive) -> tuple[ChangeBuffer, BaseSnapshot | None] | None:
-    """Return the ChangeBuffer and the base snapshot that a restarted backup needs to continue the archive.
+    """Return ``(buffer, snapshot)`` for a restarted backup, or None if the archive's newest timeline has no files.
 
-    The buffer starts after the last archived revision of the newest timeline. That revision can be restored from the
-    returned snapshot. Returns None if the newest timeline has no files.
+    ``buffer`` is an empty ChangeBuffer that starts after the last archived revision. ``snapshot`` is the snapshot from
+    which that revision can be restored, or None if there is no such snapshot.
 
     Raises BackupError if the newest change file is corrupt or a listed file disappears. Raises OSError if a file cannot
     be read.
@@ -76,7 +77,7 @@ def resume_point(archive: Archive) -> tuple[ChangeBuffer, BaseSnapshot | None] |
 def _newest_changes(archive: Archive) -> list[bytes]:
     """Return the last archived changes as serialized WatchResponses.
 
-    If the source cluster's history no longer contains these changes, the cluster has been restored to an earlier state.
+    A resumed backup looks for these changes in the source cluster's history to detect that the cluster was restored.
     """
     found: list[bytes] = []
     with suppress(CorruptArchive):

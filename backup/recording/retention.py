@@ -32,14 +32,16 @@ SPARE_BYTES = 64 << 10
 
 
 def add_base(storage: Storage, before: int, auth: int | None, make_base: MakeBase) -> None:
-    """Build an additional snapshot from the archive's files if one is due, so that restores replay fewer changes.
+    """Build another snapshot from the archive's files, so that restores have fewer changes to replay.
 
-    A snapshot is due if it would be at least BASE_REVISIONS revisions ahead of the archive's newest snapshot. No
-    snapshot is built unless the archive has the cluster's current users and roles.
+    The function does nothing unless both of these conditions hold:
+
+    - The new snapshot would be at least BASE_REVISIONS revisions ahead of the archive's newest snapshot.
+    - The archive has the cluster's current users and roles.
 
     Args:
         storage: The archive's storage.
-        before: A Unix time in milliseconds. The new snapshot holds the data from just before that time.
+        before: The new snapshot holds the data from just before this Unix time in milliseconds.
         auth: The source cluster's current authentication state (see ``BaseSnapshot.auth``), or None if it is unknown.
         make_base: The function that builds the snapshot.
 
@@ -71,25 +73,24 @@ def apply_retention(
 ) -> None:
     """Delete expired files, so that the earliest restorable time moves forward to about ``oldest``.
 
-    Every restore starts from a snapshot, so the function normally builds a snapshot at the cutoff before it deletes
-    anything. After an error, the next call resumes the cleanup.
+    Every restore starts from a snapshot, so the function normally builds a snapshot for that time before it deletes
+    anything. If the function fails, the next call resumes the cleanup.
 
     Args:
         storage: The archive's storage.
         oldest: The earliest time that must stay restorable, as Unix time in milliseconds.
-        leeway: How many milliseconds of expired data may accumulate before the function deletes anything.
+        leeway: Nothing is deleted until the archive reaches back more than this many milliseconds before ``oldest``.
         make_base: The function that builds the snapshot.
-        manifest_updater: The object that removes the deleted files from the manifest. By default, a new object is
-            created.
-        pause_writes: A context manager that pauses the backup's writes. On a full disk, the expired files are deleted
-            before the snapshot is stored, and the pause keeps the freed space available.
-        current_time: The current time, which is used to recognize files that a wrong clock dated in the future. Such a
-            file expires together with the files that follow it.
+        manifest_updater: The archive's ManifestUpdater. By default, a new one is created.
+        pause_writes: A context manager that pauses the backup's writes. It is used only on a full disk, to keep the
+            freed space available for the new snapshot.
+        current_time: A file with a later timestamp is assumed to come from a wrong clock. Such a file expires together
+            with the files that follow it.
 
     Raises:
         BackupError: If the archive cannot be opened, if a required snapshot is corrupt or missing, or if ``make_base``
             cannot build the snapshot.
-        OSError: If a storage operation fails, or if even the deletion would not free enough space for the snapshot.
+        OSError: If a storage operation fails, or if deleting the expired files would not make room for the snapshot.
     """
     archive = Archive(storage)
     catalog = archive.catalog
@@ -126,9 +127,9 @@ def _plan_for(catalog: Catalog, file: ChangeFile) -> RestorePlan | None:
 
 
 def _start_after(file: ChangeFile, plan: RestorePlan | None) -> BaseSnapshot:
-    """Return the metadata for a snapshot at the last revision and the end time of the change file ``file``.
+    """Return the metadata for a new snapshot that holds the data as of the end of the change file ``file``.
 
-    The authentication state is copied from the existing snapshot ``plan.base``, or is 0 if ``plan`` is None.
+    The new snapshot has the same authentication state as ``plan.base``. If ``plan`` is None, that state is 0 (unknown).
     """
     return BaseSnapshot(file.history, file.last, 0, plan.base.auth if plan else 0, file.until)
 
@@ -152,13 +153,13 @@ class _Cleanup:
         self._make_base = make_base
 
     def delete_up_to_next_snapshot(self, start: BaseSnapshot) -> None:
-        """Delete the files that are older than the revision and time in ``start``, without building a new snapshot.
+        """Delete the files that are older than ``start``, without building a new snapshot.
 
-        Afterward, the oldest remaining snapshot is the earliest restorable point. Any change files between ``start``
-        and that snapshot are kept, but can no longer be restored.
+        ``start`` only specifies a revision and a time, and need not exist as a file. Afterward, restores are possible
+        only from the oldest remaining snapshot onward, even if earlier change files remain.
 
-        If no snapshot would remain, the method deletes nothing. If the oldest remaining snapshot is corrupt, the method
-        deletes nothing and raises CorruptArchive.
+        Nothing is deleted if the archive would lose its last snapshot. If the oldest remaining snapshot is corrupt, the
+        method deletes nothing and raises CorruptArchive.
         """
         bases = self._archive.catalog.bases
         if remaining := [each for each in bases if not is_expired(each, start)]:
@@ -200,12 +201,12 @@ class _Cleanup:
     def _replace_start_on_full_disk(
         self, start: BaseSnapshot, pause_writes: AbstractContextManager[object], disk_full: OSError
     ) -> None:
-        """Store a new first snapshot on a full disk, by deleting the older files first.
+        """Make room on a full disk by deleting the expired files, and then store the archive's new first snapshot.
 
         Args:
             start: The revision and the time of the snapshot to build.
             pause_writes: A context manager that pauses the backup's writes, so that they do not use the freed space.
-            disk_full: The error to raise if deleting the older files would not free enough space.
+            disk_full: The error to raise if deleting the expired files would not free enough space.
         """
         storage = self._archive.storage
         with TemporaryDirectory(prefix="pyetcd-backup-") as directory:
@@ -219,11 +220,9 @@ class _Cleanup:
                 _build_base(storage, start, lambda _, target: _copy(built, target, compacted))
 
     def _expired(self, start: BaseSnapshot) -> list[str]:
-        """Return the names of the files that are older than ``start``, in the order in which to delete them.
-
-        Snapshots are deleted before change files, so that readers never see a snapshot that is followed by a gap.
-        """
+        """Return the names of the files that are older than the snapshot ``start``, in deletion order."""
         catalog = self._archive.catalog
+        # Snapshots come first, so that a reader never sees a snapshot whose change files have been deleted.
         files: list[BaseSnapshot | ChangeFile] = [*catalog.bases, *catalog.redundant, *catalog.changes]
         return [each.name for each in files if is_expired(each, start)]
 

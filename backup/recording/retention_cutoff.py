@@ -6,12 +6,10 @@ from collections import deque
 
 
 class RetentionCutoff:
-    """Computes the time before which archived data is older than the retention period and may be deleted.
+    """Computes the retention cutoff, which is the current time minus ``retention`` milliseconds.
 
-    ``retention`` is the retention period in milliseconds.
-
-    A forward jump of the system clock could make the entire archive look expired. The cutoff therefore ignores such a
-    jump until the clock has stayed ahead for a full retention period.
+    Data from before the cutoff may be deleted. A forward jump of the system clock could therefore expire the entire
+    archive. To prevent this, the cutoff ignores a jump until the clock has stayed ahead for a full retention period.
     """
 
     def __init__(self, retention: int) -> None:

@@ -82,17 +82,17 @@ class _Download(Progress):
 
 
 class Session:
-    """Records the source cluster's changes in a ChangeBuffer, for as long as no revision is missed.
+    """Records one gapless range of the source cluster's revisions in a ChangeBuffer.
 
-    The session runs until ``stop`` is called, or until continuing would leave a gap. In the second case, the property
+    The session ends when ``stop`` is called, or when it cannot continue without a gap. In the second case, the property
     ``ending`` returns the cause.
 
     Attributes:
-        base: The snapshot that the recorded changes can be applied to, or None until a snapshot has been downloaded.
-        settled_auth: The authentication state of that snapshot (see ``BaseSnapshot.auth``). The value is None until the
-            snapshot is known to have the cluster's current users and roles.
-        restorable_until: None while the archive is intact. After damage is found, the value is the latest time that can
-            still be restored. Downloading a new snapshot resets the value to None.
+        base: The snapshot that the recorded changes apply to, or None until a snapshot has been downloaded.
+        settled_auth: The value of ``base.auth`` if ``base`` is known to have the cluster's current users and roles.
+            Otherwise, None.
+        restorable_until: If the archive is damaged, the latest time that can still be restored. The value is None if
+            the archive is intact, or once a new snapshot has been downloaded.
     """
 
     def __init__(
@@ -136,7 +136,10 @@ class Session:
             each.has_ended(STOP_SECONDS)
 
     def replace_base(self, problem: str, restorable_until: int) -> None:
-        """Download a new snapshot, because the archive can no longer restore the newest revision."""
+        """Report damage to the archive, and make the session download a new snapshot in the background.
+
+        ``problem`` describes the damage. ``restorable_until`` is the latest time that the archive can still restore.
+        """
         self._context.errors.record(
             "the archive is damaged, so the backup is automatically taking a new snapshot", problem
         )
@@ -144,10 +147,10 @@ class Session:
         self.base = self.settled_auth = None
 
     def _step(self, action: Callable[[], object]) -> None:
-        """Call ``action``, unless the session has ended or the source cluster may have been restored from a backup.
+        """Wait up to POLL_SECONDS for confirmation that the source cluster was not restored, and then call ``action``.
 
-        The method waits up to POLL_SECONDS for ``self.guard`` to rule out a restore. If ``action`` itself detects a
-        restore and raises TimelineChanged, the session ends.
+        ``action`` is skipped if the wait times out or the session has ended. If ``action`` raises TimelineChanged, the
+        session ends.
         """
         if self.guard.is_confirmed.wait(POLL_SECONDS) and not self.ending:
             try:
@@ -156,9 +159,9 @@ class Session:
                 self._timeline_change = ending
 
     def _keep_base(self) -> None:
-        """Ensure that a base snapshot exists, and periodically record the hash of the source cluster's data.
+        """Download a snapshot if one is needed, and record the source cluster's HashKV result every HASH_SECONDS.
 
-        ``pyetcd backup check`` uses the recorded hashes to verify the archive.
+        The hashes are recorded so that ``pyetcd backup check`` can verify the archive against them.
         """
         self._ensure_base()
         if time.monotonic() >= self._hash_due:
@@ -181,9 +184,9 @@ class Session:
             self.buffer.remember_earlier(found.newest_changes, self._begin)
 
     def _ensure_base(self) -> None:
-        """Download a snapshot if there is no base snapshot, or if the source's users or storage version have changed.
+        """Download a snapshot if the session has none, or if the cluster's auth state or storage version has changed.
 
-        A watch does not report users or the storage version, so only a new snapshot can record them.
+        A watch does not report changes to users, roles or the storage version, so only a new snapshot can record them.
         """
         self._inspect_base()
         status, version, base = self._auth.status(), self._poller.storage_version, self.base

@@ -1,1 +1,1 @@
-"""Storage backends for archives, with locking and ownership checks."""
+"""Store archives in directories or buckets, lock them for writing, and check which cluster they belong to."""

@@ -54,10 +54,10 @@ def read_metadata(storage: Storage) -> ArchiveMetadata | None:
 
 
 def find_unrelated_file(names: Collection[str], record: str) -> str:
-    """Return the name of a file that shows that a location is used for something other than pyetcd, or "".
+    """Return the name of a file that does not belong to pyetcd, or "" if the location is safe to use.
 
-    If the location has pyetcd's metadata file, the location belongs to pyetcd, and the result is "". Otherwise, every
-    file is unrelated except the lock file and an incompletely written metadata file.
+    A location that has pyetcd's metadata file is always safe to use. Any other location may contain only the lock file
+    and a partly written metadata file.
 
     Args:
         names: The names of all files in the location.
@@ -101,10 +101,9 @@ def require_metadata(storage: Storage) -> ArchiveMetadata:
 
 
 def create_cipher(storage: Storage, record: ArchiveMetadata, key: bytes) -> Cipher | None:
-    """Return the archive's cipher, or None if the archive is not encrypted and ``key`` is empty.
+    """Return the cipher for the archive whose metadata is ``record``, or None if the archive is not encrypted.
 
-    Raises EncryptionKeyError if the archive is encrypted and ``key`` is empty or wrong. Also raises EncryptionKeyError
-    if a key is given for an archive that is not encrypted.
+    Raises EncryptionKeyError if ``key`` is missing or wrong, or if a key is given for an unencrypted archive.
     """
     if key and not record.key_check:
         raise EncryptionKeyError(
@@ -123,7 +122,9 @@ def create_cipher(storage: Storage, record: ArchiveMetadata, key: bytes) -> Ciph
 
 @contextmanager
 def lock_archive(storage: Storage, cluster: int, key: bytes = b"") -> Iterator[ArchiveMetadata]:
-    """Lock this cluster's archive for writing, and create the archive if the location is empty.
+    """Lock an archive for writing during a ``with`` block, and yield its metadata.
+
+    If the location is empty, a new archive is created for the cluster ID ``cluster``.
 
     Raises ArchiveInUse if another process holds the lock. Also raises the same errors as ``check_archive_matches``.
     """

@@ -88,14 +88,14 @@ class Cipher:
 
 
 def _read_chunks(file: BinaryIO, size: int, first: int = 0) -> Iterator[tuple[bytes, bytes]]:
-    """Read ``file`` in chunks of ``size`` bytes, and yield the AES-GCM nonce and the data of each chunk.
+    """Read ``file`` in chunks of ``size`` bytes, and yield ``(nonce, chunk)`` pairs for AES-GCM.
 
-    ``first`` is the number of the first chunk. The last chunk is shorter than ``size``. Its nonce has an end-of-file
-    flag, so that decryption can detect a truncated file.
+    The chunks are numbered from ``first``. The last chunk is always shorter than ``size``, and may be empty.
     """
     for number in count(first):
         chunk = file.read(size)
         is_last = len(chunk) < size
+        # The nonce ends with an end-of-file flag, so that decryption detects a truncated file.
         yield number.to_bytes(11, "big") + bytes([is_last]), chunk
         if is_last:
             return

@@ -21,7 +21,7 @@ from .temp_snapshots import temporary_copy
 class EncryptedStorage(StorageWrapper):
     """Archive storage that encrypts all data before passing it to the underlying storage, ``inner``.
 
-    New snapshots are built in the ``local`` directory.
+    The directory ``local`` holds each new snapshot until the snapshot is encrypted.
     """
 
     def __init__(self, inner: Storage, cipher: Cipher, local: DirectoryStorage) -> None:
@@ -71,7 +71,8 @@ class EncryptedStorage(StorageWrapper):
 def with_decryption(storage: Storage, key: bytes, local: DirectoryStorage) -> Storage:
     """Return a wrapper that decrypts ``storage``, or return ``storage`` itself if the archive is not encrypted.
 
-    Raises EncryptionKeyError, and the errors of ``require_metadata``.
+    Raises EncryptionKeyError if ``key`` does not match the archive. Also raises the same errors as
+    ``require_metadata``.
     """
     cipher = create_cipher(storage, require_metadata(storage), key)
     return EncryptedStorage(storage, cipher, local) if cipher else storage

@@ -53,13 +53,16 @@ class Writable(NamedTuple):
 class ArchiveLocation:
     """An archive location, which is a directory or a bucket URL.
 
-    ``key`` is the encryption key, if any. ``spool`` is the local directory in which the backup process keeps files
-    until they are uploaded or encrypted. ``notify`` is called with a message when the backup process has to wait for
-    the archive's lock.
+    Args:
+        name: The path or the URL.
+        key: The encryption key, or empty for no encryption.
+        spool: The local directory that holds files until they are uploaded or encrypted. Empty selects the default.
+        notify: Called with a message when this process has to wait for the archive's lock.
 
-    The constructor raises BackupError if the location or the bucket settings are invalid, or if a bucket URL is used
-    without the obstore package. It raises OSError if a directory cannot be listed or the bucket client cannot be
-    created.
+    Raises:
+        BackupError: If the location or the bucket settings are invalid, or if ``name`` is a URL and the obstore package
+            is not installed.
+        OSError: If a directory cannot be listed, or the bucket client cannot be created.
     """
 
     def __init__(self, name: str, key: bytes = b"", spool: str = "", notify: Callable[[str], object] = print) -> None:
@@ -94,10 +97,13 @@ class ArchiveLocation:
     ) -> Iterator[Writable]:
         """Lock the archive for the duration of a ``with`` block, and yield the storage objects to write to.
 
-        ``limit`` is the size limit of the local upload queue in bytes. ``on_lock_lost`` is called if this process loses
-        the lock on a bucket.
-
         Raises ArchiveInUse if another process holds the lock. Also raises the same errors as ``check_matches``.
+
+        Args:
+            cluster: The ID of the cluster that is being backed up.
+            limit: The size limit of the local upload queue in bytes.
+            errors: The tracker to which failed uploads are reported.
+            on_lock_lost: Called if this process loses its lock on a bucket.
         """
         with self._lock_archive(cluster):
             archive = self.readable()

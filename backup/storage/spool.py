@@ -92,7 +92,7 @@ class Spool(StorageWrapper):
                 raise OSError(ENOSPC, problem, str(self.local.path))
 
     def reached(self, timestamp: int) -> None:
-        """Record that a restore to ``timestamp`` will be possible once the currently queued files are uploaded."""
+        """Record that all data up to ``timestamp`` is queued. ``safe_until`` advances after the upload."""
         self._reached = timestamp
         self.safe_until = min(self.safe_until, timestamp)
         self.has_new_data.set()

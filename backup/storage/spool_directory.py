@@ -19,7 +19,7 @@ RECORD = "spool.json"
 
 
 def default_spool(archive: str) -> Path:
-    """Return the default directory for the files that wait to be uploaded to ``archive`` or encrypted.
+    """Return the default local directory that holds the files of ``archive`` until they are uploaded or encrypted.
 
     Each archive has its own directory, which survives a reboot.
     """
@@ -30,8 +30,9 @@ def default_spool(archive: str) -> Path:
 class SpoolDirectory(DirectoryStorage):
     """The local directory in which a backup process keeps files until they are uploaded or encrypted.
 
-    After the directory is locked, ``writer`` holds an ID that stays the same when the backup process restarts with this
-    directory.
+    Attributes:
+        writer: An ID that is stored in the directory and loaded by ``locked``. A restarted backup process uses this ID
+            to recognize its own lock on a bucket.
     """
 
     writer = ""

@@ -58,7 +58,7 @@ class Storage(Protocol):
     def take(self, file: Path, name: str) -> None:
         """Move the local ``file`` into the archive under ``name``.
 
-        The path of the file must come from the method ``incoming``, and the file must already be synced to disk.
+        The caller must get the path ``file`` from ``incoming()``, and must sync the file to disk before this call.
         """
 
     def remove(self, name: str) -> None:

@@ -120,10 +120,10 @@ class ArchiveAPI:
         }
 
     def keys(self, params: Params) -> dict[str, Any]:
-        """Return a page of the keys at a point in time, or of the keys that changed since an earlier point.
+        """Return a page of the keys that existed at the selected revision.
 
-        The ``since`` parameter gives the earlier point as one integer that combines a timeline number and a revision
-        (see ``Step.number``).
+        If the request has a ``since`` parameter, return the keys that changed between that revision and the selected
+        revision instead. ``since`` is encoded like ``Step.number``.
         """
         step, position = self._select_position(params)
         if params.get("since"):

@@ -69,8 +69,9 @@ class State:
 class ArchiveView:
     """Provides the keys that existed at each restorable revision of an archive.
 
-    ``rows`` is a function that reads the revision history in a snapshot file, as a sequence of puts and deletions. This
-    class is not thread-safe. Its methods raise BackupError or OSError.
+    The argument ``rows`` is a function that reads the puts and deletions in a snapshot file.
+
+    This class is not thread-safe. Its methods raise BackupError or OSError if the archive cannot be read.
     """
 
     def __init__(self, storage: Storage, rows: Rows) -> None:
@@ -161,12 +162,11 @@ class ArchiveView:
         return span.first
 
     def moment_of(self, step: Step) -> tuple[int, bool]:
-        """Return the time of the change at the archive position ``step``, and whether that time is exact.
+        """Return ``(time, is_exact)`` for the change at the archive position ``step``.
 
-        If the change is in a change file, the time is exact, and is when the backup received the change.
-
-        If the change is only in a snapshot, the result is the time of the snapshot, and is not exact. For the archive's
-        first snapshot, the time is 0.
+        For a change in a change file, the time is when the backup received the change, and ``is_exact`` is true. For a
+        change that is only in a snapshot, ``is_exact`` is false, and the time is the snapshot's time (0 for the
+        archive's first snapshot).
         """
         file = self.segments_until(step)[-1].file
         if isinstance(file, BaseSnapshot):
@@ -175,10 +175,10 @@ class ArchiveView:
         return index.moments[min(bisect_left(index.revisions, step.revision), len(index.moments) - 1)], True
 
     def undated_moment(self, base: BaseSnapshot) -> int:
-        """Return the time to show for the revisions that are stored only in the snapshot ``base``.
+        """Return the time to display for changes that are known only from the snapshot ``base``.
 
-        A snapshot does not record when its revisions were written, so the result is the time of the snapshot itself.
-        For the first snapshot of the archive, the result is 0, which the web UI shows as "before the archive began".
+        A snapshot does not record the times of its changes, so the result is the time at which the snapshot was taken.
+        For the archive's first snapshot, the result is 0, which the web UI shows as "before the archive began".
         """
         return 0 if base == self.segments[0].file else base.moment
 

@@ -1,4 +1,4 @@
-"""Count the changes over time, for the timeline of the web UI."""
+"""Count the archived changes per time interval, for the bar chart in the web UI."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ READ_BYTES = 32 << 20
 
 
 def count_revisions(view: ArchiveView, since: int, until: int) -> list[int]:
-    """Divide the period from ``since`` to ``until`` into BARS equal intervals, and count the revisions in each.
+    """Divide the period from ``since`` to ``until`` into equal intervals, and return the number of revisions in each.
 
-    A file of archived changes is read only if it spans three or more intervals. The counts for the other files are
-    estimated from the revisions and times in their names.
+    The constant BARS is the number of intervals. The counts are approximate. Change files that cover a short period are
+    not read, and their counts are estimated from the revisions and times in their names.
     """
     counts, budget = [0] * BARS, READ_BYTES
     edges = [since + (until - since) * part // BARS for part in range(BARS + 1)]
@@ -35,6 +35,7 @@ def count_revisions(view: ArchiveView, since: int, until: int) -> list[int]:
         own_edges = edges[start : end + 2]
         before = [first - 1 + total * min(duration, max(0, edge - file.since)) // duration for edge in own_edges]
         budget -= 0 if index_name(file) in view.archive.sizes else view.archive.sizes[file.name]
+        # Read a file only if it spans three or more intervals.
         if budget >= 0 and end - start > 1:
             with suppress(CorruptArchive):  # Selecting a time in this file shows the error.
                 index = view.index(file)

@@ -42,9 +42,8 @@ class Version(NamedTuple):
     """One version of a key in the archive.
 
     Attributes:
-        step: The first archive position (timeline and revision) at which this version can be viewed. The position is
-            normally at ``revision``. If the version comes from a snapshot that was compacted after ``revision``, the
-            position is the snapshot's oldest readable revision.
+        step: The earliest timeline and revision at which the archive can show this version. This is normally
+            ``revision``, but is later if the version is known only from a compacted snapshot.
         revision: The revision that wrote or deleted the key.
         file: The snapshot or change file in which the version was found.
     """
@@ -66,9 +65,9 @@ class Version(NamedTuple):
 class ChangeFinder:
     """Searches the changes of an archive, and caches the results for each file.
 
-    ``key_at`` is a function that reads one key from a snapshot file.
+    The argument ``key_at`` is a function that reads one version of a key from a snapshot file.
 
-    This class is not thread-safe. Its methods raise BackupError or OSError.
+    This class is not thread-safe. Its methods raise BackupError or OSError if the archive cannot be read.
     """
 
     def __init__(self, view: ArchiveView, key_at: KeyAt) -> None:
@@ -108,10 +107,10 @@ class ChangeFinder:
         return (each for each in self._search(segments, self._deletions, _deleted_keys) if each.step > start)
 
     def vanished_keys(self, step: Step) -> Iterator[tuple[bytes, Step]]:
-        """Yield the keys that disappeared during a gap in the archive.
+        """Yield the keys that existed before a gap in the archive but not after the gap.
 
-        Each item is a pair: the key, and the first restorable revision after the gap. Only the gaps up to the revision
-        ``step`` are searched.
+        Each item is ``(key, position)``, where ``position`` is the first restorable Step after the gap. Gaps that end
+        after ``step`` are ignored.
         """
         for before, after in pairwise(self._view.ranges):
             ends = Step(before.history, before.last), Step(after.history, after.first)

@@ -1,6 +1,7 @@
 """List the keys that existed at an archived revision, in pages and grouped into folders at each slash.
 
-Revisions are passed as Step objects, because a revision number alone can be ambiguous (see ``archive_queries.Step``).
+Revision numbers can repeat in an archive, so this module identifies a revision by a Step, which also holds a timeline
+number (see ``archive_queries.Step``).
 """
 
 from __future__ import annotations
@@ -18,16 +19,15 @@ SLASH = b"/"
 
 
 class Entry(NamedTuple):
-    """One row of a key listing in the web UI. A row is either a key or a folder, which groups the keys with a prefix.
+    """One row of a key listing in the web UI. A row is either a key or a folder of keys that share a prefix.
 
     Attributes:
         name: The full key, or the folder's prefix.
         keys: The number of keys in the folder, or 0 if the row is a key.
         step: The timeline and revision of the key's last change, encoded as one integer (see ``Step.number``).
         size: The size of the key's value in bytes.
-        what: The key's status. In a listing of one revision, the status is "deleted", or "" for an existing key. In a
-            comparison of two revisions, the status is "new", "changed", "deleted" or "passing". A "passing" key was
-            created and then deleted between the two revisions.
+        what: The key's status. When one revision is listed, the status is "" or "deleted". When two revisions are
+            compared, it is "new", "changed", "deleted" or "passing" (created and deleted in between).
     """
 
     name: bytes
@@ -38,16 +38,16 @@ class Entry(NamedTuple):
 
 
 class Listing(NamedTuple):
-    """A sorted list of keys that can be read in pages, with a function that describes each key."""
+    """A sorted list of keys that can be read in pages. ``describe`` is a function that returns the Entry for a key."""
 
     keys: list[bytes]
     describe: Callable[[bytes], Entry]
 
     def page(self, prefix: bytes, text: bytes = b"", begin: bytes = b"") -> tuple[list[Entry], bytes | None]:
-        """Return one page of the entries under ``prefix``, and the key at which the next page starts.
+        """Return ``(entries, next_key)`` for the page of entries under ``prefix`` that starts at the key ``begin``.
 
-        The page starts at the key ``begin``. For the last page, the returned key is None. If ``text`` is set, only the
-        keys that contain ``text`` are listed, and they are not grouped into folders.
+        ``next_key`` is where the next page starts, or None for the last page. If ``text`` is set, only the keys that
+        contain ``text`` are listed, and they are not grouped into folders.
         """
         found = list(islice(self._entries(prefix, text, max(begin, prefix)), PAGE + 1))
         return found[:PAGE], found[PAGE].name if len(found) > PAGE else None

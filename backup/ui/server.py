@@ -28,7 +28,8 @@ ROUTES = ("timeline", "keys", "nearest", "deleted", "versions", "value", "downlo
 class BackupUIServer:
     """Serves the web UI on background threads until ``close`` is called.
 
-    ``url`` includes the access token. ``on_error`` receives unexpected errors.
+    The attribute ``url`` is the link to open, including the access token. The function ``on_error`` is called if a
+    request fails with an unexpected exception.
 
     The constructor raises PageError if ``address`` is invalid, or if the server cannot listen on that address.
     """

@@ -16,8 +16,8 @@ from .objects import Objects
 class Bucket:
     """Archive storage in an object storage bucket.
 
-    The argument ``local`` is the directory in which files wait for upload. Before writing or deleting a file, the
-    caller must lock that directory, and then lock the bucket with the method ``locked``.
+    ``local`` is the directory in which files wait for upload. Before writing or deleting a file, the caller must enter
+    ``local.locked()`` and then the bucket's own ``locked()``.
     """
 
     def __init__(self, url: str, local: SpoolDirectory, notify: Callable[[str], object]) -> None:

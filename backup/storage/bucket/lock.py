@@ -36,8 +36,11 @@ class RenewalRejected(OSError):
 class Holder(NamedTuple):
     """The contents of the lock object, which identify the process that holds the lock.
 
-    ``writer`` is an ID that stays the same when the backup process restarts, and ``run`` is an ID that changes at each
-    start. ``seconds`` is the duration of the lock, or 0 if the lock is free.
+    Attributes:
+        writer: An ID of the backup process that stays the same across restarts.
+        run: An ID that changes at each start.
+        process: The PID and the host name, for messages.
+        seconds: How long the lock lasts without a renewal, or 0 if the lock has been released.
     """
 
     writer: str

@@ -19,9 +19,9 @@ SHUTDOWN_SECONDS = 10.0
 
 
 class Uploader:
-    """Uploads snapshots and changes on separate threads, so that a snapshot does not delay the changes.
+    """Uploads snapshots and change files on separate threads, so that a large snapshot does not delay the change files.
 
-    ``on_lock_lost`` is called if the lock is lost.
+    The function ``on_lock_lost`` is called if this process loses its lock on the bucket.
     """
 
     def __init__(
