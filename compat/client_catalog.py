@@ -13,7 +13,7 @@ CLIENT_PATTERNS = ("clients/*/client.toml", "applications/*/client.toml", "*/cli
 
 
 def all_clients() -> list[Client]:
-    """Return all clients under test, from ``compat/clients/``, ``compat/applications/`` and ``compat/`` in turn."""
+    """Return a client for each ``client.toml`` under ``compat/``. Those in ``compat/clients/`` come first."""
     return [DirectoryClient(path.parent) for pattern in CLIENT_PATTERNS for path in sorted(ROOT.glob(pattern))]
 
 

@@ -26,7 +26,11 @@ Mask = tuple[re.Pattern[str], str]
 def run_program(
     command: Sequence[str], environment: Mapping[str, str], target: Target, masks: Sequence[Mask], seconds: float
 ) -> Transcript:
-    """Run the program for at most ``seconds``. Raises NotRun if it cannot start or exits with status 77."""
+    """Run a client's test program with a time limit of ``seconds``, and return its parsed output.
+
+    Raises NotRun if the program cannot be started, or if it reports that it cannot run on this machine (exit status
+    77).
+    """
     started_at = time.monotonic()
     errors = target.folder / "stderr"
     with errors.open("wb") as stderr:

@@ -74,7 +74,7 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def _run(arguments: Sequence[str], folder: Path, **extra_env: str) -> None:
-    """Run one installation step. Raises NotRun with the tool's error output."""
+    """Run an installation command in ``folder``. Raises NotRun if the command is missing, fails or times out."""
     tool = Path(arguments[0]).name
     try:
         done = subprocess.run(
@@ -117,7 +117,7 @@ def _python(folder: Path, environment: Path, settings: Settings) -> None:
 
 
 def _conda(folder: Path, environment: Path, settings: Settings) -> None:
-    """Create a conda-forge environment, and then install requirements.txt with that environment's Python."""
+    """Create a conda-forge environment. If ``folder`` has a requirements.txt, also install those Python packages."""
     environment.rmdir()  # micromamba creates the directory
     options = ["--yes", "--quiet", "--prefix", str(environment), "--override-channels", "--channel", "conda-forge"]
     _run(["micromamba", "create", *options, *settings["packages"]], folder)

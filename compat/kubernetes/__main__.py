@@ -72,9 +72,9 @@ def _options() -> argparse.Namespace:
 
 
 def _with_earlier(results: Path | None, rows: list[Row]) -> list[Row]:
-    """Merge ``rows`` with the saved results of the tests that did not run this time.
+    """Merge the test results ``rows`` into the JSON file ``results``, and return the merged list.
 
-    Save and return the merged list.
+    A new result replaces an earlier result of the same test. If ``results`` is None, return ``rows`` unchanged.
     """
     if results is None:
         return rows

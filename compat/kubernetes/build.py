@@ -35,11 +35,10 @@ def version() -> str:
 
 
 def programs() -> Path:
-    """Return the directory with kube-apiserver, kube-controller-manager and kubectl.
+    """Return the directory with kube-apiserver, kube-controller-manager and kubectl, building them if necessary.
 
-    The first build takes half an hour on one core.
-
-    Raises NotRun if the binaries are not cached and Go is missing or the build fails.
+    The first build takes half an hour on one core. Raises NotRun if Go is missing or the build fails. Cached binaries
+    do not need Go.
     """
     directory = cache() / f"kubernetes-{version()}-{_digest('go.mod', 'go.sum')}"
     with _once(directory) as todo:
@@ -50,18 +49,17 @@ def programs() -> Path:
 
 
 def storage_tests() -> tuple[Path, Path]:
-    """Build the Kubernetes storage tests, and return the directories of their binaries and their source.
+    """Build the Kubernetes storage tests unless they are cached, and return ``(binary_directory, source_directory)``.
 
-    The build uses a copy of the Go module k8s.io/apiserver, because Go cannot overlay or edit files in its module
-    cache. In the copy, only the file that starts an etcd server is replaced. The module's own go.mod and go.sum pin the
-    dependency versions for which its tests were written.
-
-    Raises NotRun if the tests are not cached and Go is missing or a Go command fails.
+    Raises NotRun if the build fails, for example because Go is missing.
     """
     directory = cache() / f"kubernetes-storage-{version()}-{_digest('go.mod', 'go.sum', 'testserver/test_server.go')}"
     source = directory / "apiserver"
     with _once(directory) as todo:
         if todo:
+            # Build from a copy of the module, because Go cannot overlay or edit files in its module cache. Only the
+            # file that starts an etcd server is replaced. The module's own go.mod and go.sum pin the dependency
+            # versions for which its tests were written.
             _go(MODULE, "mod", "download", "k8s.io/apiserver")
             _copy(_module_folder("k8s.io/apiserver"), source)
             shutil.copyfile(MODULE / "testserver" / "test_server.go", source / DROP_IN)
@@ -88,9 +86,9 @@ def _digest(*names: str) -> str:
 
 @contextmanager
 def _once(folder: Path) -> Iterator[bool]:
-    """Lock the build directory ``folder``, and yield True if its build has not been completed yet.
+    """Lock the build directory ``folder``, and yield whether the caller still has to run the build.
 
-    If the ``with`` block succeeds, the build is marked as complete.
+    If the ``with`` block succeeds, later calls yield False.
     """
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / ".lock").open("w") as lock:

@@ -16,7 +16,7 @@ TIMEOUT_SECONDS = 120.0
 
 
 def put_events(run: Run) -> int:
-    """Create Kubernetes Event objects that will expire, and return the number of Events in their namespace."""
+    """Create Kubernetes Event objects for the expiration test, and return how many Events their namespace then has."""
     path = "/api/v1/namespaces/one/events"
 
     def create(number: int) -> None:

@@ -58,7 +58,10 @@ class ControlPlane:
         self.server.stop()
 
     def kubectl(self, *words: str, given: str = "") -> str:
-        """Run kubectl, and return its combined output, followed by the exit status if that is not 0."""
+        """Run kubectl with ``given`` as its standard input, and return its standard output and standard error.
+
+        A nonzero exit status is appended to the returned text.
+        """
         done = subprocess.run(
             [str(self.programs / "kubectl"), f"--kubeconfig={self._access.kubeconfig}", *words],
             input=given,

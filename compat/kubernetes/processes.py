@@ -19,7 +19,10 @@ class ScenarioFailed(RuntimeError):
 
 
 def wait_until(holds: Callable[[], bool], what: str, seconds: float, pause: float = 0.1) -> float:
-    """Wait until ``holds`` returns true, and return the elapsed seconds. Raises ScenarioFailed after ``seconds``."""
+    """Call the function ``holds`` until it returns true, and return the elapsed seconds.
+
+    Raises ScenarioFailed if the timeout ``seconds`` is exceeded. ``what`` describes the condition for that error.
+    """
     started_at = time.monotonic()
     while not holds():
         if time.monotonic() - started_at > seconds:
@@ -59,7 +62,7 @@ class Process:
         return (int(fields[11]) + int(fields[12])) / TICKS
 
     def stop(self, how: signal.Signals = signal.SIGTERM) -> None:
-        """Stop the process and wait for it to exit. Kill it after ``STOP_SECONDS``."""
+        """Send the signal ``how`` and wait for the process to exit. If that takes over STOP_SECONDS, kill it."""
         if self._process is None or not self.running:
             return
         self.cpu_before += self._own_cpu()

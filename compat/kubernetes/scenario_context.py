@@ -21,10 +21,10 @@ R = TypeVar("R")
 
 @dataclass
 class Run:
-    """One run of the Kubernetes test scenario, with an etcd server and its control plane.
+    """The context of one run of the Kubernetes test scenario: an etcd server and a control plane that uses it.
 
-    The lines that the checks print are compared between the servers. Performance measurements are reported but do not
-    affect the result.
+    The scenario runs once for each etcd implementation, and the lines that ``say`` prints must match between the runs.
+    The values passed to ``measure`` are only reported.
     """
 
     store: Store

@@ -126,7 +126,10 @@ class Link:
         self._member.forward_to(self._client)
 
     async def _accept_tls(self) -> tuple[Identity, str | None]:
-        """Return the client's identity and the application protocol that the client has negotiated."""
+        """Complete the TLS handshake with the client, and return ``(identity, alpn_protocol)``.
+
+        ``identity`` is the certificate that the proxy must present to the member on behalf of this client.
+        """
         certificates = self._proxy.certificates
         handshake = Handshake(certificates.server_context())
         _attach(self._transports[0], handshake)

@@ -39,9 +39,9 @@ CATCH_UP_SECONDS = 5.0  # the time for which the watch may make no progress at t
 class Observer:
     """Records the state of the cluster: first a snapshot, and then all changes.
 
-    The constructor saves the snapshot and starts ``writer``. It also starts the background threads that watch and poll
-    the cluster. If the cluster cannot be read or the snapshot cannot be saved, the constructor raises SourceError,
-    grpc.RpcError or OSError.
+    The constructor saves the snapshot through ``writer``, and starts background threads that watch and poll the
+    cluster. It raises SourceError or grpc.RpcError if the cluster cannot be read, and OSError if the snapshot cannot be
+    saved.
     """
 
     def __init__(self, source: ClusterClient, writer: RecordingWriter, warnings: Warnings) -> None:

@@ -1,7 +1,7 @@
-"""The recorder process, which decodes the proxy's copies of the traffic, observes the cluster and writes the files.
+"""The recorder process, which writes a recording of the client traffic and of the cluster's changes.
 
-The process reads the pickled Settings from standard input, followed by the copied traffic. It prints one line of JSON
-to standard output when the recording starts, and another line when the recording ends.
+The proxy starts this process, and writes the pickled Settings and then a copy of the traffic to its standard input. The
+process prints one line of JSON to standard output when the recording starts, and another line when the recording ends.
 """
 
 from __future__ import annotations
@@ -73,9 +73,10 @@ def _start(settings: Settings, warnings: Warnings) -> tuple[RecordingWriter, Obs
 
 
 def _decode(decoder: Decoder, writer: RecordingWriter, observer: Observer) -> tuple[str, bool]:
-    """Decode the traffic until the recording ends, and return the reason and a success flag.
+    """Decode the traffic until the recording ends, and return ``(reason, is_complete)``.
 
-    The flag is False if a failure ended the recording, and True if the recording ended as the user requested.
+    ``reason`` says why the recording ended. ``is_complete`` is False if the proxy failed or changes were missed. A
+    failure to write the recording is reported separately, in ``writer.has_failed``.
     """
     readable, flushed = select.poll(), monotonic()
     readable.register(TRAFFIC, select.POLLIN)

@@ -1,6 +1,7 @@
-"""Run the proxy, and supervise the recorder process that decodes and writes the traffic.
+"""Run the proxy in the current process, and supervise the recorder subprocess.
 
-This process only forwards the traffic. The recorder is a separate process, so that its failures cannot affect a client.
+The proxy only forwards traffic. The recorder decodes and saves the traffic in a separate process, so that a failure of
+the recorder cannot affect clients.
 """
 
 from __future__ import annotations

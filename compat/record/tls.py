@@ -40,9 +40,11 @@ class Identity(NamedTuple):
 class Certificates:
     """The TLS settings of the proxy. As in etcd, a replaced certificate file takes effect with the next connection.
 
-    ``listener`` holds the TLS settings for connections from clients. ``pairs`` holds the values of
-    ``--client-identity``, each of which names a certificate file and a key file as CERT,KEY. The constructor raises
-    RecordingError or OSError if the settings are invalid or a file cannot be loaded.
+    The constructor raises RecordingError or OSError if the settings are invalid or a file cannot be loaded.
+
+    Args:
+        listener: The TLS settings for connections from clients.
+        pairs: The values of ``--client-identity``, each in the form CERT_FILE,KEY_FILE.
     """
 
     def __init__(self, listener: TLSInfo, pairs: Sequence[str], access: Access, warnings: Warnings) -> None:

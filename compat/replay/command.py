@@ -77,7 +77,8 @@ def replay(
 def _started(process: CandidateProcess, snapshot: Snapshot) -> Iterator[tuple[Candidate, str]]:
     """Start the server under test, and yield ``(connection, server_version)``.
 
-    Raises NotRun if the server does not start, stops responding, or does not use the prepared data directory.
+    Raises NotRun if the server does not start or stops responding. Also raises NotRun if the server does not use the
+    data directory that the replay restored from the recording's snapshot.
     """
     try:
         process.start(process.start_seconds)

@@ -44,10 +44,13 @@ def status_differences(recorded: Status, actual: Status) -> list[Difference]:
 
 
 def normalize(name: str, recorded: Any, actual: Any, revision: int) -> None:
-    """Modify both responses in place to remove expected differences, such as member IDs and remaining lease TTLs.
+    """Modify two responses in place to remove expected differences, such as member IDs and remaining lease TTLs.
 
-    ``name`` is the RPC, and ``revision`` is the revision that the server under test should report in its response
-    ``actual``.
+    Args:
+        name: The name of the RPC.
+        recorded: The response in the recording.
+        actual: The response of the server under test.
+        revision: The revision that the header of ``actual`` is expected to have.
     """
     for response in (recorded, actual):
         if hasattr(response, "header"):

@@ -21,7 +21,7 @@ AUTH_READS = ("Get", "List", "Status", "Authenticate")
 
 
 def is_transient(call: UnaryCall) -> bool:
-    """Return whether a request has an unknown outcome, or failed for a reason that a replay cannot recreate."""
+    """Return whether a request's outcome is unknown or is a temporary error that a replay cannot reproduce."""
     if call.code == UNKNOWN:
         return not any(text in call.error for text in REPEATABLE)
     return call.code in NO_OUTCOME or (call.code != 0 and any(text in call.error for text in TRANSIENT))

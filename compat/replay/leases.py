@@ -23,7 +23,7 @@ class Leases:
         self._candidate, self._timeline = candidate, timeline
 
     def ensure(self, leases: Iterable[int]) -> None:
-        """Grant each of ``leases`` that does not exist on the server under test yet."""
+        """Make sure that the given lease IDs exist on the server under test, by granting any missing leases."""
         for lease in leases:
             if lease not in self.ttls:
                 ttl = self._timeline.lease_ttl(lease)

@@ -1,1 +1,1 @@
-"""A script that sends the requests with which Apache APISIX reads its routes."""
+"""Tests etcd's JSON gateway with the same requests that Apache APISIX sends."""

@@ -96,9 +96,9 @@ def reconnect(a: Any, b: Any) -> None:
     restart()
 
     def leads() -> bool:
-        """Renew the leadership of node ``a``, or reacquire it if the lease has expired.
+        """Make the Patroni client ``a`` renew its leader lock, and return whether that succeeded.
 
-        Return whether that succeeded.
+        If the lock has expired, the client tries to acquire it again.
         """
         try:
             cluster = a.get_cluster()

@@ -21,10 +21,10 @@ CUTOVER_LIMITS = ("--max-pause=10", "--max-lag-seconds=10")  # the defaults are 
 
 
 class Cluster:
-    """An upstream etcd cluster that is never migrated. Its test results are the reference for MigratingCluster.
+    """An upstream etcd cluster that is never migrated. Its test results are the baseline for MigratingCluster.
 
-    The same scenario runs on both classes, so this class has migration methods that do nothing. ``urls`` are the
-    endpoints that Vault and Patroni should use.
+    The migration methods do nothing, so that the same scenario can run on this class and on MigratingCluster. The
+    attribute ``urls`` lists the endpoints for Vault and Patroni.
     """
 
     def __init__(self, etcd: str, folder: Path) -> None:

@@ -47,9 +47,10 @@ def check_step(
     holders: Sequence[Application],
     restarted: Sequence[Application] = (),
 ) -> None:
-    """Run ``action``, and then check that every application still has its data.
+    """Run ``action``, and then check the applications. Raises ScenarioFailed if a check fails.
 
-    Also check that the applications in ``holders`` have kept their etcd locks.
+    The applications in ``holders`` must keep their etcd locks and their data. The applications in ``restarted`` must
+    keep only their data.
     """
     before = [(one, read_lock(cluster.urls, one.lock_prefix), one.leader()) for one in holders]
     try:

@@ -1,4 +1,4 @@
-"""Inspect the etcd key with which Vault or Patroni holds its leader lock."""
+"""Check whether Vault or Patroni holds its leader lock, by reading the lock's key in etcd."""
 
 from __future__ import annotations
 
@@ -41,10 +41,10 @@ def read_lock(urls: Sequence[str], prefix: str) -> LockKey | None:
 
 
 def is_kept(urls: Sequence[str], prefix: str, before: LockKey) -> bool:
-    """Return whether an application has held the lock under ``prefix`` ever since the lock key ``before`` was read.
+    """Return whether an application still holds the same lock under ``prefix`` and is still renewing its lease.
 
-    The lock key must be unchanged, and the application must renew the key's lease. The key alone proves nothing,
-    because the key of a failed application remains until its lease expires. The function therefore waits for a renewal.
+    ``before`` is the lock's key from an earlier call to ``read_lock``. The function waits until it sees a renewal,
+    because the key of a crashed application remains until its lease expires.
     """
     remaining: dict[str, int] = {}
 

@@ -115,9 +115,9 @@ class Patroni:
         self._set_paused(False)
 
     def leader(self) -> object:
-        """Return a value that changes if Patroni demotes the original PostgreSQL primary.
+        """Return the start time and the ``pg_is_in_recovery()`` result of the original PostgreSQL primary.
 
-        The value consists of that server's start time and the result of ``pg_is_in_recovery()``.
+        Callers compare the result before and after an operation to detect that Patroni has demoted the primary.
         """
         statement = "SELECT pg_postmaster_start_time(), pg_is_in_recovery()"
         return wait_for(lambda: self._primary.query(statement), "PostgreSQL responds")

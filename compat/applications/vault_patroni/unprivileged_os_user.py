@@ -31,8 +31,8 @@ class Account(NamedTuple):
 def unprivileged_account(programs: Path) -> Iterator[Account]:
     """Yield the settings for running PostgreSQL as a user other than root.
 
-    ``programs`` is the directory in which PostgreSQL is installed. If the current user is root, the settings select the
-    system user ``nobody`` and a temporary second installation. Otherwise, they select the current user.
+    ``programs`` is the directory in which PostgreSQL is installed. Normally, the settings select the current user.
+    Under root, they select the user ``nobody``, and PostgreSQL is reinstalled in a temporary directory for that user.
     """
     with tempfile.TemporaryDirectory(prefix="compat-postgresql-") as directory:
         home = Path(directory) / "home"

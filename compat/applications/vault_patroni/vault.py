@@ -70,7 +70,7 @@ class Vault:
     def move(self, urls: Sequence[str]) -> None:
         """Restart the Vault nodes so that they use the etcd endpoints ``urls``.
 
-        The active node restarts last and hands its lock to the standby.
+        The standby node restarts first. It then takes over the leader lock when the active node restarts.
         """
         for node in sorted(self._nodes, key=VaultNode.is_active):
             node.stop()

@@ -116,10 +116,7 @@ class Etcdctl:
 
 
 def expect(tool: Etcdctl, feature: str, process: subprocess.Popen[str], lines: int) -> None:
-    """Read the next ``lines`` lines of output from ``process``, and print each line as ``feature: text``.
-
-    The output is read byte by byte, because ``select.poll`` cannot see data that is already in Python's read buffer.
-    """
+    """Read the next ``lines`` lines of output from ``process``, and print each line as ``feature: text``."""
     assert process.stdout is not None
     output = select.poll()
     output.register(process.stdout, select.POLLIN)
@@ -129,6 +126,7 @@ def expect(tool: Etcdctl, feature: str, process: subprocess.Popen[str], lines: i
             if not output.poll(WAIT_SECONDS * 1000):
                 tool.say(feature, f"timed out after reading {line!r}")
                 return
+            # Read one byte at a time without buffering, because ``poll`` cannot see data in Python's read buffer.
             if not (byte := os.read(process.stdout.fileno(), 1)):
                 tool.say(feature, f"exited after printing {line!r}")
                 return

@@ -35,10 +35,12 @@ RACED_WITH_WRITE = Undecided("the request ran concurrently with a write that cou
 
 
 class History(Protocol):
-    """The interface through which the ordering rules query the entire recording.
+    """The interface through which the ordering rules look up facts about a recording.
 
-    ``first`` is the revision of the recording's snapshot, and ``compacted`` is the snapshot's compact revision.
-    ``last`` is the last recorded revision.
+    Attributes:
+        first: The revision of the snapshot that the recording starts from.
+        last: The last recorded revision.
+        compacted: The compact revision of the snapshot.
     """
 
     first: int
@@ -85,7 +87,7 @@ def place_request(exchange: DecodedCall, history: History) -> Place | Skipped | 
 def reason_to_skip(exchange: DecodedCall) -> Skipped | None:
     """Return the reason why a request must not be replayed, or None if it can be replayed.
 
-    If a skipped request changed keys, the replay recreates that change from the recorded watch events.
+    Skipping a request loses no writes, because the replay re-creates them from the recorded watch events.
     """
     call = exchange.call
     if exchange.request is None:
@@ -119,9 +121,9 @@ def _place_response(exchange: DecodedCall, history: History) -> Place:
 
 
 def _may_own(exchange: DecodedCall, history: History) -> bool:
-    """Return whether an Unlock, Resign or LeaseRevoke request may have created the revision in its response header.
+    """Return whether an Unlock, Resign or LeaseRevoke request may have created the revision that its response reports.
 
-    All of these conditions must hold:
+    The result is true if all of these conditions hold:
 
     - The revision contains only deletions.
     - For Unlock and Resign, the only deleted key is the key in the request.
@@ -134,15 +136,11 @@ def _may_own(exchange: DecodedCall, history: History) -> bool:
 
 
 def _place_error(exchange: DecodedCall, history: History) -> Place | Undecided:
-    """Decide at which point the replay sends a request that failed in the recording.
+    """Return the replay position of a request that failed in the recording or that reported a missing lease.
 
-    An error response contains no revision, so the decision is based on the request's timing and error message. This
-    function also handles a response that reports a missing lease.
-
-    Returns:
-        The sort key (Place) of the request. If the request raced with a compaction or a write, its correct response is
-        unknown, and the result is Undecided.
+    If the request raced with a compaction or a write, its correct response is unknown, and the result is Undecided.
     """
+    # An error response contains no revision, so the position is inferred from the request's timing and error message.
     error, began, ended = exchange.call.error, exchange.call.began, exchange.call.time
     revisions = infer_cluster_state.requested_revisions(exchange)
     place = after(history.seen(ended), ended)
@@ -172,16 +170,15 @@ def needed_compaction(exchange: DecodedCall) -> int:
 
 
 def order_compactions(descending: Iterable[tuple[int, Place]]) -> Iterator[tuple[int, Place]]:
-    """Make the replay run compactions in ascending order of revision, even if they were recorded out of order.
+    """Adjust the replay positions of compactions, so that the replay runs them in ascending order of revision.
 
-    The recorded order can be wrong because responses can overtake each other.
+    The recorded order can be wrong, because responses can overtake each other.
 
     Args:
-        descending: A ``(revision, place)`` pair for each compaction, with the highest revision first. ``place`` is the
-            sort key that determines when the replay runs the compaction.
+        descending: A ``(revision, position)`` pair for each compaction, with the highest revision first.
 
     Yields:
-        The same pairs in the same order, with ``place`` moved to an earlier time where necessary.
+        The same pairs in the same order, with each position moved earlier if necessary.
     """
     limit = None
     for revision, place in descending:

@@ -31,9 +31,9 @@ CREATE INDEX deliveries_by_watcher ON deliveries (stream, watcher);
 
 
 class Records(Protocol):
-    """The interface for reading a recording's client traffic (``calls``) and cluster changes (``changes``).
+    """The interface for reading a recording. Each method reads its file from the beginning.
 
-    Each method call reads its file again from the beginning.
+    ``calls()`` returns the client traffic, and ``changes()`` returns the changes to the cluster.
     """
 
     def calls(self) -> Iterable[CallRecord]: ...
@@ -49,9 +49,8 @@ class Plan:
         database: A temporary database in which the plan is stored.
         first: The revision of the snapshot that the recording starts from.
         compacted: The compact revision of that snapshot.
-        results: The counters for the replay's report. The plan leaves out requests that cannot be replayed, and adds
-            them to these counters. Such a request counts as undecided if its correct response is unknown, and as
-            skipped otherwise.
+        results: The counters for the replay's report. Each request that is left out of the plan is counted there, as
+            "undecided" if its correct response is unknown, or else as "skipped".
     """
 
     def __init__(

@@ -126,11 +126,10 @@ class Timeline:
         return self._database.execute("INSERT OR IGNORE INTO compactions VALUES (?, ?, ?)", row).rowcount > 0
 
     def steps_for_poll(self, poll: Poll) -> list[Step]:
-        """Return the actions that replay the changes that the recorder found in one periodic check of the cluster.
+        """Return the replay steps for what the recorder found in one poll of the cluster.
 
-        The result contains a LeasesEnded action if leases have ended since the previous check, and a Compaction action
-        if the check found a new compaction. The position of a Compaction action in the replay is provisional until
-        ``order_compactions`` has run.
+        The result has a LeasesEnded step if leases have ended, and a Compaction step if the poll found a new
+        compaction. ``order_compactions`` may later move the Compaction step.
         """
         previous, self._previous_poll = self._previous_poll, poll
         if previous and 0 < previous.auth_revision < poll.auth_revision:

@@ -34,12 +34,15 @@ class Place(NamedTuple):
 
 
 def after(revision: int, time: float) -> Place:
-    """Return the sort position for a replay step that must run after ``revision`` has been created."""
+    """Return the replay position of a read at ``revision``. Reads at the same revision are ordered by ``time``."""
     return Place(revision, Phase.READ, time)
 
 
 class Compaction(NamedTuple):
-    """A step that replays a compaction that the recorder detected by polling, without seeing a request for it."""
+    """A step that compacts the server under test at ``revision``.
+
+    This step is used if the recorder noticed a compaction by polling the cluster, but saw no Compact request.
+    """
 
     revision: int
 
@@ -69,9 +72,8 @@ class EndWatcher(NamedTuple):
 
     Attributes:
         is_canceled: True if the client canceled the watcher, and False if the stream ended.
-        confirmed: The revision up to which the recorded server confirmed that it had sent all events.
-        compact_revision: The compact revision with which the recorded server had already canceled the watcher, or 0 if
-            no compaction canceled the watcher.
+        confirmed: The recording is known to contain all of the watcher's events up to this revision.
+        compact_revision: If a compaction canceled the watcher in the recording, the compact revision. Otherwise, 0.
     """
 
     stream: int
@@ -122,6 +124,6 @@ class Skipped(NamedTuple):
 
 
 class Undecided(NamedTuple):
-    """The verdict for a request whose correct response is unknown, for example because of a concurrent change."""
+    """Marks a request whose correct response is unknown, for example because it raced with a write."""
 
     reason: str
