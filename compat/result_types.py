@@ -74,9 +74,9 @@ class Transcript:
 
 
 class Client(Protocol):
-    """A third-party client under test. ``features`` names what its test program covers, in order.
+    """A third-party client under test, together with the test program that uses the client.
 
-    Each feature is a column of the result matrix.
+    ``features`` lists the areas that the test program covers, in order. Each feature is a column in the report.
 
     ``client_config.py`` loads a client from its ``client.toml``, and ``client_catalog.py`` lists all clients.
     """
@@ -140,13 +140,12 @@ class Row:
 
 
 def compare_transcripts(client: Client, official: Transcript, ours: Transcript) -> tuple[Cell, ...]:
-    """Compare the output of a client's test program on upstream etcd with its output on the server under test.
+    """Compare a test program's output on upstream etcd (``official``) and on the server under test (``ours``).
 
-    Each line of output belongs to a feature, which is one area that the program tests. The function returns one result
-    (Cell) for each feature that is listed in ``client.features`` or appears in either output.
+    Return one Cell for each feature (tested area) that is in ``client.features`` or in either output. A feature is
+    marked as not run if it has no output at all, or if its test failed on upstream etcd.
 
-    A feature is marked as not run if neither output mentions it, or if the program failed on upstream etcd while
-    testing it. If the program fails on only one of the two servers, an extra result named ``exit`` reports the failure.
+    If the program as a whole fails on only one of the two servers, an extra Cell named ``exit`` reports the failure.
     """
     declared = list(client.features)
     seen = dict.fromkeys([*declared, *(line.feature for line in (*official.lines, *ours.lines))])

@@ -19,9 +19,9 @@ from .result_types import NotRun, Target
 
 @contextmanager
 def running(name: str, command: str, tools: Path, flags: Sequence[str] = ()) -> Iterator[Target]:
-    """Run a new server for one client's test program, for the duration of the ``with`` block.
+    """Start a new server with ``command``, and yield a Target that describes the server.
 
-    Afterward, stop the server, and delete the server's data and the test program's scratch directory.
+    When the ``with`` block exits, the function stops the server, and deletes its data and its scratch directory.
 
     Raises NotReady if the server cannot be started, exits during startup, or is not ready in time.
     """

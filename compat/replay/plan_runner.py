@@ -94,20 +94,21 @@ class Player:
             self._send_or_postpone(exchange)
 
     def _owns(self, exchange: DecodedCall, revision: int) -> bool:
-        """Return whether replaying this write request would create the recorded revision ``revision``.
+        """Return whether the recorded write ``exchange`` would create revision ``revision`` if it were replayed now.
 
-        For a LeaseRevoke request, the lease must have exactly the keys that the recorded revision deleted.
+        The result is False only for a LeaseRevoke request that would delete different keys than it did in the
+        recording.
         """
         if exchange.rpc != "Lease.LeaseRevoke":
             return True
         return self._leases.keys(exchange.request.ID) == self._timeline.deleted_keys(revision)
 
     def _send_or_postpone(self, exchange: DecodedCall) -> None:
-        """Send a read or another request that does not advance the revision. Postpone the request if it is too early.
+        """Send a recorded request that does not advance the revision, such as a read, or postpone the request.
 
-        The request is too early if the leases or lock holders on the server under test do not fit the recorded
-        response. The request can be postponed only if the recorded server may have run it at a later revision. If not,
-        the request is dropped and counted as undecided.
+        If the server under test has the leases and lock holders that the recorded response needs, send the request now.
+        Otherwise, postpone the request if it may have run at a later revision in the recording. A request that can be
+        neither sent nor postponed is counted as undecided.
         """
         if self._requests.prepare(exchange):
             if exchange.rpc == "KV.Compact" and exchange.request.revision > self._state.compacted:
@@ -120,7 +121,10 @@ class Player:
             self._results.settle(exchange.call.origin, exchange.rpc, reason)
 
     def _send(self, exchange: DecodedCall, expected: int) -> None:
-        """Send a request, and count its result. The server under test should then be at revision ``expected``."""
+        """Replay one recorded request, and add the comparison of the two responses to the replay's results.
+
+        Raises ReplayStopped if the request moves the server under test beyond revision ``expected``.
+        """
         verdict = self._requests.play(exchange, expected)
         key = exchange.key if verdict else b""
         self._results.settle(exchange.call.origin, exchange.rpc, verdict, expected, key)

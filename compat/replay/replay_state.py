@@ -28,8 +28,8 @@ class ReplayState:
         compacted: The compact revision of the server under test.
         last_compaction: The highest compact revision in the entire recording.
         show_values: Whether the report of a difference may show the values of keys.
-        has_lost_values: Whether the replay has retried a rejected write with empty values. The server under test then
-            lacks the recorded values.
+        has_lost_values: Whether some keys have empty values instead of their recorded values. The replay writes empty
+            values when the server under test rejects a write with the recorded values.
     """
 
     revision: int
@@ -39,14 +39,11 @@ class ReplayState:
     has_lost_values: bool = False
 
     def excuse(self, differences: list[Difference]) -> list[Difference] | Undecided:
-        """Filter out the differences that the replay itself has caused.
+        """Return ``differences`` without the differences that the replay itself has caused.
 
-        If the server under test rejects a write, the replay reports the rejection and retries the write with empty
-        values. After such a retry, empty values and different hashes are not the server's fault.
-
-        Returns:
-            The remaining differences. If there were differences and none remains, the result is Undecided, which the
-            report counts as neither a match nor a mismatch.
+        If the server under test rejects a write, the replay retries the write with empty values. From then on, this
+        method removes the differences that are empty values or hashes. If that removes every difference, the method
+        returns an Undecided, which counts as neither a match nor a mismatch.
         """
         if not (differences and self.has_lost_values):
             return differences

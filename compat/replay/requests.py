@@ -30,18 +30,20 @@ class Requests:
         self._has_auth_diverged = False
 
     def is_auth_certain(self, call: UnaryCall) -> bool:
-        """Return whether the server under test is known to have the users and roles that applied to a recorded call.
+        """Return whether the server under test is known to have the same users and roles as when ``call`` was recorded.
 
-        The result is False if the recording does not show which permissions applied to the call. The result is also
-        False once a change to users or roles has succeeded on only one of the two servers.
+        The result is False in two cases:
+
+        - The recording does not show which permissions were in effect for ``call``.
+        - A change to users or roles has succeeded in the recording and failed in the replay, or the reverse.
         """
         return not self._has_auth_diverged and self._timeline.is_auth_certain(call)
 
     def prepare(self, exchange: DecodedCall) -> bool:
-        """Grant or revoke leases on the server under test, so that the request can get the response that was recorded.
+        """Grant or revoke leases on the server under test, as needed to replay the recorded request ``exchange``.
 
-        Return False if that response is not possible at the current revision. This happens if a lease has different
-        keys than in the recording, or if a lock has a different holder.
+        Return whether the server can now give the recorded response. The result is False if a lease has different keys
+        than in the recording, or if a lock has a different holder.
         """
         leases, is_success = infer_cluster_state.leases_of(exchange), exchange.response is not None
         if infer_cluster_state.reports_missing_lease(exchange) or (exchange.rpc == "Lease.LeaseGrant" and is_success):
@@ -64,9 +66,9 @@ class Requests:
         return self._state.revision < min(self._timeline.last, self._timeline.latest_possible(exchange.call.time))
 
     def _holds_lock(self, exchange: DecodedCall) -> bool:
-        """Return whether the sender of a Lock or Campaign request is already the lock holder or the leader.
+        """Return whether the server under test would grant a recorded Lock or Campaign request without waiting.
 
-        In that case, the server under test responds to the request without waiting.
+        The server does not wait if the request's key already holds the lock or leads the election.
         """
         request, response = exchange.request, exchange.response
         first = rpc.RangeRequest(key=request.name + b"/", range_end=request.name + b"0", limit=1)
@@ -78,11 +80,11 @@ class Requests:
     def play(self, exchange: DecodedCall, revision: int) -> Verdict:
         """Send a recorded request to the server under test, and compare the response with the recorded response.
 
-        Call ``prepare`` before this method. ``revision`` is the revision that the server should have after the request.
+        The caller must call ``prepare`` first. The header of the new response is compared with ``revision`` instead of
+        with the recorded revision.
 
-        Returns:
-            The list of differences, which is empty if the responses match. If the responses cannot be compared, the
-            result is an object that gives the reason.
+        Return the list of differences, which is empty if the responses match. If the responses cannot be compared,
+        return an Undecided that gives the reason.
         """
         if undecided := self._reason_not_to_send(exchange):
             return undecided
@@ -122,7 +124,7 @@ class Requests:
     def _adapted(self, exchange: DecodedCall) -> bytes:
         """Return the serialized request, modified so that the server under test can give the recorded response.
 
-        - If the recorded server chose a lease ID, the request specifies that ID.
+        - A request that let the server choose a lease ID gets the ID that was chosen in the recording.
         - A lease grant gets a longer TTL, so that the lease does not expire during the replay.
         - Recordings contain no passwords, so a request that needs a password gets the replay's own password. That
           password is the same for all users.
@@ -153,12 +155,10 @@ class Requests:
             self._candidate.note_auth_change(name)
 
     def _race(self, exchange: DecodedCall, outcome: Outcome, fields: set[str]) -> Undecided | None:
-        """Check whether a concurrent change can explain why the replayed response differs from the recorded response.
+        """Return an Undecided if a concurrent change can explain why two responses differ, or else None.
 
+        ``exchange`` holds the recorded response, and ``outcome`` holds the response of the server under test.
         ``fields`` names the response fields that differ.
-
-        Returns:
-            An Undecided object that gives the explanation, or None if there is no such explanation.
         """
         name, call, actual, error = exchange.rpc, exchange.call, outcome.response, outcome.status.text or ""
         is_about_auth = name.startswith("Auth.") or infer_cluster_state.is_auth_error(call.error + error)

@@ -30,7 +30,7 @@ class Example(NamedTuple):
 
 @dataclass(slots=True)
 class Group:
-    """The count and one example of the differences that have the same client, RPC and response field."""
+    """Differences that have the same client, RPC and response field. Only one example and a count are kept."""
 
     example: Example
     count: int = 0
@@ -64,9 +64,9 @@ class Results:
         self._clients = Clients()
 
     def count(self, origin: Origin, name: str, verdict: Verdict, revision: int = 0, key: bytes = b"") -> None:
-        """Count the verdict of one request to the RPC ``name``.
+        """Count the verdict (same, different, undecided or skipped) of one request to the RPC ``name``.
 
-        If the responses differ, the report shows ``revision`` and ``key`` to identify an example of the difference.
+        If the verdict is a list of differences, ``revision`` and ``key`` tell the report where they occurred.
         """
         client = self._clients.of(origin)
         if isinstance(verdict, list):
@@ -80,7 +80,7 @@ class Results:
         self.reasons[kind, name, verdict.reason] += 1
 
     def settle(self, origin: Origin, name: str, verdict: Verdict, revision: int = 0, key: bytes = b"") -> None:
-        """Count the verdict of a pending request, and decrease ``pending`` by one."""
+        """Count a verdict as ``count`` does, and decrease ``pending``, the number of requests without a verdict."""
         self.pending -= 1
         self.count(origin, name, verdict, revision, key)
 

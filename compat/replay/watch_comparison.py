@@ -28,8 +28,8 @@ class WatchComparison:
     """Compares the events that one watcher received in the recording with the events that it receives in the replay.
 
     Args:
-        request: The request that creates the watcher. If the request has no ``start_revision`` and the replay has
-            already passed the watcher's first revision, the constructor sets that field.
+        request: The request that creates the watcher. The constructor may fill in a missing ``start_revision``, so
+            that the replayed watcher misses no event.
         recorded: The events that the watcher received in the recording.
         state: The current state of the server under test.
         created_at: The revision that the recorded server reported when it created the watcher.
@@ -67,9 +67,9 @@ class WatchComparison:
 
     @property
     def is_behind(self) -> bool:
-        """Whether the server under test still has to send an expected event or cancellation to this watcher.
+        """Whether this watcher is still waiting for an event or a cancellation from the server under test.
 
-        Only the recorded events up to that server's current revision are expected.
+        The watcher does not wait for recorded events above the current revision of the server under test.
         """
         return not self.compact_revision and (self._awaits_cancel or 0 < self.next_revision <= self._state.revision)
 
@@ -117,7 +117,7 @@ class WatchComparison:
         return self.creation_verdict()
 
     def creation_verdict(self) -> Verdict:
-        """Return the result for a watcher whose creation failed on at least one of the two servers."""
+        """Return the verdict for a watcher that could not be created in the recording, in the replay, or in both."""
         return self.differences or self.undecided or []
 
     def _compare(self, recorded: Event, actual: Event) -> None:

@@ -72,7 +72,7 @@ class _Stream:
         self.call.send(request.SerializeToString())
 
     def silence(self) -> list[Difference]:
-        """Return the mismatch to report when the server under test has not sent an expected response on this stream."""
+        """Return the differences that describe a missing response: the stream's error status, or "no response"."""
         status = self.call.status
         return status_differences(OK, status if status and status != OK else Status("no response"))
 
@@ -110,7 +110,10 @@ class Watches:
                 stream.receive(body)
 
     def catch_up(self) -> None:
-        """Wait until all watchers have received their events, so that the next compaction cancels no watcher."""
+        """Wait until every watcher has received all events up to the current revision.
+
+        Call this method before a compaction, which would cancel a watcher that is behind.
+        """
         has_waited = False
         for stream in self._streams.values():
             for watcher in stream.by_id.values():
@@ -123,10 +126,9 @@ class Watches:
             stream.may_lag = False
 
     def close(self) -> None:
-        """Close all streams.
+        """Close all watch streams.
 
-        If the replay has stopped early, some watchers are still open. Any differences that were already found in their
-        events are reported.
+        If the replay stopped early, the method also reports the differences found so far for each unfinished watcher.
         """
         for number, stream in list(self._streams.items()):
             for watcher in stream.watchers.values():
@@ -215,7 +217,10 @@ class Watches:
     def _can_report_progress(self, stream: _Stream) -> bool:
         """Return whether etcd would respond to a progress request on ``stream`` (docs/protocol/watch.md#progress).
 
-        etcd does not respond if a watcher was stopped by a compaction or starts at a future revision.
+        etcd does not respond if the stream has either of these:
+
+        - A watcher that a compaction has canceled.
+        - A watcher whose start revision is in the future.
         """
         comparisons = (watcher.comparison for watcher in stream.by_id.values())
         return not any(
@@ -223,11 +228,9 @@ class Watches:
         )
 
     def _request_progress(self, stream: _Stream) -> bool:
-        """Send progress requests until the server under test responds. Return whether it reported the current revision.
-
-        The request is repeated because a server ignores progress requests while a watcher is behind.
-        """
+        """Request a progress response on ``stream``, and return whether the response has the current revision."""
         stream.progress, deadline = 0, time.monotonic() + self._patience
+        # Repeat the request, because a server ignores progress requests while a watcher is behind.
         while not stream.call.ended and self._can_report_progress(stream):
             stream.send(rpc.WatchRequest(progress_request=rpc.WatchProgressRequest()))
             if _receive_until(stream, lambda: stream.progress >= self._state.revision, RETRY_SECONDS):

@@ -22,11 +22,10 @@ CountKeys = Callable[[bytes, bytes], int]
 
 
 def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state: ReplayState) -> None:
-    """Create the next revision on the server under test from the recorded ``events``.
+    """Write to the server under test so that its next revision consists of the recorded watch ``events``.
 
-    If the server rejects the write, the write is retried with empty values, in case the values exceeded a size limit.
-    The revision cannot be skipped, because all later revision numbers would then differ from the recording. Raises
-    ReplayStopped if the retry also fails.
+    If the server rejects the write, the function retries with empty values. Raises ReplayStopped if the retry also
+    fails.
     """
     if _expire(events, candidate, leases):
         return
@@ -38,7 +37,9 @@ def rebuild(events: Sequence[Event], candidate: Candidate, leases: Leases, state
 
     operations = operations_for(events, count)
     outcome = _write(operations, candidate)
-    if outcome.response is None:  # The values may exceed a size limit. Later revisions must keep their numbers.
+    # The values may exceed a size limit. Skipping the revision instead would make all later revision numbers differ
+    # from the recording.
+    if outcome.response is None:
         for operation in operations:
             if operation.HasField("request_put"):
                 operation.request_put.value = b""
@@ -61,10 +62,10 @@ def _write(operations: list[rpc.RequestOp], candidate: Candidate) -> Outcome:
 
 
 def _expire(events: Sequence[Event], candidate: Candidate, leases: Leases) -> bool:
-    """Replay ``events`` as a lease expiry if possible, and return whether the function did so.
+    """If ``events`` look like a lease expiry, revoke that lease on the server under test.
 
-    The events look like an expiry if they delete all keys of one lease and no other keys. In that case, the function
-    revokes the lease on the server under test.
+    The events look like an expiry if they delete all keys of one lease and no other keys. Return whether a lease was
+    revoked.
     """
     if not leases.ttls or any(event.type != Event.DELETE for event in events):
         return False
@@ -76,9 +77,9 @@ def _expire(events: Sequence[Event], candidate: Candidate, leases: Leases) -> bo
 
 
 def operations_for(events: Sequence[Event], count: CountKeys) -> list[rpc.RequestOp]:
-    """Return the transaction operations that produce ``events``.
+    """Return the transaction operations that produce the watch events ``events``.
 
-    Deletions of adjacent keys are merged into range deletions, because etcd limits the operations per transaction.
+    ``count(key, end)`` must return the number of keys that currently exist in a range.
     """
     written = [event.kv.key for event in events if event.type != Event.DELETE]
 
@@ -89,6 +90,7 @@ def operations_for(events: Sequence[Event], count: CountKeys) -> list[rpc.Reques
     for kind, run in groupby(events, lambda event: event.type):
         pairs = [event.kv for event in run]
         if kind == Event.DELETE:
+            # Delete adjacent keys as one range, because etcd limits the number of operations in a transaction.
             deletions = _deletions([kv.key for kv in pairs], count_with_written)
             operations += (rpc.RequestOp(request_delete_range=each) for each in deletions)
         else:

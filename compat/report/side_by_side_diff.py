@@ -8,7 +8,10 @@ from ..result_types import Cell
 
 
 def side_by_side(cell: Cell) -> list[tuple[str | None, str | None]]:
-    """Return pairs of (etcd line, pyetcd line). Equal lines share a pair, and a missing line is None."""
+    """Align a client's output on etcd with its output on pyetcd, and return (etcd line, pyetcd line) pairs.
+
+    If a line has no counterpart in the other output, the other half of its pair is None.
+    """
     pairs: list[tuple[str | None, str | None]] = []
     for tag, a, b, c, d in SequenceMatcher(None, cell.official, cell.ours, autojunk=False).get_opcodes():
         if tag == "equal":

@@ -33,7 +33,8 @@ def show(report: Report, console: Console) -> None:
 
 
 def _matrix(report: Report) -> Table:
-    """Return a table with one row per client. A column per feature would not fit in a terminal."""
+    """Return a table with one row per client, which groups the client's features by their result."""
+    # One column per feature would not fit in a terminal.
     table = Table("Client", "Matching features", "Differing features", "Not run")
     for row in report.rows:
         table.add_row(row.title, *(_features(row, verdict) for verdict in Verdict))

@@ -35,11 +35,10 @@ Assembled = UnaryCall | WatchRecord | Undecoded | End
 
 
 def assemble(records: Iterable[CallRecord]) -> Iterator[Assembled]:
-    """Yield the records, but combine each request on a stream with its response into a single record.
+    """Yield the records of a traffic recording, with each streamed request and its response merged into one record.
 
-    Each lease renewal and each server-streaming RPC becomes one UnaryCall, so that callers can treat it like a unary
-    request. The messages of watch streams are yielded one by one. A stream that is still open at the end of the
-    recording is treated as closed at that time.
+    Each lease renewal and each server-streaming RPC becomes one UnaryCall. The messages of watch streams are not
+    merged. If a stream is still open when the recording ends, the function treats the stream as closed at that time.
     """
     streams: dict[int, _Stream] = {}
     for record in records:

@@ -91,9 +91,9 @@ class Usage:
     """The request statistics of one recording.
 
     Attributes:
-        rpcs: The numbers of successful and failed requests for each label. A label has six fields, separated by
-            newlines: host, user, user agent, RPC, options and key prefix.
-        keys: The reads and the writes of each key. A watch counts as one read.
+        rpcs: The numbers of successful and failed requests, grouped by host, user, user agent, RPC, options and key
+            prefix. These six values, joined with newlines, are the label of a group.
+        keys: The numbers of reads and writes of each key. A watch counts as one read.
     """
 
     def __init__(self, database: sqlite3.Connection, top: int) -> None:
@@ -154,9 +154,9 @@ class Usage:
             self.rpcs.add("\n".join((*client, name, " ".join(options), prefix)).encode(), not has_failed, has_failed)
 
     def _count_keys(self, request: Any, response: Any) -> None:
-        """Count each key of a request once: as a write if the request writes the key, and as a read otherwise.
+        """Add one read or one write to ``self.keys`` for each key in ``request``.
 
-        A key that a transaction compares and then writes therefore counts only as a write.
+        A key that the request both reads and writes counts only as a write.
         """
         written = set(_written_keys(request, response))
         for key in set(keys_of(request)):

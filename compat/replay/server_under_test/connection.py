@@ -69,7 +69,7 @@ class Candidate:
         return outcome
 
     def ask(self, name: str, request: Any) -> Any:
-        """Send a request that is not from the recording, as root. Return the response, or None if the request fails."""
+        """Send one of the replay's own requests as the root user. Return the response, or None if the request fails."""
         return self.send(name, request.SerializeToString(), ROOT).response
 
     def revision(self) -> int:
@@ -87,7 +87,10 @@ class Candidate:
         return not (self.has_auth and user) or bool(self._metadata(user))
 
     def note_auth_change(self, name: str) -> None:
-        """Discard the cached tokens after the Auth RPC ``name`` has succeeded, and track whether auth is enabled."""
+        """Discard the cached auth tokens, and update ``has_auth`` if authentication was enabled or disabled.
+
+        ``name`` is the Auth RPC that has just succeeded, such as ``Auth.AuthEnable``.
+        """
         self.has_auth = {"Auth.AuthEnable": True, "Auth.AuthDisable": False}.get(name, self.has_auth)
         self._tokens.clear()
 
