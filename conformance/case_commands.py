@@ -181,7 +181,7 @@ def _run_jobs(cases: list[Case], work: Callable[[Case], CaseResult], jobs: int) 
 
 
 def _print_result(console: Console, result: CaseResult) -> None:
-    """Print the error of a case that could not run, and the first differences of each step."""
+    """Print why a test case could not run, if it could not, and up to three differences for each step."""
     if result.broken:
         console.print(f"{result.case.name}: could not run: {result.broken}")
     for results in result.compared_steps:

@@ -438,7 +438,8 @@ def _add_connection_options(parser: argparse.ArgumentParser) -> None:
 
 
 def _command(name: str) -> Callable[[argparse.Namespace], int]:
-    """Import and return the function of a subcommand. The import is late so that ``--help`` does not load grpcio."""
+    """Import and return the function that implements the subcommand ``name``."""
+    # Import here, so that ``--help`` does not load grpcio.
     from . import case_commands
 
     handler: Callable[[argparse.Namespace], int] = getattr(case_commands, name)

@@ -1,4 +1,4 @@
-"""Remove the permitted differences (declared.toml) from two decoded messages before they are compared."""
+"""Ignore the differences from etcd that a server is allowed to have. conformance/declared.toml lists them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ SOURCE = Path(__file__).parent.with_name("declared.toml")
 
 @dataclass(frozen=True, slots=True)
 class AllowedDifference:
-    """A difference from etcd that declared.toml permits. ``path`` is the full name of the affected field."""
+    """One entry of conformance/declared.toml, which allows a response field to differ from etcd's response.
+
+    ``path`` is the full name of that field.
+    """
 
     path: str
     how: str
@@ -34,13 +37,12 @@ class AllowedDifference:
         return all(actual or not required for required, actual in conditions)
 
     def permits(self, old: int, new: int, live: bool) -> bool:
-        """Return whether this entry of declared.toml accepts the actual number ``new`` for the expected number ``old``.
+        """Return whether the actual number ``new`` is close enough to the expected number ``old``.
 
-        If the entry's rule is ``up to N less``, ``new`` may be up to N below ``old``. If the entry has a different
-        rule, the numbers must be equal.
+        If ``self.how`` is ``up to N less``, ``new`` may be up to N below ``old``. Otherwise, the numbers must be equal.
 
-        Pass ``live=True`` if ``old`` comes from a running server and not from a recording. The tolerance of N then
-        applies in both directions.
+        Pass ``live=True`` if ``old`` comes from a running server instead of a recording. ``new`` may then also be up to
+        N above ``old``.
         """
         slack = int(self.how.split()[2]) if self.how.startswith("up to ") else 0
         return (-slack if live else 0) <= old - new <= slack
@@ -52,7 +54,7 @@ class ComparisonContext:
 
     Attributes:
         rebased: Whether the server's counters, such as the revision, differ from those in etcd's recorded responses.
-        captured: Whether the case has saved a value from a response, such as a lease ID, in a variable.
+        captured: Whether the test case has set a variable from a response, for example to a lease ID.
         live: Whether two running servers are compared, as opposed to one server and a recording.
         several: Whether the cluster has several members.
         tls: Whether TLS is used.
@@ -74,9 +76,9 @@ def entries() -> tuple[AllowedDifference, ...]:
 def apply_allowed_differences(
     recorded: Message, actual: Message, context: ComparisonContext
 ) -> list[AllowedDifference]:
-    """Make the fields that may differ compare equal, by copying their values from ``recorded`` into ``actual``.
+    """Hide the allowed differences by copying the affected fields from ``recorded`` into ``actual``.
 
-    The file declared.toml lists those fields. Return the entries of that file that were used.
+    conformance/declared.toml lists the allowed differences. Return the entries that were applied.
     """
     known = {entry.path: entry for entry in entries() if entry.applies(context)}
     used: list[AllowedDifference] = []

@@ -126,10 +126,7 @@ class Case:
 
     @property
     def kubernetes(self) -> str:
-        """A description of how a failure of this case would affect Kubernetes.
-
-        Only cases that send the requests of the Kubernetes API server have such a description.
-        """
+        """How a failure of this case would affect Kubernetes, or "" if the case does not test Kubernetes requests."""
         return self.headers.get("kubernetes", "")
 
     @property

@@ -101,7 +101,10 @@ def is_canonical(answer: ResponseMessage, kind: type[Message] | None) -> bool:
 
 
 def sort_key(answer: ResponseMessage, kind: type[Message] | None) -> int:
-    """Return the sort key for unordered messages, which is the watch ID. Each watcher's messages keep their order."""
+    """Return the watch ID of a response, or 0 if it has none.
+
+    Sorting by this key groups the responses by watcher, and keeps each watcher's responses in order.
+    """
     if kind is None or answer.body is None:
         return 0
     return int(getattr(kind.FromString(answer.body), "watch_id", 0))
@@ -131,23 +134,23 @@ def _compare_status(recorded: Outcome, actual: Outcome, numbers: NumberMapping, 
 
 
 def _ended_by_client(status: Status) -> bool:
-    """Return whether the client, and not the server, ended the call.
-
-    For such a call, grpcio reports either DeadlineExceeded or Canceled, and the choice is unpredictable.
-    """
+    """Return whether the client, and not the server, ended the call."""
+    # When the client ends a call, grpcio reports either of these two codes unpredictably.
     return status.text is None and status.code in ("DeadlineExceeded", "Canceled")
 
 
 def normalize_spaces(text: str) -> str:
-    """Normalize the spaces in an error message, because protobuf-go varies them between builds.
-
-    The entry "error texts" in declared.toml permits this difference.
-    """
+    """Replace the no-break spaces in an error message with ordinary spaces."""
+    # protobuf-go uses one kind of space or the other, depending on the build. See the entry "error texts" in
+    # conformance/declared.toml.
     return text.replace("\N{NO-BREAK SPACE}", " ")
 
 
 def parse_http_response(body: bytes) -> tuple[str, list[str]]:
-    """Return the head and the body lines of an HTTP response, with the whitespace in JSON normalized."""
+    """Split an HTTP response into ``(head, body_lines)``, and normalize the whitespace in JSON lines.
+
+    ``head`` holds the status line and the headers.
+    """
     head, _, rest = body.partition(b"\n\n")
     return head.decode(errors="replace"), [_compact(line) for line in rest.decode("utf-8", "replace").split("\n")]
 

@@ -92,10 +92,10 @@ class Variable:
 
 @dataclass
 class NumberMapping:
-    """Maps the IDs and counters in etcd's recorded responses to those of the server under test.
+    """Translates IDs and counters between the server under test and the expected responses, recorded from etcd.
 
-    The attribute for each counter, such as ``revision``, is an offset: the server's value minus the recorded value. All
-    offsets are zero for a new member that the test suite has started.
+    ``revision``, ``raft_term``, ``raft_index`` and ``auth_revision`` are offsets: the server's value minus the expected
+    value. All offsets are zero for a newly started member.
     """
 
     cluster_id: int = CLUSTER_ID
@@ -111,9 +111,9 @@ class NumberMapping:
 
     @property
     def shifted(self) -> bool:
-        """Whether any counter, such as the revision, differs from its value in etcd's recorded responses.
+        """Whether the server's revision or another counter has a nonzero offset from the expected value.
 
-        In that case, hashes that include revisions cannot match the recorded hashes.
+        If so, the server's hashes cannot match the expected hashes, because a hash includes revisions.
         """
         return bool(self.revision or self.raft_term or self.raft_index or self.auth_revision)
 
@@ -128,10 +128,10 @@ class NumberMapping:
         )
 
     def constants(self) -> dict[str, int | str]:
-        """Return the value of each placeholder that a test case can use in a request, keyed by the name without ``$``.
+        """Return a dictionary with the value of each ``$name`` that a test case can use in a request.
 
-        ``$cluster`` is the cluster ID. ``$member``, ``$m1``, ``$m2`` and so on are member IDs. The other placeholders
-        are variables, which hold values from earlier responses, such as a lease ID.
+        The key ``cluster`` has the cluster ID. The keys ``member``, ``m1``, ``m2`` and so on have member IDs. All other
+        keys are the test case's variables, which hold values from earlier responses.
         """
         known: dict[str, int | str] = {"cluster": self.cluster_id, "member": self.member_id}
         known |= {f"m{number}": id for number, id in enumerate(self.members, 1)}
@@ -173,9 +173,9 @@ class NumberMapping:
         return message.SerializeToString()
 
     def text(self, text: str) -> str:
-        """Translate a JSON body or a status message so that it can be compared with etcd's recorded response.
+        """Return a JSON body or a status message with the server's own values replaced by the expected values.
 
-        Each ID, member name and saved variable (such as a lease ID) is replaced with its equivalent in the recording.
+        The method replaces IDs, member names and the values of the test case's variables, such as a lease ID.
         """
         for actual, recorded in self._texts():
             text = text.replace(actual, recorded)

@@ -91,9 +91,10 @@ def _over_http(step: Step) -> tuple[Rpc | None, Message | None]:
 
 
 def compare_and_swap_txn(key: bytes, revision: int, change: rpc_pb2.RequestOp) -> rpc_pb2.TxnRequest:
-    """Return the transaction that Kubernetes uses to apply ``change`` if the key's mod revision is ``revision``.
+    """Return a compare-and-swap transaction in the form that Kubernetes sends.
 
-    A ``revision`` of 0 means that the key must not exist yet.
+    The transaction applies ``change`` only if the mod revision of ``key`` is ``revision``. A ``revision`` of 0 means
+    that the key must not exist yet.
     """
     condition = rpc_pb2.Compare(target="MOD", key=key, mod_revision=revision)
     read = [rpc_pb2.RequestOp(request_range={"key": key})] if revision else []

@@ -46,7 +46,9 @@ RPCS: dict[str, Rpc] = _rpcs()
 
 
 def rpc_for(name: str) -> Rpc:
-    """Return the RPC for a short name. A name that starts with ``/`` is used as the path of an unknown unary RPC.
+    """Return the RPC with a short name such as ``KV.Range``. Raises KeyError if there is no such RPC.
+
+    ``name`` can also be any gRPC path that starts with ``/``. The result is then a unary RPC with that path.
 
     >>> rpc_for("KV.Range").path
     '/etcdserverpb.KV/Range'

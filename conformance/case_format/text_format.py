@@ -97,7 +97,7 @@ def pieces(message: Message) -> list[str]:
 
 
 def _names(text: str) -> str:
-    """Replace the cluster ID and the member ID that the recorded cases use with ``$cluster`` and ``$member``.
+    """Replace CLUSTER_ID with ``$cluster`` and MEMBER_ID with ``$member`` in the text of a message.
 
     If the two ID fields are adjacent, as in a response header, both fields together become ``$ids``.
     """

@@ -14,7 +14,7 @@ HEX_WIDTH = 116
 
 
 def render(case: Case) -> str:
-    """Return the text of the whole file."""
+    """Return the contents of the file for a test case, including the recorded responses."""
     lines = list(case.preamble)
     opened: dict[str, str] = {}
     for step in case.steps:

@@ -44,7 +44,7 @@ def duel(arguments: argparse.Namespace) -> int:
 
 
 def _duel(arguments: argparse.Namespace, console: Console) -> bool:
-    """Run the differential tests, and return whether there is a difference."""
+    """Run the differential tests, and return True if the two servers responded differently to any request."""
     groups = arguments.only or list(GROUPS)
     unknown = [name for name in groups if name not in GROUPS]
     if unknown:
@@ -145,12 +145,13 @@ def run_random_script(
 def _run_move(
     lockstep: SideBySideRunner, script: Blocks, at: int, grammar: ScriptGenerator | None
 ) -> Divergence | None:
-    """Run the steps in ``script[at]`` on both the reference server and the server under test.
+    """Run the steps in ``script[at]`` on both servers, and return the first difference in their responses, or None.
 
-    Return the difference between the responses, or None if there is no difference.
+    ``lockstep`` sends each step to both servers. If the script generator ``grammar`` is given, the function passes it
+    the reference server's responses.
 
-    Raises UnexpectedElection if the responses differ and a cluster has held an unexpected election, because the
-    election may have caused the difference.
+    Raises UnexpectedElection if the responses differ after an election that no step requested, because the election may
+    have caused the difference.
     """
     for step in parse_lines(script[at]):
         outcome, divergence = lockstep.step(step, at)

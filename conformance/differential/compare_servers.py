@@ -41,15 +41,14 @@ class SideBySideRunner:
         self._pool = ThreadPoolExecutor(1)
 
     def step(self, step: Step, at: int) -> tuple[Outcome | None, Divergence | None]:
-        """Run one step of a test case, such as a request, on both servers, and compare the responses.
+        """Run one step of a test script, such as a request, on both servers, and compare the responses.
 
         Returns:
             ``(outcome, divergence)``. Both are None if the step has no response to compare.
 
-            ``outcome`` is the reference server's response. Its IDs and counters, such as the revision, are replaced
-            with the fixed values that recorded test cases use.
-
-            ``divergence`` describes how the responses differ, and is None if they match.
+            - ``outcome`` is the reference server's response, with its IDs and counters normalized as in test case
+              files.
+            - ``divergence`` describes how the responses differ, and is None if they match.
         """
         left_step, right_step = _copy(step), _copy(step)
         # Both servers run the step concurrently, and the next step waits for both.
@@ -71,10 +70,11 @@ class SideBySideRunner:
         return outcome, divergence
 
     def _wait_for_the_slower(self, step: Step, left: StepResult, right: StepResult) -> None:
-        """If one server returned fewer stream messages than the other, read from that server again for late messages.
+        """If ``left`` and ``right`` have different numbers of watch responses, read more from the server with fewer.
 
-        On a busy machine, a server's watch responses can arrive after the step has stopped waiting.
+        The additional responses are appended to that server's result.
         """
+        # On a busy machine, a server's watch responses can arrive after the step has stopped waiting.
         for _ in range(REPEATS):
             reference_count, endpoint_count = len(left.actual.answers), len(right.actual.answers)
             if reference_count == endpoint_count:
@@ -85,14 +85,11 @@ class SideBySideRunner:
             slower.actual = Outcome(slower.actual.answers + more.actual.answers, more.actual.status)
 
     def _mapping_to_reference(self) -> NumberMapping:
-        """Return a table that translates the IDs and counters of the server under test for comparison.
+        """Return a mapping that makes the responses of the server under test comparable with the reference server's.
 
-        Two correct servers still differ in their IDs and counters, so these values are translated first:
-
-        - Cluster IDs, member IDs and counters such as the revision become the fixed values that recorded test cases
-          use. The reference server's responses get the same treatment.
-        - A value that the test case has saved in a variable, such as a lease ID, becomes the value that the reference
-          server returned for that variable.
+        - IDs and counters, such as the member ID and the revision, are normalized as in test case files. ``step``
+          normalizes the reference server's responses in the same way.
+        - The value of each script variable, such as a lease ID, becomes the reference server's value of that variable.
         """
         numbers = self._endpoint.numbers
         for name, variable in numbers.variables.items():

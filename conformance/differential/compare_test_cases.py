@@ -64,7 +64,10 @@ def run_recorded_cases(names: list[str], seed: int, servers: ServerPair, console
 
 @contextmanager
 def _with_shared_clusters(servers: ServerPair) -> Iterator[ServerPair]:
-    """Yield a server pair that reuses the same two clusters for all cases that can share a cluster."""
+    """Yield a version of ``servers`` that keeps both clusters running from one test case to the next.
+
+    If the servers are single nodes, or if the test does not start both of them itself, yield ``servers`` unchanged.
+    """
     kept = [
         SharedClusterTarget(target)
         for target in (servers.reference, servers.endpoint)

@@ -32,11 +32,9 @@ class RequestGenerator:
         self.streams = streams
 
     def open(self, name: str) -> Lines:
-        """Return the script lines that open the watch stream ``name``.
-
-        In a multi-node cluster, each stream connects to a different member.
-        """
+        """Return the script lines that open the watch stream ``name``."""
         self.world.watchers[name] = set()
+        # In a multi-node cluster, each stream connects to a different member.
         client = f"@w{member_for_stream(name)} " if self.world.members > 1 else ""
         create = 'create_request { key: "nothing" watch_id: 1000 }'
         return [f"open {name} {client}Watch.Watch {create}", f"{name} expect"]
@@ -66,6 +64,6 @@ class RequestGenerator:
         return f"{client}{method}{options} {request}".rstrip()
 
     def as_root(self, method: str, request: str) -> str:
-        """Return the script line for a request that must succeed even if authentication is enabled."""
+        """Return the script line that sends ``request`` with root's auth token, or with no token if there is none."""
         token = f"[token=${self.world.tokens[0]}] " if self.world.tokens else ""
         return f"{method} {token}{request}"

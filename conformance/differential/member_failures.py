@@ -26,8 +26,8 @@ NEEDS_ALL_MEMBERS = {
 def distribute_steps(steps: list[Step], members: int, random: Random) -> list[Step]:
     """Assign each step of a test case to a random member, and add steps that kill and restart one member.
 
-    A member is down only while it has no open stream. No member is killed if the cluster is too small to keep its
-    quorum, if the test case needs all members, or if every member has an open stream throughout.
+    The kill and the restart are placed so that they interrupt no open stream. They are left out if there is no such
+    place, if the cluster would lose its quorum, or if the test case needs all members.
     """
     steps = [replace(step, client=f"{step.client}{random.randint(1, members)}") for step in steps]
     candidates = [
@@ -47,10 +47,9 @@ def distribute_steps(steps: list[Step], members: int, random: Random) -> list[St
 
 
 def _without_stream(steps: list[Step], member: int) -> Iterator[list[int]]:
-    """Find the parts of a test case during which ``member`` can be killed and restarted.
+    """Yield each run of consecutive steps during which ``member`` has no open stream, such as a watch.
 
-    Each part is yielded as a list of at least two consecutive indexes into ``steps``. During those steps, the member
-    has no open stream, such as a watch. Index 0 is never included.
+    A run is a list of at least two indexes into ``steps``. The first step of the test case is never part of a run.
     """
     streams: set[str] = set()
     busy: list[bool] = []

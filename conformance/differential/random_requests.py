@@ -9,12 +9,10 @@ TARGETS = ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"]
 
 
 def range_request(v: Values, sorting: bool = True) -> str:
-    """Generate a RangeRequest.
-
-    When etcd sorts more than twelve keys, the order of keys with equal sort values is unspecified. To stay within that
-    limit, a request with a sort order covers only the few keys that start with ``k``.
-    """
+    """Generate a RangeRequest. If ``sorting`` is true, the request may have a sort order."""
     if sorting and v.chance(0.25):
+        # Sort only the few keys that start with "k". When etcd sorts more than twelve keys, the order of keys with
+        # equal sort values is unspecified.
         return f'key: "k" range_end: "l"{_sort(v)}{_range_options(v)}'
     text = f"key: {v.key()}"
     if v.chance(0.55):

@@ -17,7 +17,7 @@ ROLES = ["r1", "r2", "nobody"]
 class StoreModel:
     """The request generator's model of the servers' state.
 
-    The generator uses the model to choose deliberately between things that exist and things that do not.
+    The model lets the generator choose between valid and invalid values, such as an existing or an unknown watch ID.
     """
 
     revision: int = 1

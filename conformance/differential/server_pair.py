@@ -38,7 +38,7 @@ class ServerPair:
 
     Attributes:
         endpoint: The server under test.
-        left_out: The number of skips for each reason. Related requests that are skipped together count as one skip.
+        left_out: How many request sequences the test has skipped, for each reason.
     """
 
     reference: Target
@@ -94,9 +94,9 @@ def script_case(name: str) -> Case:
 
 
 def retry_after_election(play: Callable[[], Result], name: str, console: Console | None) -> Result:
-    """Call ``play`` and return its result. Call ``play`` again if it raises UnexpectedElection.
+    """Call the function ``play`` and return its result. Retry if the function raises UnexpectedElection.
 
-    Raises CannotTest if all attempts raise UnexpectedElection.
+    Raises CannotTest after TRIES such attempts.
     """
     for _ in range(TRIES):
         with suppress(UnexpectedElection):

@@ -9,11 +9,15 @@ Blocks = list[list[str]]
 
 
 def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> Blocks:
-    """Minimize a script by removing groups of related steps (``blocks``) for as long as the two servers still differ.
+    """Return a shorter test script that still makes the two servers respond differently.
 
-    ``differs`` replays a script, and returns the index of the first group with a difference, or None. The function
-    first tries to remove halves of the script, then quarters, and so on down to single groups. It stops after
-    ``attempts`` replays.
+    The function tries to remove halves of the script, then quarters, and so on down to single blocks.
+
+    Args:
+        blocks: The script, as a list of blocks. A block is a group of related lines.
+        differs: A function that runs a script on both servers. It returns the index of the first block with
+            different responses, or None.
+        attempts: The maximum number of calls to ``differs``.
     """
     blocks, attempts = _tail(blocks, differs, attempts)
     size = max(1, len(blocks) // 2)
@@ -35,14 +39,12 @@ def shrink(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: in
 
 
 def _tail(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int) -> tuple[Blocks, int]:
-    """Try to reproduce a difference with only the end of a test script, plus the earlier steps that open streams.
+    """Try to shorten the script ``blocks`` to its last blocks, plus the earlier blocks that open streams.
 
-    The end of the script is often enough, so trying it first saves time. The function makes at most ``attempts`` trial
-    runs.
-
-    Returns:
-        ``(script, attempts_left)``. If no trial run reproduced the difference, the script is returned unchanged.
+    The arguments are the same as for ``shrink``. Return the script and the number of attempts that are left. The script
+    is unchanged if no shorter version made the servers respond differently.
     """
+    # The end of a script is often enough to reproduce a difference, so trying the end first saves time.
     opening = [block for block in blocks if block[0].startswith("open ")]
     size = 16
     while size < len(blocks) // 2 and attempts > 0:
@@ -56,7 +58,7 @@ def _tail(blocks: Blocks, differs: Callable[[Blocks], int | None], attempts: int
 
 
 def split(lines: list[str]) -> Blocks:
-    """Group script lines into blocks that can only be removed together.
+    """Split script lines into blocks. When a script is shortened, each block is kept or removed as a whole.
 
     A request stays with the indented lines that capture its variables. An ``open`` or ``send`` step stays with
     the ``expect`` line that follows it.

@@ -15,7 +15,7 @@ UNREAD_BY_COMPACTOR = re.compile(r"(cluster_id|member_id|raft_term|_revision|res
 
 
 def ignore_unread_fields(result: StepResult) -> None:
-    """Remove the differences in fields that the API server does not read."""
+    """Remove from ``result`` the differences in fields that the Kubernetes API server does not read."""
     if (found := result.comparison) is not None:
         found.differences = [each for each in found.differences if _is_read(each, result)]
 

@@ -14,9 +14,10 @@ RELEASE = "3.7.1"
 
 
 def record(case: Case, target: Target) -> CaseResult:
-    """Record a case, run it again to verify the recording, and write the case file. Return the second run's result.
+    """Run a test case on ``target``, and save the responses in the case's file as the expected responses.
 
-    If the second run gives different responses, the file is not written, and the result lists the differences.
+    The function runs the case a second time, and writes the file only if the responses are the same. Return the result
+    of the second run, or of the first run if that run was skipped or could not finish.
     """
     fresh = copy.deepcopy(case)
     for step in fresh.steps:

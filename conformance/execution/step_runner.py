@@ -221,7 +221,7 @@ class StepRunner:
         return metadata, float(timeout) if timeout else None, "gzip" in step.options
 
     def _substitute(self, text: str) -> str:
-        """Replace ``$name`` everywhere, even inside quotes. This is used for metadata and JSON."""
+        """Replace each ``$name`` in gRPC metadata or JSON text with the variable's value, even inside quotes."""
         for name, value in self.numbers.constants().items():
             text = text.replace(f"${name}", str(value))
         return text
@@ -264,7 +264,7 @@ class StepRunner:
 
 
 def shorten(answer: ResponseMessage) -> ResponseMessage:
-    """Replace the body of a large message by its digest."""
+    """Return a response unchanged, or with only its size and digest if it has more than LARGE bytes."""
     if answer.body is None or answer.size <= LARGE:
         return answer
     return ResponseMessage(None, answer.size, digest(answer.body))

@@ -114,14 +114,15 @@ class Round:
     def _check_store(self, workload: Workload) -> Run:
         """Stop the clients, check the key-value guarantees, and return the recorded operations and revision history.
 
-        If a guarantee does not hold, the method raises Violated. That exception also skips the watch and lease checks,
-        which would report misleading violations for an incorrect store.
+        Raises Violated if a guarantee does not hold.
         """
         workload.stop_clients()
         self._cluster.settle()
         if self.plan.members > 1:
             check_hashes(self._cluster, check_revisions(self._cluster))
         run = workload.calls()
+        # Raise, so that the round skips the watch and lease checks. Those checks would report misleading violations if
+        # the store itself is incorrect.
         for guarantee, messages in store_violations(run).items():
             raise Violated(guarantee, messages[0])
         return run

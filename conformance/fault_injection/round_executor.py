@@ -26,7 +26,7 @@ class RoundExecutor:
         self._healthy = False
 
     def fit(self, plan: Plan) -> tuple[Plan, dict[str, str]]:
-        """Remove from ``plan`` whatever this machine or the servers do not support.
+        """Return a copy of ``plan`` that uses only what this machine and the servers support.
 
         Returns:
             ``(new_plan, skipped)``. The new plan omits the unsupported faults, and its workload omits the unsupported
@@ -71,7 +71,10 @@ class RoundExecutor:
         return self._cluster
 
     def save(self, folder: str, name: str) -> Path:
-        """Stop the cluster, and return a new directory in ``folder`` with its logs and data."""
+        """Stop the cluster, and copy the members' logs and data to a new subdirectory of ``folder``.
+
+        Return the path of that subdirectory.
+        """
         assert self._cluster is not None
         saved = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=folder))
         self._cluster.save(saved)

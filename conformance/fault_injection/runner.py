@@ -99,7 +99,7 @@ class HuntRunner:
             violation.rounds += 1
 
     def _reproduces(self, violation: Violation, plan: Plan) -> bool:
-        """Run ``plan`` once on new servers, and return whether the run breaks the same guarantee as ``violation``."""
+        """Run ``plan`` once on new servers, and return whether ``violation.guarantee`` is violated again."""
         self._executor.close()
         with closing(self._executor):
             return any(broken.guarantee == violation.guarantee for broken in self._play(plan).broken)

@@ -21,7 +21,8 @@ class Violation:
         command: The command that injects these faults again.
         rounds: How many times the test tried to reproduce the violation, each time on new servers.
         again: How many times the violation was reproduced.
-        also: Descriptions of later violations of the same guarantee, keyed by the faults that were injected then.
+        also: Later violations of the same guarantee. Each key names the injected faults, and each value describes what
+            was observed.
     """
 
     guarantee: str
@@ -38,12 +39,10 @@ class Violation:
         return f"{self.guarantee} ({MEANINGS[self.guarantee]}) {when}: {self.sentence}"
 
     def certainty(self) -> str:
-        """Describe how reproducible the violation is, in the form ``likelihood: details``.
-
-        User scripts read the likelihood from the JSON report, so the wording of the likelihood must not change.
-        """
+        """Describe how reproducible the violation is, for example "certain: reproduced in 5 of 5 attempts"."""
         if not self.rounds:
             return "seen once, and not tried again"
+        # Do not reword these three values. They appear in the JSON report, where users' scripts read them.
         likelihood = "certain" if self.again == self.rounds else "a matter of chance" if self.again else "rare"
         return f"{likelihood}: reproduced in {self.again} of {pluralize(self.rounds, 'attempt')}"
 

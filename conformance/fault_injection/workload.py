@@ -124,7 +124,8 @@ class Workload:
     def read_to(self, last: int) -> int:
         """Read the store's events up to and including revision ``last``, add them to the history, and return ``last``.
 
-        Revision ``last`` must contain exactly one event, because the read stops at the first event of that revision.
+        The caller must choose a revision ``last`` that has exactly one event. The method would miss any further events
+        of that revision.
 
         Raises:
             Violated: If no watch delivers the revision within READ_SECONDS, although all members serve reads.
@@ -157,10 +158,9 @@ class Workload:
         return Run(self._start, self.history, [], self._log, self._last[0], self.compacted, self.load.kubernetes)
 
     def watches(self) -> list[WatchHistory]:
-        """Wait until the watchers have received the entire revision history, and return what each watcher received.
+        """Wait until the watchers have received all events, and return what each watcher received.
 
-        Call ``calls()`` before this method. ``calls()`` reads the revision history from the store, and the watchers
-        need that history to know which events to wait for.
+        The caller must first call ``Workload.calls``, which reads from the store the events that the watchers wait for.
         """
         self._write_mark()  # otherwise a watcher that resumed after the last revision gets no progress response
         for watcher in self._watcher_threads:

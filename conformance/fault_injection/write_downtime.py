@@ -15,8 +15,9 @@ from ..stress.history import Operation
 class InjectedFault:
     """A record of one injected fault.
 
-    The field ``led`` is true if the affected member was the leader. The field ``alone`` is true if all members were
-    healthy before the fault, which means that this fault is the only possible cause of an outage.
+    Attributes:
+        led: Whether the affected member was the leader.
+        alone: Whether all members were healthy before the fault. If so, only this fault can have caused an outage.
     """
 
     fault: str

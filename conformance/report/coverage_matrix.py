@@ -20,15 +20,15 @@ class Cell:
 def matrix(report: Report) -> tuple[dict[str, Cell], dict[str, str], dict[tuple[str, str], Cell]]:
     """Count the test steps in a matrix with one row for each RPC and one column for each page of docs/protocol.
 
-    A step counts toward each page that its test case cites. Each count is a Cell, which holds the total number of steps
-    and the number of steps with the expected response.
+    A step counts toward each page that its test case cites. A Cell holds two numbers: how many steps ran, and how many
+    of them got the expected response.
 
     Returns:
         ``(rows, columns, cells)``:
 
-        - ``rows`` maps each RPC to its count.
+        - ``rows`` maps each RPC to a Cell for the entire row.
         - ``columns`` maps each page to a comma-separated list of the cited section headings.
-        - ``cells`` maps each (RPC, page) pair to its count.
+        - ``cells`` maps each (RPC, page) pair to its Cell.
     """
     rows: dict[str, Cell] = {}
     columns: dict[str, set[str]] = {}

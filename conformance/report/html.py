@@ -17,7 +17,7 @@ STYLE = Path(__file__).with_name("style.css")
 
 
 def write_html(report: Report) -> str:
-    """Return the whole page."""
+    """Return the conformance report as the text of an HTML page."""
     verdict = "Matches etcd" if report.same else "Differs from etcd"
     how = "in the fields that Kubernetes reads" if report.kubernetes else "byte by byte"
     parts = [

@@ -46,7 +46,7 @@ class Report:
         return all(result.same for result in self.ran)
 
     def declared(self) -> Counter[str]:
-        """Count how often each permitted difference from declared.toml occurred, by field path."""
+        """Return how often each field differed from etcd in a way that conformance/declared.toml allows."""
         return Counter(path for step in self.compared_steps if step.comparison for path in step.comparison.declared)
 
     def summary(self) -> str:

@@ -14,9 +14,9 @@ Result = TypeVar("Result")
 def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
     """Check that the report files given with ``--json``, ``--junit`` and ``--html`` are writable.
 
-    To check the file of another option too, pass that option's argparse name, such as ``"json_summary"``.
+    ``more`` lists further options to check, by their argparse names, such as ``"json_summary"``.
 
-    A missing file is created. Raises OSError if a file cannot be opened for writing.
+    The function creates any file that is missing. Raises OSError if a file cannot be opened for writing.
     """
     for name in (getattr(arguments, flag) for flag in ("json", "junit", "html", *more)):
         if name and name != "-":
@@ -26,7 +26,7 @@ def check_reports_writable(arguments: argparse.Namespace, *more: str) -> None:
 def write_reports(arguments: argparse.Namespace, result: Result, **writers: Callable[[Result], str]) -> None:
     """Write ``result`` to each report file that the command line specifies. The file name ``-`` means stdout.
 
-    Each keyword argument maps a command-line option to the function that formats its report. For example,
+    ``writers`` maps each command-line option to the function that formats its report. For example,
     ``json=write_json`` handles ``--json``.
     """
     for flag, writer in writers.items():

@@ -59,10 +59,10 @@ def stress(arguments: argparse.Namespace) -> int:
 
 
 def _target(arguments: argparse.Namespace) -> tuple[Target, list[str]]:
-    """Return the server under test, and the member addresses that the user passed.
+    """Return the server under test, and the addresses from ``--endpoint``. With ``--server``, there are no addresses.
 
-    Raises CannotTest if the endpoints belong to different clusters, or if ``RemoteTarget.check`` rejects an endpoint.
-    For example, that check rejects a server that is unreachable or has an active alarm.
+    Raises CannotTest if the endpoints belong to different clusters, or if an endpoint cannot be tested. For example, an
+    endpoint cannot be tested if it is unreachable or has an active alarm.
     """
     if arguments.server:
         return ManagedTarget(arguments.server, arguments.server), []
@@ -142,14 +142,12 @@ def revision(members: Members, load: Load) -> int:
 def write_mark(members: Members, load: Load, seconds: float = CALL_SECONDS) -> int:
     """Write the key that marks the end of the workload, and return the revision of that write.
 
-    Without this extra write, a watcher could wait forever, because a watcher finishes only when it receives a progress
-    response for the final revision. For example, the workload's last change has revision 50, and a watcher then
-    reconnects with start revision 51. etcd sends no progress response to a watcher whose start revision does not exist
-    yet. The extra write creates revision 51.
-
     The function closes the cluster client ``members`` before it returns.
     """
     with closing(members):
+        # A watcher finishes only after a progress response, and etcd sends none while the watcher's start revision is
+        # in the future. For example, if the workload ends at revision 50 and a watcher reconnects at revision 51, the
+        # watcher would wait forever. This put creates revision 51.
         put = rpc_pb2.PutRequest(key=load.mark)
         return int(members.ask("KV/Put", put, rpc_pb2.PutResponse, seconds).header.revision)
 

@@ -85,9 +85,9 @@ class WatchReport:
 
 @dataclass(slots=True)
 class WatchHistory:
-    """The request of one watcher and all its responses, across reconnections.
+    """What one watcher requested, and all responses that the watcher received across reconnections.
 
-    ``compacted_away`` has the revisions that the server reported as compacted.
+    ``compacted_away`` lists the revision ranges that the watcher skipped because the server had compacted them.
     """
 
     name: str

@@ -12,11 +12,9 @@ from .workload import Client, Load
 
 
 class KubernetesClient(Client):
-    """A client that writes only with transactions that compare the key's revision.
+    """A client that writes only with compare-and-swap transactions, as the Kubernetes API server does.
 
-    A transaction whose comparison fails is omitted from the operation history. The checker orders operations by the
-    revision in the response header. The Kubernetes API server ignores that revision for a failed transaction, so the
-    server under test is not required to report it correctly.
+    A transaction whose comparison fails is not added to the operation history.
     """
 
     KINDS: ClassVar[dict[str, int]] = {"get": 25, "delete": 10, "cas": 55, "list": 10}
@@ -33,6 +31,8 @@ class KubernetesClient(Client):
             self._mods[key] = response.header.revision if change.HasField("request_put") else 0
             return response.header.revision, True
         self._mods[key] = next((kv.mod_revision for each in response.responses for kv in each.response_range.kvs), 0)
+        # Leave the failed transaction out of the history, because the checker would order it by the revision in its
+        # response header. Kubernetes ignores that revision, so a server is not required to report it correctly.
         return ()
 
 

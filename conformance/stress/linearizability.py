@@ -65,9 +65,9 @@ class _UnknownWrites:
                 self._deletes[op.key].append(op)
 
     def of(self, event: ObservedEvent) -> Operation | None:
-        """Return the client write that caused ``event``, or None. Each write is matched with at most one event.
+        """Return the write with an unknown outcome that caused ``event``, or None if there is no such write.
 
-        If several deletes of the key could have caused the event, the earliest delete is chosen.
+        Each write is returned at most once. If several deletes could have caused the event, return the earliest.
         """
         if event.pair is not None:
             return self._writes.pop(event.pair.value, None)
@@ -76,7 +76,7 @@ class _UnknownWrites:
 
 
 def _created_revision(op: Operation) -> bool:
-    """Return whether the response says that the operation created a revision."""
+    """Return whether the operation ``op`` is known to have changed the store, and thus to have created a revision."""
     return op.seen is not None and (op.kind == "put" or (op.kind in ("delete", "cas") and bool(op.seen[1])))
 
 

@@ -23,10 +23,13 @@ GUARANTEES = (
 
 
 def check_watch(watched: WatchHistory, log: Log, last: int, compacted: int = 0) -> dict[str, str]:
-    """Check one watcher's responses, and map the name of each violated guarantee to a description of the violation.
+    """Check one watcher's responses, and return a description of each violation, keyed by the guarantee's name.
 
-    The watcher is expected to have received all events up to revision ``last``. ``compacted`` is the revision of the
-    latest compaction. Events at or below that revision are allowed to have no previous value (prev_kv).
+    Args:
+        watched: What the watcher requested and received.
+        log: The store's events, by revision.
+        last: The revision up to which the watcher must have received all events.
+        compacted: The revision of the latest compaction. Events at or below this revision may lack ``prev_kv``.
     """
     broken: dict[str, str] = {}
     events = [event for report in watched.reports for event in report.events]

@@ -189,11 +189,10 @@ class Watcher:
         self._call: grpc.Future | None = None
 
     def expect(self, log: dict[int, tuple[ObservedEvent, ...]]) -> None:
-        """Tell the watcher which events it should receive. ``log`` is the store's complete revision history.
+        """Make the watcher wait up to OWED_SECONDS for its events in ``log``, the store's complete revision history.
 
-        A watcher normally stops as soon as a progress response reports the workload's final revision. After this call,
-        the watcher also waits up to OWED_SECONDS for any missing events. Without the wait, the checks would report a
-        delayed event as lost.
+        Without this call, the watcher stops at the first progress response for the workload's final revision. An event
+        that arrives after that response would then be reported as lost.
         """
         self._expected_revision = max(
             (at for at, events in log.items() if any(map(self.watched.wants, events))), default=0
@@ -232,10 +231,10 @@ class Watcher:
         self._members.close()
 
     def _session(self, stop: threading.Event, last: list[int]) -> bool:
-        """Open one watch stream, and record its responses.
+        """Open one watch stream, and record its responses. The arguments are the same as for ``run``.
 
-        Return True once the workload has stopped and all events up to its final revision, ``last[0]``, have arrived.
-        Return False if the stream ends before that, either because of the server or because the watcher disconnects.
+        Return True once the workload has stopped and all of its events have arrived. Return False if the server or the
+        watcher ends the stream earlier.
         """
         requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
         requests.put(self._create())
@@ -306,7 +305,7 @@ def _iterate_queue(requests: queue.SimpleQueue[bytes | None]) -> Iterator[bytes]
 
 
 def _request_progress(requests: queue.SimpleQueue[bytes | None], ask: bytes, finished: threading.Event) -> None:
-    """Send a progress request every 50 ms."""
+    """Put the serialized progress request ``ask`` on the queue ``requests`` every 50 ms, until ``finished`` is set."""
     while not finished.wait(0.05):
         requests.put(ask)
 
@@ -314,10 +313,10 @@ def _request_progress(requests: queue.SimpleQueue[bytes | None], ask: bytes, fin
 def read_log(members: Members, load: Load, start: int, last: int) -> dict[int, tuple[ObservedEvent, ...]]:
     """Return the workload's events from revision ``start`` to revision ``last``, grouped by revision.
 
-    The function does not rely on progress responses, and stops at the first event of revision ``last``. Revision
-    ``last`` must therefore contain exactly one event. Events that do not arrive within READ_SECONDS are omitted, and
-    the checks report them as missing.
+    The caller must choose a revision ``last`` that has exactly one event, because the function stops at the first event
+    of that revision. Events that do not arrive within READ_SECONDS are missing from the result.
     """
+    # This read does not rely on progress responses.
     return read_changes(members, load, start, last)[0]
 
 
@@ -346,7 +345,10 @@ def read_changes(
 
 
 def _changes(members: Members, load: Load, start: int, end: float) -> Iterator[ObservedEvent]:
-    """Yield the events of one watch from revision ``start``, until the watch fails or the deadline passes."""
+    """Watch the workload's keys from revision ``start``, and yield each event.
+
+    The generator stops when the watch fails, or when ``time.monotonic()`` reaches ``end``.
+    """
     create = rpc_pb2.WatchCreateRequest(key=load.mark, range_end=load.end, start_revision=start, prev_kv=True)
     requests: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
     requests.put(rpc_pb2.WatchRequest(create_request=create).SerializeToString())

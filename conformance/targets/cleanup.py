@@ -55,9 +55,9 @@ def disarm(channel: grpc.Channel) -> None:
 
 
 def empty_store(channel: grpc.Channel, spared: Callable[[bytes], bool] = lambda key: False) -> list[bytes]:
-    """Delete all keys and leases, and return the keys that were kept. Raises grpc.RpcError.
+    """Delete all keys except those for which ``spared(key)`` is true, and return the spared keys.
 
-    A key is kept if ``spared(key)`` returns true. A lease is kept if such a key is attached to it.
+    The function also revokes every lease that has no spared key. Raises grpc.RpcError if a request fails.
     """
     everything = rpc.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True)
     keys = [pair.key for pair in call_rpc(channel, "KV/Range", everything, rpc.RangeResponse).kvs]

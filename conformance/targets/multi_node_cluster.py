@@ -36,10 +36,10 @@ LINEARIZABLE_METHODS = {"KV.Range", "KV.RangeStream", "KV.Put", "KV.DeleteRange"
 def is_served_locally(step: Step) -> bool:
     """Return whether a member might respond to the step's request from its local state, without asking the leader.
 
-    Only range, put, delete and transaction requests are known to involve the leader. Even among those, a serializable
-    request or an empty transaction is served locally. A request that is given as raw bytes might be serializable.
+    The result is False only for a range, put, delete or non-empty transaction that is not serializable.
     """
     is_empty = step.method == "KV.Txn" and "request_" not in step.request
+    # A request that is given as raw bytes is not decoded here, so it might be serializable.
     may_be_serializable = "serializable" in step.request or step.request.startswith("raw")
     return step.method not in LINEARIZABLE_METHODS or may_be_serializable or is_empty
 
@@ -106,7 +106,10 @@ class ClusterSession:
     # -- the Session interface ---------------------------------------------------------------------------------------
 
     def address_of(self, client: str) -> str:
-        """Return the address of the client's member. If that member is down, use the first running member instead."""
+        """Return the address to which the named client connects. For example, client ``b2`` connects to member 2.
+
+        If that member is down, return the address of the first running member.
+        """
         wanted = self._members[_number(client) - 1]
         return wanted.endpoint if wanted.process else self._members[self._running()[0] - 1].endpoint
 
@@ -142,8 +145,7 @@ class ClusterSession:
     def change(self, step: Step) -> None:
         """Kill a member, start a member, or make a member the leader, as ``step`` specifies.
 
-        A kill step is ignored while any member is down, because a second kill could cost the quorum. The responses of
-        two clusters without a quorum cannot be compared with each other.
+        The method ignores a kill step while any member is down.
         """
         self._caught_up_member, member = 0, self._members[step.member - 1]
         if step.verb is StepKind.LEAD:
@@ -152,6 +154,8 @@ class ClusterSession:
             member.start(READY_SECONDS)
             self._started = time.monotonic()
         elif step.verb is StepKind.KILL and len(self._running()) == len(self._members):
+            # Kill only one member at a time. A second kill could cost the quorum, and a differential test cannot
+            # compare the responses of clusters without a quorum.
             member.kill()
             self._lead(self._leader if self._leader != step.member else self._running()[0])
 

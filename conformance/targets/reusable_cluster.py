@@ -75,14 +75,11 @@ class SharedClusterSession(ClusterSession):
         self._release = back
 
     def begin(self) -> None:
-        """Prepare the cluster for a test case, and make the first member the leader.
-
-        The method saves the current revision, so that the revisions of the case can be counted from that starting
-        point.
-        """
+        """Prepare the cluster for a test case, and make the first member the leader."""
         self._last = 0
         self._lead(1)
         channel = self._channel(self.address)
+        # Earlier cases have raised the revision. Save the offsets that make the cluster look new to this case.
         found = probe(channel).numbers
         self.numbers = replace(self.numbers, revision=found.revision, auth_revision=found.auth_revision)
         self._initial_state = InitialState(channel)

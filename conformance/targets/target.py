@@ -172,7 +172,8 @@ class RemoteSession:
 class RemoteTarget:
     """A server under test that is already running.
 
-    ``address`` is ``host:port`` or ``unix:/path``. ``login`` provides the user if the server requires authentication.
+    ``address`` is ``host:port`` or ``unix:/path``. ``login`` is a function that returns a user name and password. It is
+    called only if the server requires authentication.
     """
 
     address: str
@@ -229,10 +230,10 @@ def _targets(urls: Sequence[str], credentials: Credentials) -> list[RemoteTarget
 
 @contextmanager
 def restore_external_servers(*targets: Target) -> Iterator[None]:
-    """Check that the ``with`` block leaves external servers (servers that the test did not start) unchanged.
+    """Clean up and verify each external server (a server that the test did not start) after the ``with`` block.
 
-    On entry, print a summary of each external server. On exit, even after Ctrl-C, raise CannotTest if the state of a
-    server has changed.
+    On entry, print a summary of each external server. On exit, even after Ctrl-C, delete what the test has left behind.
+    Raises CannotTest if a server is then not in its original state.
     """
     external_servers = [
         each.borrowed for each in targets if isinstance(each, RemoteTarget) and each.borrowed is not None

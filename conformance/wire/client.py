@@ -68,7 +68,8 @@ def connect(address: str, credentials: Credentials | None = None) -> grpc.Channe
 
 
 def close_channel(channel: grpc.Channel) -> None:
-    """Close a channel, waiting at most two seconds. grpcio can hang forever after a badly timed Ctrl-C."""
+    """Close a gRPC channel, waiting at most two seconds."""
+    # Close on a daemon thread, because grpcio can hang forever after a badly timed Ctrl-C.
     closing = threading.Thread(target=channel.close, daemon=True)
     closing.start()
     closing.join(2)
@@ -195,8 +196,8 @@ def call_unary(
 
 
 def to_outcome(bodies: list[bytes], status: Status | None) -> Outcome:
-    """Combine the responses and the status of a call into an Outcome.
+    """Combine the serialized responses and the status of a call into an Outcome.
 
-    Status OK is recorded only for streams, because a unary response implies it.
+    For a unary call that got a response, the caller should pass None as ``status``, because a response implies OK.
     """
     return Outcome(tuple(ResponseMessage(body, len(body)) for body in bodies), status)

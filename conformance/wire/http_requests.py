@@ -21,9 +21,10 @@ def fetch(
     credentials: Credentials | None,
     timeout: float,
 ) -> bytes:
-    """Return a response as the status line, the sorted headers, a blank line and the body.
+    """Send an HTTP request, and return the response as the status line, sorted headers, a blank line and the body.
 
-    An endless stream is cut off after ``timeout`` seconds. The result is what has arrived by then, and may be empty.
+    If the server sends nothing for ``timeout`` seconds, the function returns what has arrived so far, which may be
+    empty.
     """
     connection = _connection(address, credentials, timeout)
     try:

@@ -20,19 +20,17 @@ PROGRESS = rpc_pb2.WatchRequest(progress_request=rpc_pb2.WatchProgressRequest())
 
 
 def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
-    """Collect the pending messages of a watch stream.
+    """Return the messages that are pending on the watch stream ``call``.
 
-    The function sends a progress request, and returns the messages that arrive before the progress response. However,
-    the server ignores progress requests while a watcher is catching up on past events. The function therefore repeats
-    the request, and gives up when the stream has stayed silent after two requests in a row.
+    The function sends a progress request, and collects the messages that arrive before the progress response. If there
+    is no response, the function calls ``roundtrip`` and tries again. It gives up after SILENT_POLLS requests in a row
+    that are followed by no message at all.
 
-    Args:
-        call: The watch stream.
-        roundtrip: A callback that sends an unrelated RPC, to confirm that the server is responsive. It is called after
-            each unanswered progress request.
+    ``roundtrip`` must send an unrelated RPC, to confirm that the server is responsive.
     """
     bodies: list[bytes] = []
     silent = 0
+    # The server ignores progress requests while a watcher is catching up on past events, so repeat the request.
     while silent < SILENT_POLLS and not call.ended:
         call.send(PROGRESS)
         call.unanswered += 1
@@ -48,25 +46,18 @@ def settle(call: Call, roundtrip: Callable[[], object]) -> Outcome:
 
 
 def next_response(call: Call, timeout: float, or_late: bool = True) -> bytes | None:
-    """Return the next message of a watch stream, skipping leftover progress responses.
+    """Return the next serialized message of the watch stream ``call``, or None if none arrives in ``timeout`` seconds.
 
-    The test runner sends progress requests of its own, which are not part of the test case. If the runner stops waiting
-    for a response, that response can still arrive later as a leftover. ``call.unanswered`` is the maximum number of
-    leftovers to skip.
+    The function skips up to ``call.unanswered`` progress responses. Those are delayed responses to requests that
+    ``settle`` sent, and are not part of the test case.
 
-    Args:
-        call: The watch stream.
-        timeout: The number of seconds to wait for each message.
-        or_late: Whether to return the last skipped response if no other message arrives. All progress responses look
-            alike, so the skipped response may be the response that the test case is waiting for.
-
-    Returns:
-        The serialized message, or None if there is no message to return.
+    If ``or_late`` is true and no other message arrives, the function returns the last skipped response after all.
     """
     late = None
     while (body := call.next(timeout)) is not None and call.unanswered and is_progress(body):
         call.unanswered -= 1
         late = body
+    # All progress responses look alike, so the skipped response may be the one that the test case is waiting for.
     return late if body is None and or_late else body
 
 

@@ -70,9 +70,9 @@ def probe(channel: grpc.Channel) -> Probe:
 
 
 def _names(member: rpc_pb2.Member) -> dict[str, str]:
-    """Return a dictionary that translates the member's actual name and URLs to fixed values.
+    """Map the member's actual name and URLs to the name and URLs that the test cases expect.
 
-    The expected responses in the test cases use those fixed values. A name or URL that needs no translation is omitted.
+    A name or URL that already has the expected value is omitted.
     """
     pairs = {member.name: NAME}
     pairs.update(dict.fromkeys(member.clientURLs[:1], LOCALHOST.client))

@@ -36,9 +36,10 @@ def replace(target: FaultTarget) -> None:
 
 
 def authentication_while_behind(target: FaultTarget) -> None:
-    """Enable authentication and add a user while the target member lags, so that a snapshot delivers both changes.
+    """Test that a member applies authentication changes that it receives in a snapshot.
 
-    The function then writes a key as the new user. The member, which has installed the snapshot, must apply that write.
+    While the target member is down, the function enables authentication and adds a user. After the member has caught up
+    from a snapshot, the function writes a key as the new user, and checks that all members reach the same revision.
     """
     with target.crowd.silent():
         user = f"writer-{check_revisions(target.cluster)}"

@@ -35,10 +35,10 @@ def compact_at_a_delete(target: FaultTarget) -> None:
 
 
 def kill_behind_a_compacted_delete(target: FaultTarget) -> None:
-    """Delete a key, compact at the deletion's revision, and kill and restart the member during the compaction.
+    """Delete a key, compact at the deletion's revision, and crash the target member before the compaction finishes.
 
-    The member is killed before it has recorded the end of the compaction on disk. After the restart, the function
-    starts a watch at the deletion's revision. That watch is checked like the workload's other watches.
+    After restarting the member, the function starts a watch at the deletion's revision. The watch checks at the end of
+    the round include that watch.
     """
     with target.crowd.silent():
         target.crowd.leases.revoke_all(target.node)
@@ -57,8 +57,7 @@ def _fill_a_batch(target: FaultTarget, but: int) -> None:
     etcd compacts revisions in batches of a fixed size, and sleeps after each full batch. The sleep gives the caller
     time to kill the member before the compaction finishes.
 
-    Args:
-        but: The number of revisions to leave free in the last batch, for the caller's own writes.
+    The argument ``but`` is the number of revisions that the caller will still write before it compacts.
     """
     compacted = target.compact(target.crowd.read_history(), physical=True)
     request = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", count_only=True, revision=compacted)
@@ -86,9 +85,9 @@ def _watch_from(target: FaultTarget, delete_revision: int) -> None:
 
 
 def compacted_read_in_transaction(target: FaultTarget) -> None:
-    """Send one member a transaction that first reads at a compacted revision and then puts a key.
+    """Test that no member applies the put in a transaction whose read fails.
 
-    The read must fail, so no member may apply the put.
+    The function sends the target member a transaction with two operations: a read at a compacted revision, and a put.
     """
     check_revisions(target.cluster)
     compacted_revision = target.compact(target.crowd.read_history(), physical=True) - 1

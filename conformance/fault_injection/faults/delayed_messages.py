@@ -46,11 +46,12 @@ def pause_with_late_messages(target: FaultTarget) -> None:
 
 
 def _hold_a_repeated_read(leader: Node, follower: Node, links: ExitStack) -> None:
-    """Make ``follower`` retry a ReadIndex request, and hold back its next messages to ``leader``.
+    """Make ``follower`` retry a ReadIndex request, and delay two of its messages to ``leader``.
 
-    Two messages are held back:
+    The delayed messages are:
 
-    - The follower's response to the heartbeat with which the leader checks its leadership for the first request.
+    - The follower's confirmation that ``leader`` is still the leader, in reply to the heartbeat that the original
+      request triggered.
     - The retried ReadIndex request.
 
     The messages are delivered when the caller closes the ExitStack ``links`` or restores the network link.

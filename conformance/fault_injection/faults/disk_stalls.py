@@ -61,11 +61,9 @@ def stall_leader_disk(target: FaultTarget) -> None:
 
 @contextmanager
 def _stalled(target: FaultTarget, node: Node, *, large_write: bool) -> Iterator[None]:
-    """Stall the disk of a member for the duration of the ``with`` block.
+    """Stall the disk of ``node`` for the duration of the ``with`` block.
 
-    If ``large_write`` is true, the first write to reach the stalled disk is a large value. Some servers write large
-    entries in the background and small entries on their main thread. A large first write leaves the main thread of such
-    a server running.
+    If ``large_write`` is true, the function puts a large value before any other client can write to the stalled disk.
     """
     target.cluster.wait_for(node)
     with ExitStack() as stall:
@@ -74,6 +72,8 @@ def _stalled(target: FaultTarget, node: Node, *, large_write: bool) -> Iterator[
                 silence.enter_context(target.crowd.silent())
             stall.enter_context(stalled_syncs(node.pid))
             if large_write:
+                # Some servers write small entries on their main thread and large entries in the background. If the
+                # first stalled write is large, the main thread of such a server keeps running.
                 send_in_background(partial(node.put, b"ballast", LARGE_VALUE))
                 time.sleep(ARRIVAL_SECONDS)
         yield

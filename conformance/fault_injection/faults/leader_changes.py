@@ -65,10 +65,10 @@ def pause_leader(target: FaultTarget) -> None:
 
 
 def slow_first_commit(target: FaultTarget) -> None:
-    """Force an election in which the new leader needs a lagging follower on a slow link to form a quorum.
+    """Test that leases still expire after a new leader is slow to commit its first entry.
 
-    The first entry of the new term then takes longer than a request timeout to commit. Leases must still expire after
-    such an election.
+    The function forces an election in which the quorum includes a follower that is far behind and has a slow network
+    link. Committing the first entry of the new term then takes longer than a request timeout.
     """
     cluster, leases = target.cluster, target.crowd.leases
     with target.crowd.silent():

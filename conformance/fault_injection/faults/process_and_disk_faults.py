@@ -34,11 +34,9 @@ def restart(target: FaultTarget) -> None:
 
 
 def _restart_member(target: FaultTarget) -> None:
-    """Restart the member.
-
-    In a cluster, do not wait until the member is ready, so that the next fault can occur during its startup.
-    """
+    """Start the target member again. Wait until the member is ready only if it is a single node."""
     if target.others:
+        # Do not wait, so that the next fault can occur during the member's startup.
         target.node.launch()
     else:
         target.start(target.node)
@@ -107,7 +105,10 @@ def _files(node: Node) -> set[str]:
 
 
 def fill_disk(target: FaultTarget) -> None:
-    """Fill a member's disk. If the member exits, now or later, it is restarted once there is space again."""
+    """Fill the target member's disk, send large puts, and then free the space.
+
+    If the full disk makes the member exit, the test restarts the member and does not report a failure.
+    """
     assert target.node.place.disk is not None
     through = (target.others or [target.node])[0]
     with target.node.place.disk.full(), suppress(grpc.RpcError):

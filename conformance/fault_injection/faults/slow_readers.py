@@ -26,10 +26,11 @@ STREAM_SECONDS, READ_SECONDS = 7.0, 0.003
 
 @contextmanager
 def narrow_channel(node: Node) -> Iterator[grpc.Channel]:
-    """Open a channel whose flow control window does not grow.
+    """Yield a gRPC channel to ``node`` that buffers only a small amount of unread data.
 
-    The window fills quickly when the client stops reading, and the server then cannot send any more data.
+    When the client stops reading, the server soon cannot send any more data.
     """
+    # Disabling the BDP probe keeps the HTTP/2 flow control window from growing.
     channel = open_channel(Endpoint(node.endpoint, False, ""), None, {"grpc.http2.bdp_probe": 0})
     try:
         yield channel

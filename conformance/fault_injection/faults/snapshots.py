@@ -26,9 +26,10 @@ def write_past_log_retention(target: FaultTarget) -> None:
 
 
 def cut_off_until_snapshot(target: FaultTarget) -> None:
-    """Partition a member from its peers until it needs a snapshot to catch up.
+    """Partition the target member from its peers until it needs a snapshot to catch up.
 
-    During the partition, the member has one watcher at the current revision and one watcher at a future revision.
+    The function first starts two watchers on the member, one at the next revision and one at a far future revision.
+    Both watchers stay open while the member installs the snapshot.
     """
     target.crowd.watch(f"pinned to member {target.node.name}", target.node, target.cluster.wait_for(target.node) + 1)
     target.crowd.watch("from a future revision", target.node, FAR_FUTURE)
@@ -42,9 +43,9 @@ def cut_off_until_snapshot(target: FaultTarget) -> None:
 
 
 def defragment_at_a_snapshot(target: FaultTarget) -> None:
-    """Make a member receive a snapshot while it is defragmenting, and then crash the member.
+    """Make the target member receive a snapshot while it is defragmenting, and then kill and restart the member.
 
-    The restart shows whether the data on the member's disk is correct.
+    The restart makes the member load its data from disk, which exposes any damage to that data.
     """
     _send_snapshots_while_defragmenting(target, 1)
     target.wait(0.5, 1.0)
@@ -52,7 +53,7 @@ def defragment_at_a_snapshot(target: FaultTarget) -> None:
 
 
 def two_snapshots_while_busy(target: FaultTarget) -> None:
-    """Send a member a second snapshot while a defragmentation keeps the member from installing the first snapshot."""
+    """Make the target member receive two snapshots while a defragmentation keeps it from installing either."""
     _send_snapshots_while_defragmenting(target, 2)
 
 
@@ -67,10 +68,9 @@ def _send_snapshots_while_defragmenting(target: FaultTarget, count: int) -> None
 
 
 def _send_a_snapshot(target: FaultTarget) -> None:
-    """Make the target member fall behind, and then have a newly elected leader send the member a Raft snapshot.
+    """Make the target member fall behind, and then make a newly elected leader send it a Raft snapshot.
 
-    Call this function while the member is defragmenting, so that the member is too busy to install the snapshot. A
-    second call sends a second snapshot.
+    The caller must keep the member defragmenting, so that the member cannot install the snapshot yet.
     """
     leader = target.cluster.leader(besides=target.node)
     rest = [other for other in target.others if other is not leader]

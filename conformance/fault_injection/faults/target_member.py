@@ -35,12 +35,10 @@ class FaultTarget:
         time.sleep(self.random.uniform(shortest, longest))
 
     def start(self, *nodes: Node, told: int = 0) -> None:
-        """Start the given members, and check that no member has lost an acknowledged write.
+        """Start the members ``nodes``, and check that none of them has lost an acknowledged write.
 
-        Args:
-            nodes: The members to start.
-            told: The revision of an acknowledged write that the caller made itself. Revisions that the workload's
-                clients have seen are checked automatically.
+        Each member must reach the highest revision that the workload's clients have seen. If the caller has made a
+        write of its own, the caller must pass the revision of that write as ``told``.
 
         Raises:
             Violated: If a member restarts at a revision below an acknowledged revision.

@@ -40,7 +40,7 @@ class _Hold(NamedTuple):
 
 
 def step_down_seconds(election_seconds: float) -> float:
-    """Return how long a replaced leader may keep serving: two election timeouts, and a margin of one second."""
+    """Return how many seconds a former leader may keep serving after another member has been elected."""
     return 2 * election_seconds + 1.0
 
 
@@ -61,12 +61,12 @@ def violations(history: LeaseHistory) -> list[BrokenGuarantee]:
 
 
 def overdue(calls: Sequence[LeaseCall]) -> str:
-    """Return a violation message if a lease outlived its TTL, or an empty string otherwise.
+    """Check the recorded requests ``calls`` of one lease for evidence that the lease outlived its TTL.
 
-    ``calls`` are the recorded requests for that lease. Each new leader restarts the TTL, so only requests from the same
-    Raft term are compared.
+    Return a message that describes the violation, or an empty string if there is none.
     """
     ttl = max(call.ttl for call in calls)
+    # Each new leader restarts the TTL, so compare only requests from the same Raft term.
     by_term: dict[int, list[LeaseCall]] = defaultdict(list)
     for call in calls:
         if call.action is Action.POLL and call.exists:
@@ -106,9 +106,8 @@ class _Lease:
     def renewed_after_deletion(self) -> Iterator[str]:
         """Yield a message for each renewal that wrongly succeeded after the lease was deleted.
 
-        The method checks only the renewals that were sent after a response had confirmed the deletion. Even upstream
-        etcd can acknowledge such a renewal during a leader change, so the acknowledgment is a violation only in two
-        cases:
+        A successful renewal is wrong if it was sent after a response had confirmed the deletion, and one of these
+        conditions holds:
 
         - The responding member had already applied the deletion.
         - The responding member was a former leader that should already have stepped down.
@@ -122,6 +121,7 @@ class _Lease:
             applied = has_key and renewal.revision >= deletion.revision  # without a key, the revision does not change
             # An older Raft term identifies a former leader, which may keep serving until it has had time to step down.
             replaced = renewal.term < deletion.term and seconds > self._step_down
+            # Other renewals are tolerated, because even upstream etcd can renew a deleted lease during a leader change.
             if seconds > 0 and (applied or replaced):
                 yield (
                     f"{self._name} was renewed after it was deleted. Member {deletion.member} (term {deletion.term}) "
@@ -143,10 +143,10 @@ class _Lease:
                 )
 
     def holds(self) -> Iterator[tuple[str, _Hold]]:
-        """Yield the name of each lock that was acquired with this lease, and the interval in which the lock was held.
+        """Yield ``(lock name, interval)`` for each time that a client acquired a lock with this lease.
 
-        The interval ends when the lease's TTL runs out, when the client revokes the lease to release the lock, or when
-        a response first reports that the lease no longer exists.
+        The interval is the time during which the client held the lock. It ends when the lease's TTL runs out, when the
+        client revokes the lease, or when a response first reports that the lease no longer exists.
         """
         lost = min([self._revoke_sent, *(call.end for call in self._calls if call.exists is False)])
         expiry = max((call.start + call.ttl for call in self._renewals if call.start < lost), default=-inf)
@@ -155,18 +155,11 @@ class _Lease:
                 yield call.lock, _Hold(call.end, min(lost, expiry - TICK_SECONDS - self._history.lag), call.lease)
 
     def _contradicted_renewal(self, absence: LeaseCall) -> LeaseCall | None:
-        """Return the grant or renewal that proves that the lease expired too early, or None if there is no such proof.
+        """Return the latest grant or renewal whose TTL was still running when a response reported the lease as missing.
 
-        A successful grant or renewal guarantees that the lease exists for one TTL, counted from when the request was
-        sent. For example, a renewal with a TTL of 5 s is sent at time 10 s. A response at time 13 s that reports the
-        lease as missing contradicts that renewal.
+        ``absence`` is the request that got that response. A TTL is counted from when the grant or renewal was sent.
 
-        Args:
-            absence: The request whose response reported that the lease is missing.
-
-        Returns:
-            The latest grant or renewal that ``absence`` contradicts. None if there is no contradiction, or if a
-                LeaseRevoke request can explain why the lease is missing.
+        Return None if every TTL had run out, or if a LeaseRevoke request can explain why the lease is missing.
         """
         if self._revoke_sent < absence.end and not self._is_the_first_revoke(absence):
             return None
@@ -178,18 +171,17 @@ class _Lease:
         return None
 
     def _is_the_first_revoke(self, absence: LeaseCall) -> bool:
-        """Return whether ``absence`` is a LeaseRevoke that found the lease missing, with no revoke sent before it.
+        """Return whether the request ``absence`` is the first LeaseRevoke for this lease, and got "lease not found".
 
-        In that case, no earlier revocation can explain why the lease is missing.
+        If so, the lease disappeared before any client tried to revoke it.
         """
         return absence.action is Action.REVOKE and absence.start == self._revoke_sent and not absence.exists
 
     def _must_know_the_grant(self, call: LeaseCall) -> bool:
-        """Return whether the recorded requests prove that the leader knew this lease when it responded to ``call``.
+        """Return whether the leader must have known about this lease's grant when it responded to ``call``.
 
-        ``call`` is a renewal or a LeaseTimeToLive request. A leader responds to both from memory, and may not know
-        about a recent grant. A "lease not found" response can therefore be a violation only if this method returns
-        True.
+        ``call`` is a renewal or a LeaseTimeToLive request. A leader responds to both from memory, which may lack a
+        recent grant. If the result is False, a "lease not found" response to ``call`` is not a violation.
         """
         if call.action is Action.RENEW:
             # A former leader does not know the leases that its successor granted.
@@ -219,7 +211,10 @@ def _proves_deletion(call: LeaseCall) -> bool:
 
 
 def _describe_early_absence(absence: LeaseCall, renewal: LeaseCall) -> str:
-    """Return the end of a message about a missing lease. The caller's text says how the lease was found missing."""
+    """Return the part of a violation message that says how soon after a grant or renewal a lease was missing.
+
+    ``absence`` is the request that found the lease missing. The text begins like "only 1.2 s after a renewal was sent".
+    """
     request = "grant" if renewal.action is Action.GRANT else "renewal"
     return (
         f"only {absence.end - renewal.start:.1f} s after a {request} was sent. Member {renewal.member} (term "

@@ -44,7 +44,7 @@ class LeaseClient:
         return int(granted.ID)
 
     def renew(self, node: Node, lease: int, seconds: float = CALL_SECONDS) -> bool | None:
-        """Renew a lease. Return whether it exists according to the response, or None if the request failed."""
+        """Renew a lease. Return True on success, False if the lease was not found, and None if the request failed."""
 
         def send() -> tuple[Any, dict[str, Any]]:
             if (response := node.keep_alive(lease, seconds)) is None:

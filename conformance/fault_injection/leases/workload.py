@@ -21,10 +21,10 @@ LONG_TIMEOUT_SECONDS, EXPIRY_WAIT_SECONDS = 10.0, 60.0
 
 
 class LeaseWorkload:
-    """The clients that use leases and locks during a test round.
+    """Runs the threads that use leases and locks during a test round.
 
-    The ``client`` attribute records each request for the lease checker. Fault injection code also uses that client, so
-    that its lease requests are checked too.
+    The attribute ``client`` is a LeaseClient that records its requests for the lease checks. The fault functions also
+    send their lease requests through that LeaseClient, so that those requests are checked too.
     """
 
     def __init__(self, cluster: Cluster, seed: int, namespace: bytes) -> None:
@@ -79,11 +79,12 @@ class LeaseWorkload:
                 return
 
     def finish(self) -> LeaseHistory:
-        """Wait for the remaining short-lived leases to expire, and return the history of all lease requests.
+        """Wait for the remaining short leases to expire, and return the history of all lease requests.
 
-        Call this method after the clients have stopped and all faults are over. The wait tests whether leases still
-        expire. It covers the leases that have a key and a TTL of at most SHORT_TTL. If none is left, the method creates
-        such a lease, and raises NotReady if that fails.
+        A short lease has an attached key and a TTL of at most SHORT_TTL. If no short lease remains, the method grants a
+        new one, so that every round tests whether leases still expire. Raises NotReady if that grant fails.
+
+        The caller must first stop the clients and end all faults.
         """
         node = self._cluster.nodes[0]
         attached = {call.lease for call in self.calls if call.action is Action.ATTACH and call.exists}

@@ -102,10 +102,9 @@ class Cluster:
 
 
 def _overload() -> float:
-    """Return the ratio of the machine's current load to the load that this test normally causes.
+    """Return how busy the machine is, where 1.0 is the load that this test normally causes.
 
-    If the ratio is above 1, the recovery timeout is multiplied by the ratio, so that a member on an overloaded machine
-    is not considered dead.
+    ``Cluster.retry`` extends its timeout by this factor, so that it does not mistake a slow member for a dead one.
     """
     return os.getloadavg()[0] / (os.cpu_count() or 1) / USUAL_LOAD
 

@@ -18,9 +18,9 @@ TRIAL_NETWORK = "ip link add try0 type bridge && ip link add try1 type veth peer
 def enter(module: str, arguments: Sequence[str], *, network: bool) -> None:
     """Replace this process with ``python -m module``, running in new Linux namespaces.
 
-    If ``network`` is true, a network namespace is also created if the machine allows it. The function normally does not
-    return. It returns without replacing the process if the process already runs in the new namespaces, or if namespaces
-    are unavailable.
+    Pass ``network=True`` to also get a network namespace on machines that allow one.
+
+    The function returns only if this process is already the replacement, or if the machine does not allow namespaces.
     """
     if has_private_namespace("mounts"):
         signal.signal(signal.SIGTERM, signal.default_int_handler)  # PID 1 would otherwise ignore the signal

@@ -72,7 +72,7 @@ class Node(ServerProcess):
 
     @property
     def election_seconds(self) -> float:
-        """The election timeout in seconds that the server's command line sets, or etcd's default."""
+        """The member's election timeout in seconds, from ``--election-timeout`` or else etcd's default."""
         timeouts = re.findall(r"-election-timeout[= ](\d+)", " ".join(self.command))
         return int(timeouts[-1]) / 1000 if timeouts else 1.0
 
@@ -158,10 +158,9 @@ class Node(ServerProcess):
 
 
 def _wait_for_group(group: int) -> None:
-    """Wait until all processes in a process group have exited.
-
-    If the server command is a script, its child processes can hold the ports and the disk after the script has exited.
-    """
+    """Wait until all processes in a process group have exited, and kill those that remain after STOP_SECONDS."""
+    # Waiting for the server command alone is not enough. If that command is a script, its child processes can hold the
+    # ports and the disk after the script has exited.
     end = time.monotonic() + STOP_SECONDS
     with suppress(ProcessLookupError, PermissionError):
         while time.monotonic() < end:

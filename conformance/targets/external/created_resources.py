@@ -15,7 +15,7 @@ USER, ROLE = "etcdserverpb.AuthUserAddRequest.name", "etcdserverpb.AuthRoleAddRe
 
 
 class CreatedResources:
-    """The keys, users and roles that the test may have created on the server so far."""
+    """The keys, users and roles that the test has tried to create on the server, whether or not it succeeded."""
 
     def __init__(self) -> None:
         self.users: set[str] = set()

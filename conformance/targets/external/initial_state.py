@@ -19,10 +19,10 @@ Descriptions = Mapping[str, str]
 
 @dataclass(frozen=True)
 class ServerBaseline:
-    """A record of an already running server's state, such as its members, users and alarms.
+    """The state of an already running server, such as its members, users and alarms, which a test must not change.
 
-    A test must leave this state unchanged. For keys, only the count is recorded. Test cases run only on an empty store,
-    so a count is enough to detect leftover keys.
+    ``keys`` is only the number of keys. That number is enough to detect leftover keys, because each test case starts
+    with an empty store.
     """
 
     members: Descriptions = field(default_factory=dict)

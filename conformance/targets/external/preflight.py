@@ -108,10 +108,12 @@ def _is_auth_enabled(channel: grpc.Channel) -> bool:
 
 
 def _as_root(address: str, credentials: Credentials, login: Callable[[], UserCredentials]) -> tuple[Credentials, str]:
-    """Return credentials with root permissions, and their user name.
+    """Return ``(credentials, user name)`` for a user with root permissions.
 
-    Raises CannotTest if ``login`` cannot get the password, or if neither ``login`` nor the client certificate names a
-    user. Also raises CannotTest if a request that requires the root role fails.
+    The user comes from the callback ``login``. If the callback returns no user, the user comes from the client
+    certificate.
+
+    Raises CannotTest if there is no user, if the password cannot be read, or if the user cannot get root access.
     """
     name = _certificate_user(credentials)
     try:

@@ -32,7 +32,7 @@ def _always_allowed(survey: Survey, request: Message | None) -> str:
 
 
 def unclassified(survey: Survey, request: Message | None) -> str:
-    """Return the skip reason for a Cluster or Maintenance RPC that ``TABLE`` does not list by name."""
+    """Return the reason for skipping a Cluster or Maintenance RPC that has no safety check of its own."""
     return skip_reasons.UNKNOWN
 
 
@@ -115,6 +115,9 @@ def skip_reason(survey: Survey, step: Step) -> str:
 
 
 def _condition(known: Rpc) -> Condition:
-    """Return the safety rule for an RPC, or the rule for its service if the RPC has none."""
+    """Return the function that decides whether a request to the RPC ``known`` is safe to send.
+
+    If ``TABLE`` has no function for the RPC, use the function for the RPC's service, or else allow every request.
+    """
     service = known.path.split("/")[1].rpartition(".")[2]
     return TABLE.get(known.name) or TABLE.get(service, _always_allowed)

@@ -50,7 +50,7 @@ class ExternalServer:
         """Empty the store for the next test case.
 
         Returns:
-            A table that translates between the server's IDs and counters and those in etcd's recorded responses.
+            A mapping from this server's IDs and counters to the values that the test cases expect.
 
         Raises:
             ServerInUse: If another client has written to the store since the last test case.
@@ -59,11 +59,12 @@ class ExternalServer:
         return self._with_retries(self._begin)
 
     def _begin(self, channel: grpc.Channel) -> NumberMapping:
-        """Make one attempt to empty the store. See ``begin`` for the result.
+        """Make one attempt to empty the store, and return the same mapping as ``begin``.
 
-        Raises ServerInUse if the store contains another client's data. That check is skipped before the first test case
-        if the store was not empty to begin with, because the user has agreed to delete that data.
+        Raises ServerInUse if another client has written keys or leases since the test run began.
         """
+        # If the store had data before the test run, the user has agreed to delete that data. In that situation, skip
+        # the check before the first test case.
         if self._begun or not self.survey.standing.contents:
             if self._in_use:  # the cleanup after the last case failed
                 self._clean_up(channel)
@@ -74,7 +75,10 @@ class ExternalServer:
         return probe(channel).numbers
 
     def _check_no_other_writers(self, channel: grpc.Channel) -> None:
-        """Raise ServerInUse if another client has written to the store."""
+        """Raise ServerInUse if the store has any keys or leases.
+
+        The caller must have deleted the test's own data, so that anything in the store belongs to another client.
+        """
         now = read_store(channel)
         if now.contents:
             self._baseline = replace(self._baseline, keys=now.keys, leases=now.leases)
@@ -84,11 +88,11 @@ class ExternalServer:
             )
 
     def sent(self, step: Step) -> str:
-        """Record a request (``step``) just before it is sent, so that the cleanup can undo its effects.
+        """Note the request in ``step`` so that the cleanup can undo it. The caller must do this before sending it.
 
-        Some requests block other clients, for example by enabling authentication. For such a request, the method
-        returns a warning that contains the etcdctl command to unblock the clients. The same warning is not repeated for
-        the next request of the same RPC. If there is no warning, the result is an empty string.
+        Return a warning for the user if the request blocks other clients, for example by enabling authentication. The
+        warning has the etcdctl command that unblocks them. Return "" for other requests, and instead of repeating the
+        last warning for the same RPC.
         """
         self._created.note(step)
         if "authenticate" not in step.method.lower():

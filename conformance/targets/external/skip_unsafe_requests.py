@@ -34,13 +34,10 @@ class StepSelection:
 
 
 def filter_steps(case: Case, survey: Survey) -> StepSelection:
-    """Select the steps of a test case that are safe to send to a server that was already running before the test.
+    """Return the steps of a test case that are safe to send to the already running server that ``survey`` describes.
 
-    ``survey`` describes the state in which the test found the server. An unsafe step is omitted if that cannot change
-    the results of later steps. Otherwise, the entire case is skipped.
-
-    Returns:
-        The selected steps, with the reasons for any omissions.
+    If later steps do not depend on an unsafe step, only the unsafe step is left out. Otherwise, the entire case is
+    skipped. The result also gives the reasons.
     """
     selection = StepSelection([])
     for step in case.steps:
@@ -59,11 +56,11 @@ def filter_steps(case: Case, survey: Survey) -> StepSelection:
 def _without_effect(step: Step) -> bool:
     """Return whether ``step`` can be skipped without changing the results of later steps.
 
-    Only two kinds of steps can be skipped:
+    The function decides from the step's expected response. Only these steps can be skipped:
 
-    - An HTTP request that etcd rejected, according to the case's recorded response.
-    - A gRPC request (``StepKind.CALL``) that has a recorded outcome and captures no variable. In addition, either etcd
-      rejected the request, or the RPC changes nothing that later steps can observe.
+    - An HTTP request that etcd rejects.
+    - A gRPC request that etcd rejects, or whose RPC has no effect on later steps. However, a step that saves part of
+      its response in a variable cannot be skipped.
     """
     if step.verb is StepKind.HTTP:
         responses = step.outcome.answers if step.outcome is not None else ()
