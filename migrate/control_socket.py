@@ -72,7 +72,7 @@ class ControlSocket:
 class _InFlightCounter:
     """A counter of the requests in flight on the control socket.
 
-    Entering the counter as a context manager returns whether the socket still accepts requests.
+    Handle each request inside ``with counter as is_open``. ``is_open`` is False once ``close`` has been called.
     """
 
     def __init__(self) -> None:
@@ -148,10 +148,12 @@ def ask(data_dir: Path, verb: str, timeout: float | None = None, **arguments: An
 
 
 def stop_process(data_dir: Path) -> dict[str, Any]:
-    """Send a stop request to the migration process of ``data_dir``, wait for it to exit, and return the response.
+    """Stop the migration process that uses ``data_dir``, and return its response to the stop request.
 
-    Raises the same errors as ``ask``. If the process is not visible, for example because it is in another container,
-    this function does not wait for it.
+    The function waits for the process to exit, unless the process cannot be monitored, for example because it runs in
+    another container.
+
+    Raises MigrateError if no such process is running, if the request fails, or if the process does not exit in time.
     """
     with _connect(data_dir, RESPONSE_TIMEOUT_SECONDS) as connection, _peer_pidfd(connection) as process:
         reply = _send_request(connection, {"verb": "stop"})

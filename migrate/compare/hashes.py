@@ -26,11 +26,12 @@ SAMPLE_KEYS = 100  # number of keys that are compared individually
 
 
 def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *, compact: bool) -> bool | None:
-    """Return whether ``cluster`` and ``member`` have the same history at ``revision``, or None if that is unknown.
+    """Return whether a remote cluster and the local pyetcd member have the same history at ``revision``.
 
-    The function compares a sample of keys first, and then the hashes. Hashes are comparable only if both sides have the
-    same compact revision. Pass ``compact=True`` to let the function compact ``member`` for that purpose. The function
-    compacts ``member`` only if the sample matches.
+    Return None if that cannot be determined. The function compares a sample of keys, and then the hashes.
+
+    Hashes are comparable only if both sides have the same compact revision. If ``compact`` is true and the sample
+    matches, the function may compact the local member to the cluster's compact revision.
     """
     if revision <= 1:  # all clusters are identical at revision 1
         return None
@@ -44,9 +45,9 @@ def same_history(cluster: ClusterClient, member: FencedMember, revision: int, *,
 
 
 def _same_page(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
-    """Return whether the first SAMPLE_KEYS keys at ``revision`` are the same in ``cluster`` and in ``member``.
+    """Return whether a remote cluster and the local member have the same first SAMPLE_KEYS keys at ``revision``.
 
-    Return None if either side has compacted the revision, or if there are no keys.
+    Return None if either side has compacted ``revision``, or if there are no keys.
     """
     diff, request = Diff(), rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=SAMPLE_KEYS, revision=revision)
     try:
@@ -63,10 +64,10 @@ def _same_page(cluster: ClusterClient, member: FencedMember, revision: int) -> b
 
 
 def _same_unmodified_keys(cluster: ClusterClient, member: FencedMember, revision: int) -> bool | None:
-    """Compare a sample of keys in ``cluster`` and ``member``, and return whether the values and mod revisions match.
+    """Return whether a sample of a remote cluster's keys has the same values and mod revisions in the local member.
 
-    The sample is taken from the keys that ``cluster`` has not modified since ``revision``. Return None if there are no
-    such keys, or if ``member`` has compacted ``revision``.
+    The sample has only keys that have not changed in the cluster since ``revision``. Return None if there are no such
+    keys, or if the local member has compacted ``revision``.
     """
     # Read the current keys, because the cluster may have compacted ``revision``.
     start: bytes | None = b"\0"

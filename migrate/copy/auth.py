@@ -15,7 +15,7 @@ from ..mirror_interface import Builder
 
 
 class AuthReader:
-    """Reads users and roles. Calls from different threads are serialized, because they share one snapshot file."""
+    """Reads the users and roles of the source cluster. The class is thread-safe."""
 
     def __init__(self, source: ClusterClient, journal: Journal, builder: Builder, max_rate: float) -> None:
         self._source = source
@@ -25,10 +25,14 @@ class AuthReader:
         self._lock = Lock()
 
     def read(self) -> MirroredAuth:
-        """Return the current users and roles. Raises the same errors as ``download``."""
+        """Return the source's current users and roles.
+
+        If the source is etcd, the method downloads a snapshot, and passes on any error from that download.
+        """
         snapshot = self._journal.folder / "auth.db"
         if not self._journal.get("is_etcd", True):
             return auth_by_api(self._source)
+        # All threads download to the same file.
         with self._lock:
             try:
                 download(self._source, snapshot, Progress(self._max_rate))

@@ -30,7 +30,7 @@ PAGES = "pages.sqlite"
 
 
 def copy(journal: Journal, source: ClusterClient, builder: Builder, progress: Progress, method: str) -> None:
-    """Copy the source into a new data directory, which ``install_copy`` later moves into place.
+    """Copy the source cluster's data into a staging directory. Call ``install_copy`` afterward to use that data.
 
     ``method`` is ``snapshot``, ``range`` or ``auto``. The ``auto`` method uses a snapshot, or Range requests if the
     source has no Snapshot RPC.
@@ -117,7 +117,10 @@ def discard_copy(journal: Journal) -> None:
 
 
 def retry_while_unreachable(attempt: Callable[[], None], patience: float, report: Callable[[str], object]) -> None:
-    """Retry ``attempt`` for up to ``patience`` seconds while the source is unreachable."""
+    """Call the function ``attempt``, and retry once per second while it raises SourceLost.
+
+    Before each retry, pass the error message to ``report``. After ``patience`` seconds, let SourceLost propagate.
+    """
     deadline = time.monotonic() + patience
     while True:
         try:

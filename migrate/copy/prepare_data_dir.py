@@ -103,11 +103,9 @@ class Preparation:
         )
 
     def _connect(self, seconds: float) -> None:
-        """Choose the member of the source cluster from which to copy the data.
-
-        A member without a quorum may lack recent writes, so its data is never used to replace an existing mirror.
-        """
+        """Connect to the member of the source cluster from which to copy the data."""
         self.progress.begin("waiting for the source")
+        # A source member without a quorum may lack recent writes, so its data must never replace an existing mirror.
         connect(self.source, seconds, without_quorum=self.options.copy != "range" and not self._has_member())
 
     def _copy_from_the_source(self) -> None:
@@ -128,11 +126,13 @@ class Preparation:
     def _verify_source(self) -> None:
         """Check that the endpoints still belong to the source cluster that is recorded in the state file.
 
-        If the check fails, the method normally raises WrongCluster. In two cases, the migration instead starts over and
-        copies the cluster that is now at the endpoints:
+        If the check fails in one of these cases, the migration starts over with the cluster that is now at the
+        endpoints:
 
         - ``--overwrite`` is set.
         - The initial copy is unfinished, and the check failed only because the cluster could not be identified.
+
+        Raises WrongCluster if the check fails in any other case.
         """
         first_copy = not self._has_member()
         try:
@@ -148,13 +148,11 @@ class Preparation:
             self._switch_source()
 
     def _switch_source(self) -> None:
-        """Switch the migration to a different source cluster.
-
-        If writes to the previous source are still blocked, the state file keeps its record of that write block, so that
-        the user can remove the block manually.
-        """
+        """Make the cluster that is now at the endpoints the source of the migration."""
         self.identity.forget()
         self.source.log_in_as(self.options.access.user, self.options.access.password)
+        # Writes to the previous source may still be blocked. "left_fence" keeps the information that the user needs to
+        # unblock them manually.
         replaced = {"fence": None, "left_fence": self.journal.get("fence"), "claim": None, "closed": None}
         if self.journal.state is State.REVERSING:
             self.identity.settle()

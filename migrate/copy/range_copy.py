@@ -30,7 +30,10 @@ CREATE TABLE IF NOT EXISTS place (name TEXT PRIMARY KEY, value BLOB);
 
 
 class Pages:
-    """An SQLite file with the keys that were copied from the source so far. Reopening the file resumes the copy."""
+    """An SQLite file with the keys that have been copied from the source cluster so far.
+
+    The file also stores the position of the copy, so that ``read`` can resume after an interruption.
+    """
 
     def __init__(self, path: Path) -> None:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

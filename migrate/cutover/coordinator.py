@@ -59,7 +59,7 @@ class CutoverCoordinator:
     # -- preconditions ------------------------------------------------------------------------------------------------
 
     def plan_cutover(self, options: CutoverOptions, *, poll: bool = False) -> dict[str, Any]:
-        """Return the steps of a cutover, and the reasons why the cutover cannot run now.
+        """Return a dry run of a cutover: its steps, its preconditions, and a message for each unmet precondition.
 
         If ``poll`` is true, the method first queries the health of both clusters.
         """
@@ -93,15 +93,15 @@ class CutoverCoordinator:
         return {"warnings": warnings, "usage": usage.as_dict()}
 
     def plan_forced_cutover(self) -> dict[str, Any]:
-        """Return the steps and blockers of a forced cutover.
+        """Return a dry run of ``forced_cutover``: its steps, its preconditions, and a message for each unmet one.
 
-        If nothing blocks the cutover, the result also says which writes the mirror may lack.
+        If all preconditions are met, the result also says which writes the mirror may lack.
         """
         plan = {"steps": list(STEPS), **conditions_as_json(self._before_forced_cutover()), "warnings": []}
         return plan if plan["obstacles"] or self.replication is None else {**plan, **current_loss(self.replication)}
 
     def plan_rollback(self, max_lag: int = MAX_LAG, *, poll: bool = False) -> dict[str, Any]:
-        """Return the reasons why a rollback cannot run now.
+        """Return a dry run of a rollback: its preconditions, and a message for each unmet precondition.
 
         If ``poll`` is true, the method first queries the health of both clusters.
         """
@@ -120,13 +120,13 @@ class CutoverCoordinator:
         return rollback_preconditions(self._journal.state, self.replication, max_lag)
 
     def _wait_for_conditions(self, conditions: Callable[[], list[Condition]]) -> None:
-        """Check the preconditions, and wait up to SETTLE_SECONDS for temporary blockers to clear.
+        """Poll the health of both clusters, and wait up to SETTLE_SECONDS while preconditions are temporarily unmet.
 
-        The method first writes the state file, so that a disk error shows up as a blocker. It then polls the health of
-        both clusters.
+        ``conditions`` is a function that checks the preconditions. The method does not raise if they stay unmet.
         """
         if self.replication is None:
             return
+        # Write the state file now, so that a disk error shows up as an unmet precondition.
         until_done(JOURNAL, self._journal.note, self._errors)
         self.replication.health.poll()
         deadline = time.monotonic() + SETTLE_SECONDS
@@ -137,11 +137,11 @@ class CutoverCoordinator:
     # -- operations ---------------------------------------------------------------------------------------------------
 
     def cutover(self, options: CutoverOptions) -> dict[str, Any]:
-        """Cut over and return the report.
+        """Move client writes from the source cluster to the mirror, and return a report for the user.
 
         Raises MigrateError in these cases:
 
-        - ``options`` names an unknown fence, or lacks an option that the fence requires.
+        - The ``--fence`` method of blocking writes is unknown, or requires an option that is missing.
         - A precondition is not met (see ``plan_cutover``).
         - The previous cutover or rollback has not finished, or the process is shutting down.
         - A step of the cutover fails. The cutover is then undone.
@@ -173,12 +173,12 @@ class CutoverCoordinator:
         return force(self.replication)
 
     def _make_fence(self, options: CutoverOptions) -> Fence | None:
-        """Return the fence (the method of blocking writes to the source) that ``options`` selects.
+        """Return the Fence that blocks writes to the source with the method in ``options.fence``.
 
-        Return None if the source runs kine (an etcd API layer on an SQL database) and the fence does not work with
-        kine. Without a fence, the cutover only checks that clients have stopped writing.
+        If the source runs kine (an etcd API layer on an SQL database), some methods do not work. For those methods,
+        return None. The cutover then only checks that clients have stopped writing.
 
-        Raises MigrateError if an option that the fence requires is missing.
+        Raises MigrateError if the method requires an option that is missing.
         """
         replication = self.replication
         forwarder = replication.member if replication is not None and replication.forwards else None
@@ -208,12 +208,12 @@ class CutoverCoordinator:
 
         This member keeps serving. If ``unfence`` is true, the method also unblocks writes to the old cluster.
 
-        A forced cutover or a cutover from kine has already completed the migration. After such a cutover, this method
-        changes nothing.
+        After a forced cutover or a cutover from kine, the method only returns the report, because those cutovers
+        complete the migration themselves.
 
         Raises MigrateError in these cases:
 
-        - No cutover has finished, or an earlier call has already completed the migration.
+        - No cutover has finished, or an earlier call to this method has completed the migration.
         - The previous cutover or rollback has not finished, or the process is shutting down.
         """
         with self._lock.switching():

@@ -8,9 +8,8 @@ To show that it is running, the primary keeps renewing a lease in the old cluste
 lease for a few seconds, and refuses to start if another process is renewing the lease. A lease is used instead of a
 key, because writing a key would change the old cluster's revision.
 
-An ordinary restart skips the check. A restart is ordinary if the directory is the same and the machine has not
-rebooted. In that case, holding the lock on the data directory proves that the previous process has exited, even if its
-lease still exists.
+A process skips the check if it restarts on the same directory and the machine has not rebooted. The new process holds
+the lock on the data directory, which proves that the previous process has exited.
 """
 
 from __future__ import annotations
@@ -40,11 +39,10 @@ BOOT = Path("/proc/sys/kernel/random/boot_id")
 
 
 class PrimaryLease:
-    """A lease in the old cluster that signals that the primary is running.
+    """The lease that the primary keeps renewing in the old cluster, to show that it is running.
 
-    The primary is the process that accepts writes after the cutover, and it keeps renewing this lease. A process that
-    starts on a copy of the data directory checks the lease to avoid becoming a second primary. Both processes compute
-    the same lease ID from the migration lock that is recorded in the state file.
+    The primary is the process that accepts writes after the cutover. A process that starts on a copy of the primary's
+    data directory computes the same lease ID, and refuses to start while the lease is being renewed.
     """
 
     def __init__(self, source: ClusterClient, journal: Journal) -> None:
@@ -55,14 +53,18 @@ class PrimaryLease:
 
     @property
     def lease(self) -> int:
-        """The ID of this lease, or 0 if the state file has no migration lock from which to compute the ID."""
+        """The lease ID, or 0 if the state file does not record a migration lock.
+
+        The migration lock is a key in the old cluster that keeps other migrations from cutting over. The lease ID is
+        derived from that key's value.
+        """
         return primary_lease_id(self.journal.get("claim"))
 
     def begin(self) -> None:
-        """Check at startup that this process would not become a second primary.
+        """Check at startup that no other process is accepting writes with a copy of this data directory.
 
-        A running primary keeps renewing a lease in the old cluster. Raises MigrateError if this member is about to
-        accept writes while another process is renewing that lease. If the old cluster is unreachable, the check passes.
+        Raises MigrateError if this member is about to accept writes while another process is renewing the lease. If the
+        old cluster is unreachable, the check passes.
         """
         home = self._home()
         takes_writes = self.journal.state is State.REVERSING
@@ -76,11 +78,8 @@ class PrimaryLease:
                 self.journal.note(home=home)
 
     def renew(self) -> None:
-        """Renew the lease in the old cluster that shows that the primary is running.
-
-        Call this method every RENEW_SECONDS seconds. The method ignores a failed request. If the old cluster has a
-        problem, replication to that cluster also fails and reports the problem.
-        """
+        """Renew the lease, and ignore a failed request. Call this method every RENEW_SECONDS seconds."""
+        # If the old cluster has a problem, replication to that cluster also fails and reports the problem.
         with self._lock, suppress(grpc.RpcError, MigrateError):
             if self.lease not in (0, self._ended) and self.journal.state is State.REVERSING:
                 self._grant_or_renew()
@@ -109,7 +108,7 @@ class PrimaryLease:
                 cluster.call(REVOKE, rpc.LeaseRevokeRequest(ID=self.lease), rpc.LeaseRevokeResponse.FromString)
 
     def _short_timeout_client(self) -> ClusterClient:
-        """Verify the old cluster's identity, and return a client for the old cluster with a short timeout.
+        """Return a client that sends requests to the old cluster and times out after TIMEOUT_SECONDS.
 
         Raises WrongCluster if the current endpoint belongs to a different cluster, or if its cluster cannot be
         identified.

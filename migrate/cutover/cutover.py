@@ -42,7 +42,7 @@ RENEW_BELOW_SECONDS = 30.0
 
 
 def timeout_error(problem: str, stall_reason: str, advice: str) -> MigrateError:
-    """Build the error for a step that timed out while the step was waiting for replication.
+    """Return the error to raise when a wait for replication has timed out.
 
     Args:
         problem: The beginning of the error message, which says what timed out.
@@ -61,7 +61,8 @@ def pause_exceeded(max_pause: float, stall_reason: str) -> MigrateError:
 
 
 def describe_different_hashes(revision: int) -> str:
-    """Return the message for hashes that differ after the cutover, when ``pyetcd migrate verify`` is not available."""
+    """Return the warning for hashes that turn out to differ after the cutover has finished."""
+    # The message suggests etcdctl, because ``pyetcd migrate verify`` is not available after the cutover.
     return (
         f"the old cluster and the new member have different hashes at revision {revision}, so their data may differ. "
         "Keep the old cluster, and do not complete the migration yet. To find the differences, compare the output of "
@@ -84,7 +85,10 @@ class Cutover:
         self.log = replication.log
 
     def run(self) -> dict[str, Any]:
-        """Cut over and return the report. Raises MigrateError, in which case the cutover has been undone."""
+        """Run the cutover, and return a report for the user.
+
+        If a step fails, the method undoes the cutover and raises MigrateError.
+        """
         self._lower_previous_fence()
         self.users.refresh()
         self._began = 0.0
@@ -119,17 +123,18 @@ class Cutover:
         return {**self._confirm(report), "old_cluster": self.replication.fence.describe_access()}
 
     def _set_timeout(self, seconds: float) -> None:
-        """Set the timeout of requests to the source. The timeout is shorter if the process is shutting down."""
+        """Set the timeout of requests to the source to ``seconds``, or less if the process is shutting down."""
         self.source.patience = seconds
         self.replication.lock.shorten_timeout(self.source)
 
     def _lower_previous_fence(self) -> None:
-        """Unblock writes to the source if a previous cutover attempt left its fence in place.
+        """Unblock writes to the source if a previous cutover attempt left them blocked.
 
-        The state file can hold the undo information of only one fence, so a new fence would overwrite the information
-        that is needed to remove the previous fence.
+        Raises MigrateError if the cleanup after that attempt fails.
         """
         self.replication.fence.try_lower()
+        # The state file has room to record only one way of unblocking writes. A new attempt would overwrite the record
+        # that is needed to undo the previous attempt.
         if self.journal.get("fence") is not None or self.journal.get("claim") is not None:
             why = self.replication.troubles.why(FENCE)
             raise MigrateError(
@@ -153,12 +158,10 @@ class Cutover:
         return {**hashes, "seconds": round(time.monotonic() - began, 3)}
 
     def _switch(self) -> tuple[dict[str, Any], dict[int, float]]:
-        """Replicate the last changes, compare the two clusters, and record in the state file that the cutover is final.
+        """Let the mirror catch up, compare it with the source, and record in the state file that the cutover is final.
 
-        Return a pair:
-
-        1. The cutover report, which includes the last revision and the result of the hash comparison.
-        2. A dictionary that maps the ID of each source lease to its remaining TTL in seconds.
+        Return ``(report, ttls)``. The report includes the last revision and the result of the hash comparison. ``ttls``
+        maps the ID of each source lease to its remaining TTL in seconds.
         """
         self._drain()
         remaining = self._leases()
@@ -178,9 +181,9 @@ class Cutover:
         return report, {each: max(seconds - spent, 1.0) for each, seconds in remaining.items()}
 
     def _final_comparison(self) -> tuple[int, dict[str, Any]]:
-        """Compare the hashes of both clusters at the source's last revision, and return that revision and the result.
+        """Compare the hashes of both clusters at the source's latest revision, and return ``(revision, result)``.
 
-        The comparison is repeated if leases expired at the source in the meantime.
+        If the source's revision changes during the comparison, for example because a lease expires, compare again.
         """
         while True:
             last = self._drain()
@@ -191,11 +194,9 @@ class Cutover:
             self._check_deadline()
 
     def _wait_for_expiring_leases(self) -> None:
-        """Wait up to EXPIRY_WAIT_SECONDS until no lease at the source is in its last second.
-
-        Such a lease may already have expired, so the cutover does not renew it. The wait lets the source revoke the
-        lease first. A revocation during the cutover would delete keys even though client writes are blocked.
-        """
+        """Wait until the source has no lease with a second or less to live, but no longer than EXPIRY_WAIT_SECONDS."""
+        # A lease with so little time left may already have expired, so the cutover does not renew it. Let the source
+        # revoke the lease now. A revocation during the cutover would delete keys while writes should be blocked.
         deadline = time.monotonic() + EXPIRY_WAIT_SECONDS
         while (
             any(seconds <= EXPIRED_TTL_SECONDS for seconds in self._leases().values()) and time.monotonic() < deadline
@@ -204,9 +205,9 @@ class Cutover:
             time.sleep(0.1)
 
     def _leases(self) -> dict[int, float]:
-        """Renew the source cluster's leases that would expire soon, and return the remaining TTL of every lease by ID.
+        """Read the remaining TTL of each lease at the source, and then renew the leases that would expire soon.
 
-        The TTLs are read before the renewal.
+        Return the TTLs from before the renewal, by lease ID.
         """
         remaining = self.leases.refresh()
         soon = [each for each, seconds in remaining.items() if EXPIRED_TTL_SECONDS < seconds < RENEW_BELOW_SECONDS]
@@ -222,9 +223,8 @@ class Cutover:
     def _hash(self, last: int) -> dict[str, Any]:
         """Compare the hashes of both clusters at revision ``last`` while writes are paused, and return the result.
 
-        The cutover has already compared the hashes once, before the pause. If that comparison took more than
-        HASH_SECONDS, this method keeps the pause short by returning the earlier result. Raises MigrateError if the
-        hashes differ.
+        If the earlier comparison in ``_hash_early`` took more than HASH_SECONDS, return its result instead, to keep the
+        pause short. Raises MigrateError if the hashes differ.
         """
         if self.early["seconds"] > HASH_SECONDS:
             # Reusing the earlier result is safe. Since that comparison, the mirror has checked that each replicated
@@ -239,13 +239,14 @@ class Cutover:
         return {**hashes, "taken": "inside the pause"}
 
     def _confirm(self, report: dict[str, Any]) -> dict[str, Any]:
-        """Compare the hashes after the cutover, if there was no time to compare them while writes were paused.
+        """Save the cutover report in the state file, and return the report.
 
-        Return ``report`` with the result added. The comparison is still possible because both clusters have the cutover
-        revision in their history.
+        If the cutover skipped the hash comparison while writes were paused, first compare the hashes, and add the
+        result to the report.
         """
         if report["hash"]["taken"] == "before the fence":
             try:
+                # Both clusters still have the cutover revision in their history.
                 after = compare_hashes(self.source, self.member, report["revision"])
                 report = {**report, "hash_after": after}
                 if after["equal"] is False:
@@ -273,16 +274,13 @@ class Cutover:
             )
 
     def _drain(self) -> int:
-        """Wait until the mirror has the source's last revision, and return that revision.
-
-        Expiring leases can still add revisions at the source. The method therefore reads the source's revision again
-        after each wait, and returns only when the revision has stopped changing.
-        """
+        """Wait until the mirror has the source's latest revision, and return that revision."""
         last = self.source.revision()
         while True:
             while self.member.revision < last:
                 self._check_deadline()
                 time.sleep(POLL_SECONDS)
+            # Expiring leases can add revisions at the source while the mirror catches up.
             again = self.source.revision()
             if again == last:
                 return last
