@@ -31,19 +31,14 @@ def renew_immediately(member: Member, id: int) -> int:
 class Renewal:
     """Serves one lease renewal (keep-alive request) on the leader.
 
-    ``start`` normally completes the renewal immediately. In four cases, an immediate response could be wrong, so
-    ``start`` returns LATER and the renewal waits:
-
-    - If the lease is unknown, the renewal waits for all committed log entries, which may include the lease's grant.
-    - If no quorum has recently confirmed that this member is the leader, the renewal waits for a confirmation.
-    - If the lease has a checkpoint (a saved remaining TTL), the renewal waits until the checkpoint has been cleared.
-    - If the lease has expired, the renewal waits until the lease is revoked or this member loses leadership.
+    ``start`` usually renews the lease immediately and returns the TTL. If the renewal has to wait, ``start`` returns
+    the constant ``LATER`` instead.
 
     Args:
-        done: A callback that receives the TTL or an error if ``start`` has returned LATER. After the error
-            NotPrimaryLessor, the caller must send the renewal to the new leader.
-        permit: A function that raises an EtcdError if the client may not renew the lease. It is called after every
-            wait, because permissions may have changed.
+        done: A callback that receives the TTL or an error after a wait. If the error is NotPrimaryLessor, the caller
+            must send the renewal to the new leader.
+        permit: A function that raises an EtcdError if the client may not renew the lease. The renewal calls this
+            function after every wait, because permissions may have changed.
     """
 
     def __init__(
@@ -63,9 +58,12 @@ class Renewal:
         self._is_current = False  # the state has all entries that were committed when the request arrived
 
     def start(self) -> int:
-        """Start the renewal. Return the TTL, 0 if the lease does not exist, or LATER if the renewal has to wait.
+        """Try to renew the lease. Return its TTL, or 0 if the lease does not exist.
 
-        Raises NotPrimaryLessor if this member is not the primary lessor (the leader that manages leases).
+        If the renewal has to wait, return the constant ``LATER``. The constructor's ``done`` callback then receives the
+        result.
+
+        Raises NotPrimaryLessor if this member is not the leader that manages leases.
         """
         member, id = self._member, self._id
         lessor, leadership, now = member.lessor, member.leadership, member.now()
@@ -74,22 +72,27 @@ class Renewal:
         if id not in lessor:
             if self._may_report_missing():
                 return 0
+            # A committed entry that has not been applied yet may grant the lease.
             leadership.when_current(self._caught_up, self._call)
         elif not self._may_acknowledge(now):
+            # No quorum has recently confirmed that this member is still the leader.
             leadership.when_confirmed(self._confirmed, self._call)
         elif lessor.has_checkpoint(id):
+            # The lease has a saved remaining TTL (a checkpoint), which must be cleared first.
             self._clear_checkpoint()
         elif ttl := lessor.renew(id, now):
             return ttl
         else:
+            # The lease has expired. Wait until the lease is revoked or this member loses leadership.
             lessor.when_settled(id, partial(member.soon, for_call(self._call, self._settled)))
         return LATER
 
     def start_when_current(self) -> int:
-        """Start the renewal after all committed entries have been applied.
+        """Renew the lease after this member has applied all committed log entries.
 
-        Return LATER, which means that the ``done`` callback receives the result. Raises NotPrimaryLessor if this member
-        is not the leader.
+        The method always returns the constant ``LATER``. The constructor's ``done`` callback receives the result.
+
+        Raises NotPrimaryLessor if this member is not the leader.
         """
         self._member.leadership.when_current(self._caught_up, self._call)
         return LATER

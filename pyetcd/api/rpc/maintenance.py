@@ -144,11 +144,12 @@ class MaintenanceService:
 
     def hash(self, call: Call, body: bytes) -> None:
         if decode(call, rpc.HashRequest, body) is not None and self._admits_root(call):
+            # The response header has the store's revision from when the request arrived.
             done = partial(self._answer_hash, self.member.store.revision)
             self._work(call, hash_buckets(self.space.rows), done, self.durations.hashes)
 
     def _answer_hash(self, revision: int, call: Call, value: int) -> None:
-        """Respond with a hash. ``revision`` is the store's revision when the request arrived."""
+        """Send the response to a Hash request, with ``revision`` in the header and ``value`` as the hash."""
         field = b"\x10" + varint(value) if value else b""
         call.reply(self.member.header(revision) + field)
 
@@ -167,9 +168,10 @@ class MaintenanceService:
         call.reply(self.member.header(revision) + response.SerializeToString())
 
     def _work(self, call: Call, steps: Iterator[Any], answer: Callable[[Call, Any], None], timings: Histogram) -> None:
-        """Run the iterator ``steps`` over several event loop iterations, and call ``answer`` with the result.
+        """Run a long computation without blocking the event loop, and then call ``answer(call, result)``.
 
-        The total duration is recorded in the histogram ``timings``.
+        ``steps`` is an iterator that yields None until it yields the result. The histogram ``timings`` records how long
+        the computation took. If the iterator raises an EtcdError, the request fails instead.
         """
         run_in_slices(steps, self.member.soon, partial(self._done, call, answer, timings, self.member.now()), call)
 

@@ -44,16 +44,21 @@ class PasswordWorker:
         self._stopped = False
 
     def hash(self, password: str, call: WaitingCall, done: Callable[[bytes | EtcdError], object]) -> None:
-        """Hash a password for the request ``call``. ``done`` receives the hash to store, or a PasswordTooLong error."""
+        """Hash a password on the worker thread.
+
+        The callback ``done`` receives the hash, or an error such as PasswordTooLong. ``call`` is the RPC that needs the
+        hash.
+        """
         salt = self._random(SALT_BYTES)
         self._submit(lambda: hash_password(password.encode(), self._cost, salt), call, done)
 
     def compare(
         self, password: str, stored: bytes, call: WaitingCall, done: Callable[[bool | EtcdError], object]
     ) -> None:
-        """Compare a password with the stored hash for the request ``call``.
+        """Check a password against the hash ``stored`` on the worker thread.
 
-        ``done`` receives whether the password matches.
+        The callback ``done`` receives True if the password matches, False if it does not, or an error. ``call`` is the
+        RPC that needs the result.
         """
         self._submit(lambda: is_password(password.encode(), stored), call, done)
 

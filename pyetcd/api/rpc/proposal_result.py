@@ -1,4 +1,4 @@
-"""Responds to a request that went through the Raft log."""
+"""Sends the response to a request after the request's Raft log entry has been applied or has failed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def answer(member: Member, call: Call, result: Result) -> None:
-    """Respond to the request ``call`` with the result of applying its log entry, or with the error."""
+    """Send ``result`` to the client. ``result`` is either the outcome of applying a log entry or an error."""
     if isinstance(result, ApplyResult):
         call.reply(member.header(result.revision) + result.body)
     else:

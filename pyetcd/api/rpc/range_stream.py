@@ -47,9 +47,10 @@ def range_stream(guard: Guard, call: Call, body: bytes) -> None:
 
 
 def begin(guard: Guard, call: Call, r: Any, error: EtcdError | None) -> None:
-    """Authorize the caller of a RangeStream request, choose the revision to read, and send the first chunk.
+    """Check the client's permissions, and start sending the response to the RangeStream request ``r``.
 
-    If ``error`` is set, fail the request with that error instead.
+    A linearizable request first waits for a read index. If that wait failed, ``error`` is the reason, and this function
+    only sends the error to the client.
     """
     if error is None:
         try:
@@ -95,10 +96,10 @@ class Cursor(Protocol):
     """The interface of a cursor that reads one key range at a fixed revision, one chunk at a time."""
 
     def next(self, limit: int) -> tuple[list[bytes], bool]:
-        """Return up to ``limit`` encoded key-value entries, each with its protobuf tag and length, and whether more
-        entries follow.
+        """Read the next chunk, and return the pair ``(entries, more)``.
 
-        If ``limit`` is not positive, return all entries.
+        ``entries`` has the encoded key-value entries, each with its protobuf tag and length. ``more`` is true if more
+        entries follow. If ``limit`` is positive, the chunk has at most ``limit`` entries.
         """
 
     def remaining(self) -> int:
@@ -108,9 +109,8 @@ class Cursor(Protocol):
 class SortedChunks:
     """A cursor for a RangeStream request that sets ``sort_target`` but not ``sort_order``.
 
-    etcd 3.7 accepts such a request and sorts each chunk separately. It then resumes reading after the key that the sort
-    placed last, which may not be the highest key in the chunk. As a result, keys can appear twice. pyetcd reproduces
-    this quirk.
+    This cursor can return a key twice, because it reproduces a quirk of etcd 3.7. Each chunk is sorted separately. The
+    next chunk starts after the last key of the sorted chunk, and that key may not be the highest.
     """
 
     def __init__(self, store: Store, q: Query) -> None:

@@ -94,16 +94,16 @@ Interval = tuple[bytes, bytes | None]  # [start, end), or only the key start if 
 
 
 def changed_keys(ops: Sequence[rpc.RequestOp]) -> tuple[set[bytes], list[Interval]]:
-    """Return the keys that ``ops`` and their nested transactions put, and the intervals they delete.
+    """Return the pair ``(puts, deletes)`` for the operations ``ops``, including their nested transactions.
 
-    Raises DuplicateKey if a key is put twice, or is both put and deleted.
+    ``puts`` is the set of written keys, and ``deletes`` is the list of deleted key intervals.
 
-    The check reproduces two quirks of etcd:
+    Raises DuplicateKey if a key is written twice, or is both written and deleted. As in etcd, two conflicts go
+    undetected:
 
-    - Nested transactions are checked in order, so a put in one nested transaction does not conflict with a delete in a
-      later sibling transaction.
-    - A delete with the range end "\\0" removes all keys from its key onward, but never conflicts with a put. The check
-      reads its range literally as [key, "\\0"), which is an empty interval.
+    - A nested transaction writes a key, and a later sibling transaction deletes the key.
+    - The delete has the range end "\\0", which means "all later keys". The check takes the range [key, "\\0")
+      literally, and that interval is empty.
     """
     puts: set[bytes] = set()
     deletes = [interval(op.request_delete_range) for op in ops if op.WhichOneof("request") == "request_delete_range"]

@@ -43,13 +43,12 @@ class ServiceRouter:
         return start
 
     def variant(self, metadata: Metadata, method: Method) -> Method:
-        """Return the Method object that counts the calls to ``method`` for the client's API version.
+        """Return the copy of ``method`` that counts calls from clients with this request's API version.
 
-        The version comes from the ``client-api-version`` header in ``metadata``. Each version has its own copy of
-        ``method``, with its own counters.
+        The version is the ``client-api-version`` header in ``metadata``. If the header is missing, return ``method``
+        itself. The metrics report those calls under the version "unknown".
 
-        If the header is missing, return ``method`` itself, whose calls the metrics list under the version "unknown".
-        The same applies to any new version once MAX_API_VERSIONS versions have been seen.
+        At most MAX_API_VERSIONS versions get their own counters. Any further version also counts as "unknown".
         """
         # The limit is needed because clients can send any string. The copies are cached, so counting by version adds no
         # cost per request.
@@ -62,16 +61,19 @@ class ServiceRouter:
         return known[method.path]
 
     def by_version(self) -> Iterator[tuple[str, Iterable[Method]]]:
-        """Yield each ``client-api-version`` header value seen so far, with the Methods that hold its call counters."""
+        """Yield a ``(version, methods)`` pair for each client API version seen so far, starting with "unknown".
+
+        Each Method in ``methods`` counts the calls to one RPC from clients with that version.
+        """
         yield "unknown", self.methods.values()
         for version, methods in list(self._versions.items()):
             yield version.decode("utf-8", "replace"), list(methods.values())
 
     def admit(self, metadata: Metadata, method: Method) -> tuple[int, str] | None:
-        """Check the headers of a request. Reject an API version that is not valid UTF-8. Then reject the request if it
-        requires a leader and there is no leader.
+        """Check the headers of a request. Return None to accept the request, or ``(code, message)`` to reject it.
 
-        See docs/protocol/grpc.md#metadata.
+        A request is rejected if its API version is not valid UTF-8. A request that requires a leader is also rejected
+        while the cluster has no leader. See docs/protocol/grpc.md#metadata.
         """
         version = metadata.get(b"client-api-version")
         if version is not None:

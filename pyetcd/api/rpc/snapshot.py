@@ -36,8 +36,9 @@ Rows = Callable[[str], Iterable[Row]]
 class SnapshotStream:
     """Sends a snapshot to one client.
 
-    The argument ``rows`` is a function that reads the database. The callback ``ended`` is called once, when the
-    transfer succeeds, fails or is canceled.
+    Args:
+        rows: A function that reads the rows of a database bucket.
+        ended: A callback that runs once, when the transfer succeeds, fails or is canceled.
     """
 
     def __init__(

@@ -40,9 +40,9 @@ def _start(guard: Guard, start: Callable[..., Any], call: Call, message: bytes) 
 
 
 def _resume(start: Callable[..., Any], call: Call, message: bytes, error: EtcdError | None) -> None:
-    """Start a delayed request, now that this member has caught up with the leader and knows every valid token.
+    """Run the handler ``start`` for a request that waited for this member to catch up with the leader.
 
-    If the member could not catch up, ``error`` is set, and the request fails with that error.
+    If the wait failed, ``error`` is the reason, and this function sends the error to the client instead.
     """
     if error is not None:
         fail(call, error)
@@ -59,8 +59,10 @@ def _open(guard: Guard, start: Callable[[Call], Inbound | None], call: Call) -> 
 
 
 class WaitingStream:
-    """A bidirectional stream that buffers its messages, and starts its handler once this member knows the caller's auth
-    token.
+    """A bidirectional stream whose auth token may be too new for this member.
+
+    The stream buffers the client's messages while the member catches up with the leader. A call to ``open`` ends the
+    wait.
     """
 
     __slots__ = ("_buffered", "_inbound", "_size", "_start", "call")
@@ -75,8 +77,8 @@ class WaitingStream:
     def open(self, error: EtcdError | None = None) -> None:
         """Start the stream's handler, and pass the buffered messages to the handler.
 
-        The stream has waited for this member to apply the log entry that creates the stream's auth token. If that wait
-        failed, ``error`` is the reason, and the stream fails with that error.
+        If this member failed to catch up with the leader, the caller passes the reason as ``error``. The method then
+        ends the stream with that error instead.
         """
         if self._inbound is not None or not self.call.open:
             return

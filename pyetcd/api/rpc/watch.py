@@ -32,16 +32,17 @@ Permit = Callable[[Call, bytes, bytes], str | None]
 
 
 class WatchService:
-    """Serves Watch streams from the member's watch hub, which dispatches events to watchers.
+    """Serves Watch streams.
 
-    While a watcher is behind the current revision, the service calls ``WatchHub.sync_step`` repeatedly to send the
-    missed events.
+    The member's WatchHub dispatches events to the watchers. While a watcher still lacks past events, this service calls
+    ``WatchHub.sync_step`` repeatedly to send those events.
 
-    - ``progress_interval`` is the number of seconds between progress notifications. A value below 0.1 counts as 0.1.
-    - ``jitter`` is a function that is called once per stream and returns a number from 0 to 1. That number lengthens
-      the stream's progress interval by up to 10%.
-    - ``permit`` is a function that returns None if the caller may watch the requested [key, range_end). Otherwise, the
-      function returns the reason for the denial.
+    Args:
+        progress_interval: The number of seconds between progress notifications. A value below 0.1 counts as 0.1.
+        jitter: A function that returns a random number from 0 to 1. Each stream uses one such number to lengthen its
+            progress interval by up to 10%.
+        permit: A function that checks whether a client may watch a key range. The function returns None to allow the
+            watch, or the reason for the denial.
     """
 
     def __init__(
@@ -89,9 +90,9 @@ class WatchService:
     # -- catching up --------------------------------------------------------------------------------------------
 
     def _wake(self) -> None:
-        """Schedule a catch-up step for the watchers that are behind.
+        """Schedule the sending of past events to watchers that have not reached the current revision.
 
-        The step runs in the next event loop iteration, after the pending requests have been read.
+        The sending starts in the next event loop iteration, after the server has read the pending requests.
         """
         if not self._sync_soon:
             self._sync_soon = True
